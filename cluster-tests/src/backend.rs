@@ -174,6 +174,7 @@ fn answers(
                 number: call,
                 what: Some(What::Join(Join {
                     rooms: vec!["all".to_owned()],
+                    after: None,
                 })),
                 ..Operation::default()
             };

@@ -68,6 +68,6 @@ pub use roomcast_engine::{Forbidden, Handshake};
 pub use socketio::{
     Ack, ActiveRevocation, Admission, Answer, Answers, Binary, Broadcast, Call, Code, Connect,
     ConnectNext, Event, EventNext, ExpiredSession, Extensions, Follow, FollowOptions, Followed, Io,
-    Namespace, Namespaces, Operation, OperationError, Recovery, Refusal, Rejection, RemoteSocket,
-    Reply, Revocation, ServerAnswers, Socket, Target, What, from_fn,
+    Joined, Namespace, Namespaces, Operation, OperationError, Recovery, Refusal, Rejection,
+    RemoteSocket, Reply, Revocation, ServerAnswers, Socket, Target, What, from_fn,
 };

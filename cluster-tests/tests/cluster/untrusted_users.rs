@@ -44,7 +44,11 @@ fn login(name: &str, data: &str) -> Value {
 async fn connect(cluster: &Cluster, node: usize, name: &str, mut auth: Value) -> Session {
     auth["token"] = login(name, "first");
     auth["meta"] = json!(true);
-    eventually(async || Session::open(cluster.addrs[node].client, "", &auth).await).await
+    let open = async || Session::open(cluster.addrs[node].client, "", &auth).await;
+    let mut session = eventually(open).await;
+    session.wait_events(1, SOON).await.unwrap();
+    assert_eq!(session.events.remove(0)[0], "roomcast:session");
+    session
 }
 
 /// Returns `ok` or the error's code.

@@ -33,6 +33,28 @@ impl Position {
     pub const fn new(index: u64, op: u32) -> Self {
         Self { index, op }
     }
+
+    /// Returns the position directly before this one, or [`Self::ZERO`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn previous(self) -> Self {
+        match (self.index, self.op) {
+            (0, 0) => self,
+            (index, 0) => Self::new(index - 1, u32::MAX),
+            (index, op) => Self::new(index, op - 1),
+        }
+    }
+
+    /// Returns the position directly after this one, or [`Self::MAX`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn next(self) -> Self {
+        match (self.index, self.op) {
+            (u64::MAX, u32::MAX) => self,
+            (index, u32::MAX) => Self::new(index + 1, 0),
+            (index, op) => Self::new(index, op + 1),
+        }
+    }
 }
 
 impl fmt::Display for Position {

@@ -3,7 +3,7 @@
 //! The library decides whether events may carry an offset. Only the JavaScript client and
 //! `roomcast-client` use the offset to recover. It is an unexpected argument for Python handlers,
 //! and it turns values into lists in Flutter. Detection runs once, during the handshake.
-//! `docs/guides/clients.md` describes how each library behaves.
+//! `docs/reference/client-detection.md` lists the rules.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -34,15 +34,14 @@ pub enum ClientKind {
     Unjudged = 0,
     /// A client that sends `roomcast=1`, as `roomcast-client` does.
     Roomcast = 1,
-    /// The `User-Agent` names a library without session recovery: Python, Dart, C++, Go, PHP,
-    /// Arduino or k6.
+    /// Sent only by older nodes, for some clients that are now [`Self::Other`].
     Library = 2,
     /// JavaScript on polling: `EIO`, `transport` and a random `t`, in that order
     /// (engine.io-client, `transports/polling.ts`, `uri`).
     ScriptPolling = 3,
-    /// JavaScript on polling whose random `t` has digits only: one handshake in thirty thousand.
+    /// Sent only by older nodes, for some clients that are now [`Self::ScriptPolling`].
     ScriptPollingDigits = 4,
-    /// Any other handshake on polling.
+    /// Like [`Self::Library`].
     OtherPolling = 5,
     /// JavaScript in a browser, starting on WebSocket. `EIO` precedes `transport`, `t` is absent or
     /// random (`transports/websocket.ts`, `uri`), and `Origin` is set. The `User-Agent` starts with
@@ -56,8 +55,7 @@ pub enum ClientKind {
     Node = 8,
     /// Any other client.
     Other = 9,
-    /// The Dart client, detected by a CONNECT with `"offset":null` (socket.io-client-dart,
-    /// `socket.dart`, `onopen`). In a browser its handshake looks like JavaScript's.
+    /// Like [`Self::Library`].
     Dart = 10,
     /// A WebSocket handshake without identifying headers: the first release of `roomcast-client`,
     /// which supports recovery. Unity and .NET 5 and 6 look the same and ignore the extra argument.
@@ -172,7 +170,7 @@ impl ClientKind {
             return Self::Roomcast;
         }
         if is_library(agent) {
-            return Self::Library;
+            return Self::Other;
         }
         match transport {
             Transport::Polling => polling(query, agent, now),
@@ -225,18 +223,17 @@ fn is_library(agent: &str) -> bool {
 
 fn polling(query: &str, agent: &str, now: SystemTime) -> ClientKind {
     let Some(stamp) = value_after(query, "EIO=4&transport=polling&t=") else {
-        return ClientKind::OtherPolling;
+        return ClientKind::Other;
     };
     let is_javascript = ["Mozilla/", "okhttp/", "node-XMLHttpRequest"]
         .iter()
         .any(|name| agent.starts_with(name));
+    // One random `t` in thirty thousand has no letter.
     let has_digits_only = stamp.bytes().all(|byte| byte.is_ascii_digit());
-    if is_random(stamp, now) {
+    if is_random(stamp, now) || has_digits_only && is_javascript && !stamp.is_empty() {
         ClientKind::ScriptPolling
-    } else if has_digits_only && is_javascript && !stamp.is_empty() {
-        ClientKind::ScriptPollingDigits
     } else {
-        ClientKind::OtherPolling
+        ClientKind::Other
     }
 }
 

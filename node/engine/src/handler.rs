@@ -52,6 +52,11 @@ pub trait Handler: Send {
     /// The reason to close the session with.
     async fn on_message(&mut self, message: Message) -> Result<(), CloseReason>;
 
+    /// Returns true once if the last message does not count towards the limit on events.
+    fn take_exemption(&mut self) -> bool {
+        false
+    }
+
     /// Called when a PONG proves that the client received the first `message_count` messages pushed
     /// to this session (see [`SessionHandle::pushed_count`]).
     ///

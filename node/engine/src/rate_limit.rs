@@ -49,8 +49,8 @@ impl RateLimiter {
         (limits != IntakeLimits::NONE).then(|| Box::new(Self::new(limits)))
     }
 
-    /// Counts a packet of `bytes` bytes and returns how long reading must pause.
-    pub(crate) fn charge(&mut self, bytes: usize) -> Option<Duration> {
+    /// Counts a packet as this many events and bytes, and returns how long reading must pause.
+    pub(crate) fn charge(&mut self, events: u64, bytes: usize) -> Option<Duration> {
         let IntakeLimits {
             events: events_max,
             bytes: bytes_max,
@@ -59,7 +59,7 @@ impl RateLimiter {
         let take = |bucket: &mut Bucket, rate: Option<Rate>, amount| {
             rate.map_or(Duration::ZERO, |rate| bucket.take(rate, amount, now))
         };
-        let for_events = take(&mut self.events, events_max, 1);
+        let for_events = take(&mut self.events, events_max, events);
         let for_bytes = take(&mut self.bytes, bytes_max, bytes as u64);
         let pause = for_events.max(for_bytes);
         if pause.is_zero() {
@@ -92,7 +92,7 @@ mod tests {
         let mut flooding = rate_limiter(Some(10), None);
         let start = Instant::now();
         for _ in 0..10_000 {
-            tokio::time::sleep(flooding.charge(1).unwrap_or_default()).await;
+            tokio::time::sleep(flooding.charge(1, 1).unwrap_or_default()).await;
         }
         assert_eq!((start.elapsed() + limits::RATE_BURST).as_secs(), 1000);
     }
@@ -100,6 +100,6 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_message_larger_than_any_burst_passes_and_is_waited_for() {
         let mut large = rate_limiter(None, Some(100));
-        assert_eq!(large.charge(2_000), Some(10 * SECOND));
+        assert_eq!(large.charge(1, 2_000), Some(10 * SECOND));
     }
 }

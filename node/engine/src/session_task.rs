@@ -339,7 +339,7 @@ impl<S> Reader<'_, S> {
             }
         }
         if let Some(rate_limiter) = rate_limiter
-            && let Some(pause) = rate_limiter.charge(bytes)
+            && let Some(pause) = rate_limiter.charge(u64::from(!handler.take_exemption()), bytes)
         {
             heartbeat.lock().pause_reading();
             // Boxed, because few sessions pause but all would reserve space for the timer.

@@ -29,7 +29,8 @@ pub(crate) use delivery::encoded::offset;
 pub(crate) use delivery::meta::MetaView;
 pub use delivery::socket::LocalSocket;
 pub(crate) use delivery::socket::{
-    ChangedChannels, DisconnectListener, Frozen, PACKET_REQUEST, PendingAck,
+    ChangedChannels, DisconnectListener, Frozen, MARKER_PID_PREFIX, PACKET_REQUEST,
+    PLAIN_PID_PREFIX, PendingAck,
 };
 pub(crate) use delivery::source::Source;
 pub(crate) use delivery::unlogged::{Stamped, UnloggedClass};

@@ -95,6 +95,7 @@ pub(super) fn identity(n: u8) -> SocketInfo {
         namespace: "/".into(),
         identity: None,
         recoverable: n < 100,
+        resumable: n < 100,
         parser: Parser::Json,
         generation: 1,
         owner: 7,

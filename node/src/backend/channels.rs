@@ -74,7 +74,7 @@ pub(super) fn open(
     }
     let channel = Channel {
         route: hub.route.id,
-        recoverable: socket.local.recoverable,
+        recoverable: socket.local.resumable,
         report,
     };
     Some((

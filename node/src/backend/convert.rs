@@ -116,11 +116,15 @@ pub(super) fn payload(
 }
 
 /// Converts the result of a logged operation.
-pub(super) fn published(result: Result<(Offset, bool), Refusal>) -> result::Outcome {
+pub(super) fn published(
+    result: Result<(Offset, bool), Refusal>,
+    complete: Option<bool>,
+) -> result::Outcome {
     match result {
         Ok((offset, duplicate)) => result::Outcome::Done(PublishResponse {
             offset: offset.to_string(),
             duplicate,
+            complete,
         }),
         Err(refusal) => result::Outcome::Error(messages::error_of(&refusal)),
     }

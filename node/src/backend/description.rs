@@ -10,6 +10,7 @@ use roomcast_proto::api::{Hello, Registration};
 
 use super::pattern_map::PatternMap;
 use crate::config::{Fit, NamespacePattern};
+use crate::pubsub::{requests_replay, rooms_named};
 use crate::socketio::{Event, Socket};
 
 /// A backend's validated `Hello`.
@@ -73,6 +74,17 @@ impl Registered {
             hears: registration.hears,
             reserved,
         })
+    }
+
+    /// Checks that the built-in handler may serve an event without bypassing the backend.
+    pub(super) fn check_builtin(&self, event: &Event) -> Result<(), String> {
+        if let Some(room) = self.reserved(&rooms_named(event)) {
+            return Err(format!("the room {room:?} is reserved for the application"));
+        }
+        match self.wants("history") && requests_replay(event) {
+            true => Err("join cannot use after, because the application handles history".into()),
+            false => Ok(()),
+        }
     }
 
     /// Returns the first of `rooms` that is reserved for the backend.

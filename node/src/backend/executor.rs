@@ -22,7 +22,7 @@ use super::convert;
 use super::hub::Hub;
 use super::registry::Backend;
 use crate::api::messages::{self, Payload};
-use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket};
+use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket, replay_request};
 
 /// On whose behalf the operations run.
 #[derive(Debug)]
@@ -115,25 +115,27 @@ impl Executor {
         let backend = Arc::clone(&self.backend);
         let is_ordered = backend.channels.is_some() && matches!(self.origin, Origin::Server(_));
         if let Err(refusal) = self.check_order() {
-            return std::future::ready(convert::published(Err(refusal))).boxed();
+            return std::future::ready(convert::published(Err(refusal), None)).boxed();
         }
         // Clients see a socket's end as `unavailable`, but no retry of a backend can succeed.
         let if_gone = match is_ordered {
             true => Code::Invalid,
             false => Code::Unavailable,
         };
-        let result = logged.start_or_reject(if_gone).map(move |result| {
-            let code = result.as_ref().err().map(|refusal| refusal.code);
-            if is_ordered
-                && matches!(
-                    code,
-                    Some(Code::Unavailable | Code::Overloaded | Code::UnknownOutcome)
-                )
-            {
-                backend.awaits_retry.store(true, Ordering::Relaxed);
-            }
-            convert::published(result)
-        });
+        let result = logged
+            .start_or_reject(if_gone)
+            .map(move |(result, joined)| {
+                let code = result.as_ref().err().map(|refusal| refusal.code);
+                if is_ordered
+                    && matches!(
+                        code,
+                        Some(Code::Unavailable | Code::Overloaded | Code::UnknownOutcome)
+                    )
+                {
+                    backend.awaits_retry.store(true, Ordering::Relaxed);
+                }
+                convert::published(result, joined.map(|joined| joined.complete))
+            });
         result.boxed()
     }
 
@@ -178,7 +180,9 @@ impl Executor {
             )),
         };
         let logged = match what {
-            What::Join(join) => for_socket()?.join(messages::names(join.rooms)?),
+            What::Join(join) => for_socket()?
+                .join(messages::names(join.rooms)?)
+                .replaying(replay_request(join.after.as_deref())?),
             What::Leave(leave) => for_socket()?.leave(messages::names(leave.rooms)?),
             What::Disconnect(disconnect) => {
                 for_socket()?.disconnect(disconnect.close);
@@ -193,7 +197,9 @@ impl Executor {
             }
             What::SocketsJoin(join) => {
                 let sockets = self.at(join.namespace, join.target)?;
-                sockets.sockets_join(messages::names(join.rooms)?)
+                sockets
+                    .sockets_join(messages::names(join.rooms)?)
+                    .replaying(replay_request(join.after.as_deref())?)
             }
             What::SocketsLeave(leave) => {
                 let sockets = self.at(leave.namespace, leave.target)?;
@@ -214,8 +220,8 @@ impl Executor {
             }
             What::SetData(set) => self.set_data(set)?,
             What::Acknowledge(acknowledge) => {
-                let handled = messages::offset("offset", &acknowledge.offset)?;
-                for_socket()?.acknowledge(handled)
+                let handled = messages::resume_offset("offset", &acknowledge.offset)?;
+                for_socket()?.acknowledge_through(handled)
             }
         };
         Ok(Started::Logged(Box::new(logged)))

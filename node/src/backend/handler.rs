@@ -24,7 +24,6 @@ use super::hub::Hub;
 use super::registry::{Backend, Binding, NotServed};
 use crate::api::messages;
 use crate::config::Policy;
-use crate::pubsub::rooms_named;
 use crate::socketio::{
     Ack, CONNECTING, ChannelOptions, Code, ConnectRequest, Decision, Event, ExpiredSession, Io,
     Known, Refusal, Rejection, ServedBy, Socket, Unadmitted, has_numeric_name,
@@ -154,7 +153,7 @@ impl BackendHandler {
         let Some(tracked) = self.0.sockets.take(socket) else {
             return Routed::Handled;
         };
-        if socket.local.recoverable && socket.local.channel().is_some() {
+        if socket.local.resumable && socket.local.channel().is_some() {
             // The backend cannot exclude this socket from its next broadcast, because the session
             // may resume. The broadcast would wait for the socket's acknowledgement.
             socket.wait_until_away().await;
@@ -269,12 +268,10 @@ impl LockedSocket<'_> {
             } else if registered.leaves_presence(&event.name) {
                 Box::pin(hub.presence.answer_member(socket, event, ack)).await;
             } else if registered.builtin || falls_back_to_builtin {
-                let rooms = rooms_named(event);
-                let Some(room) = registered.reserved(&rooms) else {
-                    return Routed::ToBuiltin(ack);
-                };
-                let message = format!("the room {room:?} is reserved for the application");
-                reject(ack, &Refusal::new(Code::Forbidden, message));
+                match registered.check_builtin(event) {
+                    Ok(()) => return Routed::ToBuiltin(ack),
+                    Err(message) => reject(ack, &Refusal::new(Code::Forbidden, message)),
+                }
             } else {
                 let name = &event.name;
                 let message = format!("this namespace has no handler for the event {name:?}");

@@ -2,28 +2,50 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
 use super::authorizer::Authorizer;
 use super::reply::{Code, Refusal, error_ack, ok_offset, reply};
 use super::{Pubsub, checks, request, with};
-use crate::auth::policy::Grants;
-use crate::socketio::{Ack, AckTiming, Event, Operation, Socket};
+use crate::auth::policy::{Grants, Right, Rights};
+use crate::socketio::{Ack, AckTiming, Event, Joined, Operation, Socket, replay_request};
+
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+struct JoinOptions {
+    token: Option<Value>,
+    /// `null` is read as an empty text, so that the acknowledgement still has `complete`.
+    #[serde(deserialize_with = "null_as_empty")]
+    after: Option<String>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+struct LeaveOptions {}
+
+fn null_as_empty<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    Ok(Some(Option::deserialize(from)?.unwrap_or_default()))
+}
+
+/// Whether an event is a `join` that reads earlier events.
+pub(crate) fn requests_replay(event: &Event) -> bool {
+    event.name == "join" && request::options(event).is_ok_and(|it: JoinOptions| it.after.is_some())
+}
 
 impl Pubsub {
     pub(super) async fn join(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
         let grants = self.grants(socket);
-        let token = grants.as_ref().and_then(|_| room_token(event));
-        let operation = match authorize(grants.as_deref(), socket, event, token.as_ref()).await {
-            Ok(operation) => operation,
+        let (operation, has_token) = match authorize(grants.as_deref(), socket, event).await {
+            Ok(authorized) => authorized,
             Err(refusal) => return reply(ack, Err(refusal)),
         };
         let completed = in_order(operation, socket, ack);
         let (Some(authorizer), Some(grants)) = (&self.authorizer, grants) else {
             return;
         };
-        if token.is_some() {
+        if has_token {
             // The client's next request may need the grant.
             completed.await.ok();
         }
@@ -31,41 +53,67 @@ impl Pubsub {
         let is_current = self
             .grants(socket)
             .is_some_and(|now| Arc::ptr_eq(&now, &grants));
-        if token.is_some() || !is_current {
+        if has_token || !is_current {
             authorizer.sync_rooms(socket);
         }
     }
 }
 
 pub(super) fn leave(grants: Option<&Grants>, socket: &Socket, event: &Event, ack: Option<Ack>) {
-    let room = request::room(socket, event);
-    let room = room.and_then(|room| checks::check_leave(grants, &room).map(|()| room));
+    let room = request::room_name(event).and_then(|room| {
+        request::options::<LeaveOptions>(event)?;
+        request::check_not_private(socket, &room)?;
+        checks::check_leave(grants, &room).map(|()| room)
+    });
     with(room, ack, |room, ack| {
         drop(in_order(socket.leave(room), socket, ack))
     });
 }
 
-/// Returns the option `token`. Released clients may send any second argument.
-fn room_token(event: &Event) -> Option<Value> {
-    let mut options: Value = request::argument(event, 1, "the options").ok()??;
-    Some(options.get_mut("token")?.take()).filter(|token| !token.is_null())
-}
-
+/// Returns the operation for a join, and whether it has a room token.
 async fn authorize(
     grants: Option<&Grants>,
     socket: &Socket,
     event: &Event,
-    token: Option<&Value>,
-) -> Result<Operation, Refusal> {
-    let room = request::room(socket, event)?;
-    request::check_lengths(socket, [&room])?;
-    match token {
-        None => checks::check_join(grants, &room).map(|()| socket.join_by_right(room)),
-        Some(_) if !Authorizer::is_tracked(socket) => Err(Refusal::forbidden(
+) -> Result<(Operation, bool), Refusal> {
+    let rooms = request::room_list(event)?;
+    rooms
+        .iter()
+        .try_for_each(|room| request::check_not_private(socket, room))?;
+    request::check_lengths(socket, &rooms)?;
+    let JoinOptions { token, after } = request::options(event)?;
+    let (token, replay) = (grants.and(token), replay_request(after.as_deref())?);
+    let (operation, rights) = match &token {
+        Some(token) => Box::pin(with_room_token(socket, &rooms, token)).await?,
+        None => {
+            rooms
+                .iter()
+                .try_for_each(|room| checks::check_join(grants, room))?;
+            (socket.join_by_right(rooms.clone()), Rights::default())
+        }
+    };
+    if replay.is_some() && !rights.has(Right::History) {
+        for room in &rooms {
+            checks::check_read(grants, socket, room, Right::History)?;
+        }
+    }
+    Ok((operation.replaying(replay), token.is_some()))
+}
+
+async fn with_room_token(
+    socket: &Socket,
+    rooms: &[String],
+    token: &Value,
+) -> Result<(Operation, Rights), Refusal> {
+    match (rooms, token) {
+        _ if !Authorizer::is_tracked(socket) => Err(Refusal::forbidden(
             "room tokens cannot be used in a namespace that a backend serves",
         )),
-        Some(Value::String(token)) => Box::pin(socket.join_with_token(room, token)).await,
-        Some(_) => Err(Refusal::invalid("the room token is not a string")),
+        ([room], Value::String(token)) => socket.join_with_token(room.clone(), token).await,
+        ([_], _) => Err(Refusal::invalid("the room token is not a string")),
+        _ => Err(Refusal::invalid(
+            "a join with a room token must name exactly one room",
+        )),
     }
 }
 
@@ -80,25 +128,30 @@ pub(super) fn in_order(
 ) -> oneshot::Receiver<()> {
     let (completing, completed) = oneshot::channel();
     let socket = socket.downgrade();
-    operation.send_ack(ack, AckTiming::InOrder, move |result| {
+    operation.send_ack(ack, AckTiming::InOrder, move |result, joined| {
         drop(completing);
-        match result {
-            Ok((offset, _)) => ok_offset(&offset, false),
-            Err(refusal) => {
+        match (result, joined) {
+            (_, Some(Joined { offset, complete })) => {
+                format!(r#"[{{"ok":true,"offset":"{offset}","complete":{complete}}}]"#)
+            }
+            (Ok((offset, _)), None) => ok_offset(&offset, false),
+            (Err(refusal), None) => {
                 let socket = socket.upgrade().filter(|_| refusal.code == Code::Invalid);
-                error_ack(&socket.as_ref().and_then(room_limit).unwrap_or(refusal))
+                error_ack(&socket.as_ref().map(room_limit).unwrap_or(refusal))
             }
         }
     });
     completed
 }
 
-/// Returns the error for a socket that is in as many rooms as it may be.
-fn room_limit(socket: &Socket) -> Option<Refusal> {
+/// Explains why apply rejected a join. All other limits were checked before.
+fn room_limit(socket: &Socket) -> Refusal {
     let max = socket
         .group
         .with_state(|state| state.settings().rooms_per_socket_max);
-    let message = format!("this socket is already in {max} rooms (rooms_per_socket_max)");
     // The list includes the private room, which does not count.
-    (socket.rooms().len() > max as usize).then(|| Refusal::invalid(message))
+    let count = socket.rooms().len().saturating_sub(1);
+    Refusal::invalid(format!(
+        "this socket is already in {count} rooms (rooms_per_socket_max is {max})"
+    ))
 }

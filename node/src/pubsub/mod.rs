@@ -48,6 +48,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
+pub(crate) use join::requests_replay;
 pub(crate) use name::names;
 pub use presence::Presence;
 use reply::{Code, Refusal, error_ack, ok_offset, reply};
@@ -256,7 +257,7 @@ fn send(socket: &Socket, publish: Publish, ack: Option<Ack>) {
         .filter(|_| !is_planted("idempotency-key-ignored"));
     let broadcast = socket.publish(publish.target).key(key).by_client();
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
-        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result| match result {
+        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result, _| match result {
             Ok((offset, duplicate)) => ok_offset(&offset, duplicate),
             Err(refusal) => error_ack(&refusal),
         }),

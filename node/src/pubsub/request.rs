@@ -1,11 +1,12 @@
 //! Parses and validates the arguments of clients' events.
 
 use bytes::Bytes;
-use roomcast_proto::offset::Offset;
+use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::{args, plain};
 use roomcast_state::{KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::name::Name;
 use super::reply::{Code, Refusal};
@@ -35,16 +36,45 @@ pub(crate) fn required<T: DeserializeOwned>(
     argument(event, index, what)?.ok_or_else(|| Refusal::invalid(format!("{what} is missing")))
 }
 
-/// Reads the room of a `join` or `leave`. Rejects the private rooms of sockets.
-pub(crate) fn room(socket: &Socket, event: &Event) -> Result<String, Refusal> {
-    let room = room_name(event)?;
-    if socket.is_private_room(&room) {
-        return Err(Refusal::new(
+/// Reads the options of a `join` or `leave`. Released clients may send any value there, so a value
+/// that is not an object is ignored, unless it is an offset.
+pub(super) fn options<T: DeserializeOwned + Default>(event: &Event) -> Result<T, Refusal> {
+    match argument(event, 1, "the options") {
+        Ok(Some(Value::Object(_))) => required(event, 1, "the options"),
+        Ok(Some(Value::String(text))) if parse_offset(&text).is_ok() => Err(Refusal::invalid(
+            "the options must be an object, such as { after: offset }",
+        )),
+        _ => Ok(T::default()),
+    }
+}
+
+/// Reads the first argument as one room or as a list of rooms.
+pub(super) fn room_list(event: &Event) -> Result<Vec<String>, Refusal> {
+    if !event
+        .args
+        .first()
+        .is_some_and(|first| first.trim_ascii_start().starts_with(b"["))
+    {
+        return Ok(vec![room_name(event)?]);
+    }
+    let rooms: Vec<Name> = required(event, 0, "the rooms")?;
+    let rooms: Vec<String> = rooms.into_iter().map(String::from).collect();
+    if !(1..=TARGETS_MAX).contains(&rooms.len()) || rooms.iter().any(String::is_empty) {
+        let message = format!("the rooms must be 1 to {TARGETS_MAX} names that are not empty");
+        return Err(Refusal::invalid(message));
+    }
+    Ok(rooms)
+}
+
+/// Rejects the private room of a socket, which no client can join or leave.
+pub(super) fn check_not_private(socket: &Socket, room: &str) -> Result<(), Refusal> {
+    match socket.is_private_room(room) {
+        true => Err(Refusal::new(
             Code::Forbidden,
             "this room belongs to a socket",
-        ));
+        )),
+        false => Ok(()),
     }
-    Ok(room)
 }
 
 /// Reads the first argument as a room name.
@@ -61,7 +91,7 @@ pub(crate) fn rooms_named(event: &Event) -> Vec<String> {
     let rooms = match argument(event, 0, "the rooms") {
         Ok(Some(WireTarget::Room(room))) => vec![room],
         Ok(Some(WireTarget::Rooms(of))) => of.rooms,
-        Ok(None) | Err(_) => Vec::new(),
+        Ok(None) | Err(_) => return room_list(event).unwrap_or_default(),
     };
     rooms.into_iter().map(String::from).collect()
 }
@@ -84,6 +114,7 @@ pub(super) fn check_lengths<'a>(
 
 pub(crate) fn parse_offset(text: &str) -> Result<Offset, Refusal> {
     text.parse()
+        .map(ResumeOffset::event)
         .map_err(|error| Refusal::invalid(format!("the offset {text:?}: {error}")))
 }
 

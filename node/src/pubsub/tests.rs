@@ -2,7 +2,9 @@
 
 mod authorizer;
 mod client;
+mod join_replay;
 mod meta;
+mod notices;
 mod policy_model;
 mod policy_search;
 mod tokens;
@@ -27,6 +29,29 @@ const REFUSALS: &[(&str, &str, &str)] = &[
     (r#"["join",null]"#, "invalid", "the room is missing"),
     (r#"["join",true]"#, "invalid", "a string or a number"),
     (r#"["join",""]"#, "invalid", "empty"),
+    (r#"["join",[]]"#, "invalid", "1 to 1000 names"),
+    (r#"["join",["a",""]]"#, "invalid", "not empty"),
+    (
+        r#"["join","a",{"since":1}]"#,
+        "invalid",
+        "unknown field `since`",
+    ),
+    (
+        r#"["join","a",{"after":7}]"#,
+        "invalid",
+        "expected a string",
+    ),
+    (
+        r#"["join","a",{"after":"x"}]"#,
+        "invalid",
+        "not a valid offset",
+    ),
+    (r#"["join","a","z.1.0"]"#, "invalid", "{ after: offset }"),
+    (
+        r#"["leave","a",{"after":""}]"#,
+        "invalid",
+        "unknown field `after`",
+    ),
     (r#"["leave"]"#, "invalid", "the room is missing"),
     (r#"["publish"]"#, "invalid", "the target is missing"),
     (

@@ -258,7 +258,13 @@ impl Broadcast {
     /// than 100,000 memberships would change.
     pub fn sockets_join(self, rooms: impl Rooms) -> Operation {
         let rooms = rooms.into_names();
-        self.select(|sockets| Kind::SocketsJoin(SocketsJoin { sockets, rooms }))
+        self.select(|sockets| {
+            Kind::SocketsJoin(SocketsJoin {
+                sockets,
+                rooms,
+                replay: None,
+            })
+        })
     }
 
     /// Makes the selected sockets leave rooms.

@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep};
 use super::ack::Ack;
 use super::connect::{Connecting, connection_full};
 use super::connect_queue::ConnectQueue;
+use super::cursor::AckAllowance;
 use super::gate::Gate;
 use super::handler::{Event, Rejection, SharedHandler};
 use super::namespaces::Namespaces;
@@ -181,6 +182,7 @@ pub(super) struct Client {
     connects_in_progress: Arc<Semaphore>,
     /// This connection's token bucket for [`Clients::connects`].
     connects: Bucket,
+    acks: AckAllowance,
     /// Whether the client has left a namespace, or may have done so on another node.
     pub(super) has_left: bool,
 }
@@ -215,6 +217,10 @@ impl Handler for Client {
                 Err(violation())
             }
         }
+    }
+
+    fn take_exemption(&mut self) -> bool {
+        std::mem::take(&mut self.acks.is_exempt)
     }
 
     async fn on_arrived(&mut self, message_count: u64) -> Result<(), CloseReason> {
@@ -258,6 +264,7 @@ impl Client {
             slots: Arc::default(),
             connects_in_progress: Arc::new(Semaphore::new(limits::NAMESPACES_PER_SESSION_MAX)),
             connects: Bucket::default(),
+            acks: AckAllowance::default(),
             has_left: false,
         }
     }
@@ -289,6 +296,8 @@ impl Client {
                     args,
                     attachments,
                 };
+                self.acks
+                    .examine(&event, id.is_some(), || self.session.pushed_count());
                 slot.dispatch(Incoming::Event {
                     event,
                     ack: id,
@@ -435,12 +444,8 @@ impl Client {
 /// reconnected, as React's strict mode does. If the first connect is still in progress, its
 /// response serves both.
 fn repeat_connect_response(slot: &Slot) {
-    if let Some(Socket { local, .. }) = slot.socket() {
-        let pid = local.recoverable.then(|| local.pid.reveal());
-        let messages = local
-            .parser
-            .connect(&local.namespace, &local.id_text, pid.as_deref(), None);
-        local.send_now(&Frames::of(messages));
+    if let Some(Socket { local, group, .. }) = slot.socket() {
+        local.send_now(&local.connect_frames(None, false, group.epoch()));
     }
 }
 

@@ -17,7 +17,7 @@ use roomcast_base::edge::is_planted;
 use roomcast_base::metrics;
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_core::limits;
-use roomcast_engine::{ClientKind, CloseReason, Frames, Handshake, SessionHandle};
+use roomcast_engine::{CloseReason, Frames, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::engineio::Messages;
@@ -69,7 +69,12 @@ pub(super) struct ConnectParams {
     pub(super) data_from_token: bool,
     /// Set if the client receives event metadata.
     pub(super) meta: Option<SenderRooms>,
+    /// Whether events carry offsets.
     pub(super) recoverable: bool,
+    /// Whether the session outlives its transport.
+    pub(super) resumable: bool,
+    /// Whether CONNECT has a marker in place of a `pid`.
+    pub(super) has_marker: bool,
     pub(super) subscriber: Option<Subscriber>,
     pub(super) manual: bool,
     /// The rooms that a new session starts in.
@@ -99,6 +104,7 @@ impl ConnectParams {
             identity,
             data: data.map_or_else(Bytes::new, |data| data.to_string().into()),
             recoverable,
+            resumable: recoverable,
             subscriber,
             manual,
             rooms: decision.rooms,
@@ -118,6 +124,15 @@ impl ConnectParams {
             (self.data, self.data_from_token) = (data_claim(&token.claims()), true);
         }
         self
+    }
+
+    fn opening(&self, resume_rejection: Option<ResumeRefusal>) -> Opening {
+        Opening::Connect {
+            resume_rejection,
+            is_gated: self.channel.is_some(),
+            is_subscriber: self.subscriber_name().is_some(),
+            has_marker: self.has_marker,
+        }
     }
 
     /// Returns the rooms that a new session with this ID starts in.
@@ -226,7 +241,12 @@ impl Connecting {
             return self.reject_unadmitted(&rejection, decision.admission.identity);
         }
         let served_by = decision.served_by.take();
+        let is_offered = payload
+            .preference
+            .is_granted(decision.admission.recovery, true);
         let params = ConnectParams {
+            resumable: recoverable || is_offered && payload.meta,
+            has_marker: !recoverable && is_offered && self.is_browser(),
             meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
             seen_index,
             seen_session,
@@ -306,16 +326,18 @@ impl Connecting {
         self.adapter.group_of(&self.namespace).with_state(at)
     }
 
-    /// Whether the client gets a `pid` and offsets. The application's setting and the client's
-    /// preference decide. Otherwise the detected client library does.
+    /// Flutter Web reconnects with the handshake of the JavaScript client, which gets offsets. Its
+    /// library sends back the `pid` of CONNECT, so a marker there identifies it.
+    fn is_browser(&self) -> bool {
+        let agent = self.handshake.header("user-agent");
+        agent.is_some_and(|agent| agent.starts_with("Mozilla/"))
+    }
+
+    /// Whether the client gets offsets. The application's setting and the client's preference
+    /// decide. Otherwise a returning client gets what it had, and the library decides for a new one.
     fn is_recoverable(&self, payload: &ConnectPayload, recovery: Recovery) -> bool {
-        let is_detected = self.session.client() != ClientKind::Unjudged;
-        if payload.is_dart && is_detected && !self.session.client().takes_codes() {
-            self.session.set_client(ClientKind::Dart);
-        }
-        let has_pid = payload.previous.as_ref().is_some_and(|of| of.pid.is_some());
         let client = self.session.client();
-        let uses_offsets = client.uses_offsets() || has_pid && client != ClientKind::Dart;
+        let uses_offsets = payload.had_offsets.unwrap_or(client.uses_offsets());
         let granted = payload.preference.is_granted(recovery, uses_offsets);
         let (sid, client) = (self.session.sid(), client.label());
         tracing::debug!(?sid, client, wish = ?payload.preference, ?recovery, granted, "recovery");
@@ -425,7 +447,7 @@ impl Connecting {
         if self.session.is_closed() {
             return Err(Failure::Unavailable.into());
         }
-        if let Some(previous) = previous.filter(|_| params.recoverable) {
+        if let Some(previous) = previous.filter(|_| params.resumable) {
             let generation = self.seen_generation(params);
             let _resuming = self.connect_queue.resuming();
             match self.resume(params, &previous, generation, deadline).await? {
@@ -474,6 +496,8 @@ impl Connecting {
             namespace: self.namespace.to_string(),
             identity: params.identity.clone(),
             offset,
+            replayed: previous.replayed,
+            is_event_offset: !params.recoverable,
             moved: false,
             generation: seen_generation,
             seen_index: params.seen_index,
@@ -488,10 +512,7 @@ impl Connecting {
                 .unwrap_or_default(),
             token: params.token.clone(),
         };
-        let opening = Opening::Connect {
-            resume_rejection: None,
-            is_gated: params.channel.is_some(),
-        };
+        let opening = params.opening(None);
         let attach = |reply| self.attach_request(params, pid, None, opening.clone(), reply);
         match self
             .submit_until(deadline, &Kind::Resume(resume), attach)
@@ -525,7 +546,7 @@ impl Connecting {
             identity: params.identity.clone(),
             data: params.data.clone(),
             data_from_token: params.data_from_token,
-            recoverable: params.recoverable,
+            recoverable: params.resumable,
             rooms: params.first_rooms(id),
             subscriber: params.subscriber.as_ref().map(|of| of.name.clone()),
             manual: params.manual,
@@ -535,10 +556,7 @@ impl Connecting {
             seen_generation: seen_generation.unwrap_or_default(),
         };
         let kind = Kind::Connect(connect);
-        let opening = Opening::Connect {
-            resume_rejection: rejection,
-            is_gated: params.channel.is_some(),
-        };
+        let opening = params.opening(rejection);
         let attach = |reply| self.attach_request(params, pid, Some(id), opening.clone(), reply);
         match self.submit_until(deadline, &kind, attach).await {
             (Attached::Socket { socket, recovered }, group) => Ok((socket, group, recovered)),
@@ -623,6 +641,7 @@ impl Connecting {
             namespace: Arc::clone(&self.namespace),
             identity: params.identity.as_deref().map(Arc::from),
             recoverable: params.recoverable,
+            resumable: params.resumable,
             meta: params.meta.clone(),
             pid,
             id,

@@ -7,11 +7,12 @@ use roomcast_core::ids::Pid;
 use roomcast_core::limits;
 use roomcast_engine::Handshake;
 use roomcast_proto::command::{self, resume};
-use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
 use serde_json::{Map, Value};
 
 use super::handler::Recovery;
+use super::join_replay::to_command;
+use crate::adapter::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};
 
 /// The value of `auth.ack` with which only the `ack` event advances the cursor.
 const MANUAL: &str = "manual";
@@ -33,8 +34,8 @@ pub(super) struct ConnectPayload {
     pub(super) manual: bool,
     /// Whether the client asks for event metadata.
     pub(super) meta: bool,
-    /// Whether the payload has a `pid` and `"offset":null`, which only the Dart client sends.
-    pub(super) is_dart: bool,
+    /// Whether the client's previous connection had offsets, if its `pid` shows that.
+    pub(super) had_offsets: Option<bool>,
 }
 
 /// A durable subscriber, as named by its client.
@@ -52,6 +53,8 @@ pub(super) struct PreviousSession {
     /// `None` if the client sent no valid `pid`.
     pub(super) pid: Option<Pid>,
     pub(super) offset: Option<resume::Offset>,
+    /// The event within the replay of the join at `offset`.
+    pub(super) replayed: Option<command::Position>,
 }
 
 /// A client's recovery preference, from `auth.recovery` or the handshake's query.
@@ -94,28 +97,22 @@ impl ConnectPayload {
     pub(super) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
         let parsed = auth.and_then(|auth| plain::read::<Map<String, Value>>(&auth).ok());
         let mut auth = parsed.unwrap_or_default();
-        // Without a `pid`, a null `offset` comes from the application and does not indicate Dart.
-        let has_pid = auth.get("pid").is_some_and(Value::is_string);
-        let is_dart = has_pid && auth.get("offset") == Some(&Value::Null);
-        let offset = match auth.remove("offset") {
-            None | Some(Value::Null) => None,
-            Some(value) => Some(read_offset(&value)),
-        };
+        let (offset, replayed) = read_offset(auth.remove("offset").unwrap_or_default());
+        let presented = auth.remove("pid").unwrap_or_default();
+        let text = presented.as_str().unwrap_or_default();
+        let plain = text.strip_prefix(PLAIN_PID_PREFIX);
+        let pid = Pid::parse(plain.unwrap_or(text));
+        let had_offsets = plain.map(|_| false).or(pid.map(|_| true));
         let subscriber = read_subscriber(&auth);
         let is_subscriber = matches!(&subscriber, Ok(Some(subscriber)) if !subscriber.end);
         let ends = matches!(&subscriber, Ok(Some(subscriber)) if subscriber.end);
-        let previous = match auth.remove("pid") {
-            _ if ends => None,
-            // A durable subscriber can resume by name alone.
-            None | Some(Value::Null) if is_subscriber => {
-                Some(PreviousSession { pid: None, offset })
-            }
-            None | Some(Value::Null) => None,
-            Some(pid) => Some(PreviousSession {
-                pid: pid.as_str().and_then(Pid::parse),
-                offset,
-            }),
-        };
+        let names_session = !presented.is_null() && !text.starts_with(MARKER_PID_PREFIX);
+        // A durable subscriber can resume by name alone.
+        let previous = (is_subscriber || names_session && !ends).then_some(PreviousSession {
+            pid,
+            offset,
+            replayed,
+        });
         let manual = auth.get("ack").is_some_and(|ack| ack == MANUAL);
         let preference = match RecoveryPreference::read(&auth, handshake) {
             RecoveryPreference::Unsaid if is_subscriber || ends => RecoveryPreference::Asked,
@@ -129,7 +126,7 @@ impl ConnectPayload {
             preference,
             subscriber,
             manual,
-            is_dart,
+            had_offsets,
         }
     }
 }
@@ -161,15 +158,15 @@ fn read_subscriber(auth: &Map<String, Value>) -> Result<Option<Subscriber>, Stri
     Ok(Some(Subscriber { name, end }))
 }
 
-fn read_offset(value: &Value) -> resume::Offset {
-    let known = value.as_str().and_then(|text| text.parse::<Offset>().ok());
-    match known {
-        Some(offset) => resume::Offset::Known(command::Offset {
-            epoch: offset.epoch,
-            index: offset.index,
-            op: offset.op,
-        }),
-        None => resume::Offset::Unreadable(true),
+fn read_offset(value: Value) -> (Option<resume::Offset>, Option<command::Position>) {
+    match value
+        .as_str()
+        .and_then(|text| text.parse().ok())
+        .map(to_command)
+    {
+        Some((offset, replayed)) => (Some(resume::Offset::Known(offset)), replayed),
+        None if value.is_null() => (None, None),
+        None => (Some(resume::Offset::Unreadable(true)), None),
     }
 }
 
@@ -226,7 +223,11 @@ mod tests {
             (r#"{"offset":"z.10.1"}"#.into(), None),
             ("{}".into(), None),
         ] {
-            let expected = expected.map(|(pid, offset)| PreviousSession { pid, offset });
+            let expected = expected.map(|(pid, offset)| PreviousSession {
+                pid,
+                offset,
+                replayed: None,
+            });
             assert_eq!(previous(&auth), expected, "{auth}");
         }
     }
@@ -273,10 +274,17 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_that_is_null_is_darts() {
-        assert!(read(r#"{"pid":"p","offset":null}"#, &[]).is_dart);
-        assert!(!read(r#"{"pid":"p"}"#, &[]).is_dart);
-        assert!(!read(r#"{"offset":null}"#, &[]).is_dart);
-        assert!(!read(r#"{"pid":"p","offset":"z.1.0"}"#, &[]).is_dart);
+    fn a_pid_shows_whether_its_client_had_offsets() {
+        let pid = Pid([1; 16]);
+        for (prefix, had_offsets, session) in [
+            ("", Some(true), Some(Some(pid))),
+            ("~", Some(false), Some(Some(pid))),
+            ("~~", Some(false), None),
+            ("other", None, Some(None)),
+        ] {
+            let payload = read(&format!(r#"{{"pid":"{prefix}{}"}}"#, pid.reveal()), &[]);
+            assert_eq!(payload.had_offsets, had_offsets, "{prefix}");
+            assert_eq!(payload.previous.map(|of| of.pid), session, "{prefix}");
+        }
     }
 }

@@ -18,6 +18,7 @@
 //! - `extensions`: per-connection and application state.
 //! - `query`: reads sockets, rooms and members.
 //! - `history`: reads a room's events in pages.
+//! - `join_replay`: joins with a starting point.
 //! - `follow`: streams events and lifecycle records.
 //! - `roster`: room snapshots for presence.
 //! - `revocation`: makes, lists and lifts revocations across the cluster.
@@ -53,6 +54,7 @@ mod extensions;
 mod follow;
 mod history;
 mod io;
+mod join_replay;
 mod operation;
 mod query;
 mod refusal;
@@ -102,6 +104,8 @@ pub(crate) use handler::{CONNECTING, ChannelOptions, ServedBy};
 pub(crate) use history::{HistoryEntries, HistoryQuery};
 pub use history::{HistoryFrom, HistoryPage};
 pub use io::Io;
+pub use join_replay::Joined;
+pub(crate) use join_replay::replay_request;
 pub(crate) use move_notice::MoveNotice;
 pub use namespace::{
     Call, Connect, ConnectHandler, ConnectNext, DisconnectHandler, EventHandler, EventNext,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 use prost::Message as _;
-use roomcast_core::ids::Pid;
+use roomcast_core::ids::{Pid, Position};
 use roomcast_core::limits;
 use roomcast_engine::moving::{Adopted, Departed, Left};
 use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
@@ -204,6 +204,10 @@ impl Connecting {
                 index: moved.index,
                 op: moved.op,
             })),
+            replayed: (moved.replayed_index != 0).then_some(command::Position {
+                index: moved.replayed_index,
+                op: moved.replayed_op,
+            }),
             moved: true,
             generation: moved.generation,
             ..Resume::default()
@@ -211,6 +215,7 @@ impl Connecting {
         let params = ConnectParams {
             identity: moved.identity,
             recoverable: moved.recoverable,
+            resumable: moved.recoverable || moved.resumable,
             meta: moved.meta,
             ..ConnectParams::default()
         };
@@ -236,15 +241,21 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
     let local = &socket.local;
     let served_by: Option<ServedBy> = socket.connection.extensions.get();
     let served_by = served_by.filter(|by| by.admitted.is_none());
+    let point = local.within_replay();
+    let (sent, replayed) =
+        point.map_or((frozen.delivered, Position::ZERO), |it| (it.join, it.event));
     MovedSocket {
         namespace: local.namespace.to_string(),
         pid: local.pid.0.to_vec().into(),
         identity: local.identity.as_deref().map(str::to_owned),
         recoverable: local.recoverable,
+        resumable: local.resumable,
         generation: local.generation,
         epoch: socket.group.epoch(),
-        index: frozen.delivered.index,
-        op: frozen.delivered.op,
+        index: sent.index,
+        op: sent.op,
+        replayed_index: replayed.index,
+        replayed_op: replayed.op,
         asked: frozen
             .pending_acks
             .iter()

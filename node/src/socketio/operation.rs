@@ -9,12 +9,15 @@ use futures_util::future::BoxFuture;
 use roomcast_base::traces::{self, Attribute};
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
+use roomcast_engine::CloseReason;
+use roomcast_proto::command::ReplayRequest;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use tokio::sync::oneshot;
 
 use super::ack::Ack;
 use super::event_context;
+use super::join_replay::Joined;
 use super::refusal::{Code, Refusal};
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
 
@@ -95,16 +98,26 @@ impl Operation {
         }
     }
 
+    /// Makes a join replay earlier events.
+    pub(crate) fn replaying(mut self, request: Option<ReplayRequest>) -> Self {
+        match &mut self.kind {
+            Ok(Kind::Join(join)) => join.replay = request,
+            Ok(Kind::SocketsJoin(join)) => join.replay = request,
+            _ => {}
+        }
+        self
+    }
+
     /// Submits the operation, and acknowledges with the JSON array that `answer` makes of the
     /// result.
     pub(crate) fn send_ack(
         self,
         ack: Option<Ack>,
         timing: AckTiming,
-        render: impl FnOnce(Result<(Offset, bool), Refusal>) -> String + Send + 'static,
+        render: impl FnOnce(Result<(Offset, bool), Refusal>, Option<Joined>) -> String + Send + 'static,
     ) {
         let (group, context) = (Arc::clone(&self.group), event_context::current());
-        self.issue(move |result| {
+        self.issue(move |result, joined| {
             let Some(ack) = ack else {
                 if let Err(error) = result {
                     event_context::run_with(context, || Refusal::from(error).count());
@@ -115,9 +128,9 @@ impl Operation {
                 .ok()
                 .map(|(offset, _)| Position::new(offset.index, offset.op));
             let args = match result {
-                Ok(applied) => render(Ok(applied)),
+                Ok(applied) => render(Ok(applied), joined),
                 Err(error) => {
-                    event_context::run_with(context, || render(Err(refusal(&group, error))))
+                    event_context::run_with(context, || render(Err(refusal(&group, error)), None))
                 }
             };
             match (timing, position) {
@@ -129,17 +142,20 @@ impl Operation {
 
     /// Submits the operation immediately, and returns a future for its result.
     pub(crate) fn start(self) -> BoxFuture<'static, OperationResult> {
+        self.start_detailed().map(|(result, _)| result).boxed()
+    }
+
+    /// Like `start`, with the result of a join that has a starting point.
+    pub(crate) fn start_detailed(
+        self,
+    ) -> impl Future<Output = (OperationResult, Option<Joined>)> + use<> {
         let (sender, receiver) = oneshot::channel();
-        self.issue(move |result| {
-            if sender.send(result).is_err() {
+        self.issue(move |result, joined| {
+            if sender.send((result, joined)).is_err() {
                 tracing::trace!("the operation's result is no longer awaited");
             }
         });
-        async move {
-            let result = receiver.await;
-            result.unwrap_or(Err(OperationError::UnknownOutcome))
-        }
-        .boxed()
+        receiver.map(|result| result.unwrap_or((Err(OperationError::UnknownOutcome), None)))
     }
 
     /// Like `start`, but converts a failure to the error that a backend gets. `if_gone` is the code
@@ -147,24 +163,25 @@ impl Operation {
     pub(crate) fn start_or_reject(
         self,
         if_gone: Code,
-    ) -> BoxFuture<'static, Result<(Offset, bool), Refusal>> {
+    ) -> impl Future<Output = (Result<(Offset, bool), Refusal>, Option<Joined>)> + use<> {
         let group = Arc::clone(&self.group);
         let convert = move |error| match error {
             OperationError::Gone => Refusal::new(if_gone, error.to_string()),
             _ => refusal(&group, error),
         };
-        self.start().map(|result| result.map_err(convert)).boxed()
+        self.start_detailed()
+            .map(|(result, joined)| (result.map_err(convert), joined))
     }
 
     /// Submits the operation without waiting for it. Errors are discarded.
     pub fn forget(self) {
-        self.issue(|_| {});
+        self.issue(|_, _| {});
     }
 
-    fn issue(self, then: impl FnOnce(OperationResult) + Send + 'static) {
+    fn issue(self, then: impl FnOnce(OperationResult, Option<Joined>) + Send + 'static) {
         let kind = match self.kind {
             Ok(kind) => kind,
-            Err(error) => return then(Err(error)),
+            Err(error) => return then(Err(error), None),
         };
         let socket = self.socket;
         if let Some(socket) = &socket {
@@ -176,10 +193,20 @@ impl Operation {
             self.group.operation_shares().charge(*user, units)
         });
         let traced = Traced::begin(&kind);
-        let call = Completion::Call(Box::new(move |outcome| {
+        let resumes = matches!(&kind, Kind::Join(join) if join.replay.is_some() && !join.by_server);
+        let call = Completion::Call(Box::new(move |outcome, join| {
             drop(charge);
+            // A client's join with a starting point fails like a connect. If it were applied after
+            // its error, the client would get the replay without learning of a gap.
+            if let (true, Outcome::Failed(failure), Some(socket)) = (resumes, &outcome, &socket) {
+                socket.session.close(match failure {
+                    Failure::Overloaded => CloseReason::Overloaded,
+                    _ => CloseReason::NoQuorum,
+                });
+            }
             let result = result_of(outcome);
-            then(result);
+            let joined = join.and_then(|join| Some(Joined::new(result.ok()?.0.epoch, join)));
+            then(result, joined);
             if let (Some(traced), Ok((offset, is_repeated))) = (traced, result) {
                 traced.end(offset, is_repeated, socket.as_deref());
             }

@@ -16,12 +16,13 @@ use crate::adapter::socket_ref;
 use crate::auth::policy::Rights;
 
 impl Socket {
-    /// Verifies a room token. The returned operation joins the room and stores the grant.
+    /// Verifies a room token. Returns the operation that joins the room and stores the grant, and
+    /// the token's rights.
     pub(crate) async fn join_with_token(
         &self,
         room: String,
         token: &str,
-    ) -> Result<Operation, Refusal> {
+    ) -> Result<(Operation, Rights), Refusal> {
         let Some(login) = &self.connection.session_token else {
             return Err(Refusal::forbidden("a guest cannot use a room token"));
         };
@@ -40,12 +41,15 @@ impl Socket {
         if let Some(access) = &self.local.meta {
             access.expect_room_grants();
         }
-        Ok(self.operation(Kind::Join(Join {
+        let rights = Rights::parse_known(&grant.permissions);
+        let join = Join {
             socket: Some(socket_ref(&self.local)),
             rooms: vec![room],
             by_server: false,
             grant: Some(grant),
-        })))
+            replay: None,
+        };
+        Ok((self.operation(Kind::Join(join)), rights))
     }
 
     /// Returns the rights that a room token currently gives the client in a room.

@@ -9,7 +9,7 @@ use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Handshake};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Acknowledge, Join, Leave};
-use roomcast_proto::offset::Offset;
+use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::plain;
 use roomcast_state::MembersPage;
 use serde::Serialize;
@@ -22,6 +22,7 @@ use super::extensions::{self, ConnectionState, Extensions};
 use super::handler::Event;
 use super::history::{HistoryFrom, HistoryPage};
 use super::io::{Io, set_data};
+use super::join_replay::to_command;
 use super::operation::{Operation, OperationError};
 use super::slot::Slot;
 use super::target::{Origin, Rooms, Target};
@@ -245,7 +246,7 @@ impl Socket {
             socket: Some(socket_ref(&self.local)),
             rooms,
             by_server: joiner == Joiner::Server,
-            grant: None,
+            ..Join::default()
         };
         self.operation(Kind::Join(join))
     }
@@ -261,15 +262,16 @@ impl Socket {
 
     /// Records that the client has processed all events up to `offset`.
     pub fn acknowledge(&self, offset: Offset) -> Operation {
-        let offset = roomcast_proto::command::Offset {
-            epoch: offset.epoch,
-            index: offset.index,
-            op: offset.op,
-        };
+        self.acknowledge_through(offset.into())
+    }
+
+    pub(crate) fn acknowledge_through(&self, handled: ResumeOffset) -> Operation {
+        let (offset, replayed) = to_command(handled);
         let socket = Some(socket_ref(&self.local));
         self.operation(Kind::Acknowledge(Acknowledge {
             socket,
             offset: Some(offset),
+            replayed,
         }))
     }
 

@@ -197,7 +197,7 @@ impl Wire {
         self.0.send(Message::binary(bytes)).await.unwrap();
     }
 
-    async fn message(&mut self) -> Message {
+    pub(crate) async fn message(&mut self) -> Message {
         let next = timeout(LIMIT, self.0.next()).await.expect("nothing comes");
         next.expect("the connection ended").unwrap()
     }

@@ -1,7 +1,8 @@
 //! Closes a connection when its token expires or is revoked, and handles the `token` event.
 //!
 //! After the transport closes, a Socket.IO client reconnects with a fresh token. A client can avoid
-//! the reconnect by sending a fresh token in the `token` event first.
+//! the reconnect by sending a fresh token in the `token` event first. The event
+//! `roomcast:token_expiring` asks for one.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -31,12 +32,19 @@ const TOKEN: &str = "token";
 /// The interval for checking that a socket still exists and its token has not been revoked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
+/// How long before its token's deadline a client is warned, at most.
+const WARNING_LEAD: Duration = Duration::from_secs(30);
+
+/// The interval for noticing a fresh token after a warning.
+const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Closes the transport when the token of the socket in `slot` expires or is revoked.
 pub(super) async fn enforce_expiry(
     token: Arc<SessionToken>,
     session: SessionHandle,
     slot: Weak<Slot>,
 ) {
+    let mut warned_of = Weak::new();
     // A fresh token may move the deadline at any time. Its revocation is checked here, because
     // below feature level 6 the log knows only the token that the session connected with.
     while let Some(end) = token.deadline() {
@@ -45,10 +53,23 @@ pub(super) async fn enforce_expiry(
             metrics::tokens_expired().increment(1);
             return session.close(CloseReason::TokenExpired);
         }
+        // A short-lived token gets half of its time, so that renewals do not follow without pause.
+        let warning = end - WARNING_LEAD.min((end - now + token.age()) / 2);
+        let mut next = warning.min(now + CHECK_INTERVAL);
+        if warning <= now {
+            next = end.min(now + RENEWAL_CHECK_INTERVAL);
+            let current = Arc::downgrade(&token.token());
+            if !current.ptr_eq(&warned_of)
+                && let Some(socket) = slot.upgrade().and_then(|slot| slot.socket())
+            {
+                socket.warn_of_expiry(end - now);
+                warned_of = current;
+            }
+        }
         tokio::select! {
             biased;
             _ = session.closed() => return,
-            () = tokio::time::sleep_until(end.min(now + CHECK_INTERVAL)) => {}
+            () = tokio::time::sleep_until(next) => {}
         }
         let Some(slot) = slot.upgrade().filter(|slot| !slot.is_over()) else {
             return;
@@ -62,6 +83,15 @@ pub(super) async fn enforce_expiry(
 }
 
 impl Socket {
+    /// Asks for a fresh token, unless the client's library reconnects and resumes by itself.
+    fn warn_of_expiry(&self, left: Duration) {
+        let local = &self.local;
+        if local.meta.is_some() || !(local.recoverable && local.session.client().uses_offsets()) {
+            let warning = json!({ "expires_in_ms": left.as_millis() });
+            local.notify("roomcast:token_expiring", &warning, self.group.epoch());
+        }
+    }
+
     /// Whether an event carries a fresh token. The name `token` is reserved on sockets that have
     /// one.
     pub(super) fn is_renewed_by(&self, event: &Event) -> bool {

@@ -210,6 +210,7 @@ fn a_pinned_event_is_released() {
                 index,
                 op,
             }),
+            replayed: None,
         })
     };
     // Subscriber 0 keeps the whole backlog, and each other subscriber keeps one event.

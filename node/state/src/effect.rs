@@ -1,5 +1,6 @@
 //! The effects of applying an entry, which this node's fan-out reads in order.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -114,6 +115,41 @@ pub enum Effect {
     },
     /// The group was bootstrapped and has its epoch.
     Founded { epoch: u64, group: GroupId },
+}
+
+/// Details of an entry's effects, by position. They travel beside the effects, because the released
+/// [`Effect`] can gain neither fields nor variants.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EffectDetails {
+    /// The joins that asked for a replay.
+    pub joins: BTreeMap<Position, JoinOutcome>,
+    /// The [`Effect::Fenced`] by which a newer client took a durable subscriber from a connection.
+    pub takeovers: BTreeSet<Position>,
+}
+
+/// The outcome of a join that asked for a replay.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JoinOutcome {
+    /// The events after this position follow. Without a replay, it is the position of the join.
+    pub start: Position,
+    /// Whether all requested events were retained.
+    pub complete: bool,
+    /// The sessions that the join selected.
+    pub sockets: Vec<JoinedSocket>,
+}
+
+/// What a join with a starting point means for one session.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JoinedSocket {
+    pub socket: SocketId,
+    pub owner: Incarnation,
+    /// Whether there are events to replay.
+    pub replays: bool,
+    /// The incomplete rooms, if the client gets no acknowledgement because the server made the join.
+    pub gaps: Vec<Arc<str>>,
 }
 
 /// A session that ended while it was away.

@@ -9,8 +9,11 @@ use roomcast_core::ids::{Pid, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
-use crate::group::{FORMAT_OF_UNTRUSTED_USERS, GroupIdentity, SnapshotError};
+use crate::group::{
+    FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS, GroupIdentity, SnapshotError,
+};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
+use crate::join_replays::JoinReplays;
 use crate::namespace::EventMeta;
 use crate::overrides::{RetentionOverride, RetentionOverrides};
 use crate::producer::{AppliedBatch, Gateway, Producer};
@@ -424,6 +427,7 @@ pub(super) fn write_session(
         grants,
         open,
         closed,
+        replays,
         lost_through,
     } = session;
     out.raw(&id.0);
@@ -459,6 +463,9 @@ pub(super) fn write_session(
         out.flag(*data_from_token);
         out.count(grants.len());
         grants.iter().for_each(|grant| grant.write(out));
+    }
+    if version >= FORMAT_OF_JOIN_REPLAYS {
+        out.option(replays.as_deref(), |out, replays| replays.write(out));
     }
     out.position(*lost_through);
     write_memberships(out, version, (open, closed), numbers);
@@ -562,6 +569,10 @@ pub(super) fn read_session(
         grants: match version >= FORMAT_OF_UNTRUSTED_USERS {
             true => from.list(RoomGrant::read)?,
             false => Vec::new(),
+        },
+        replays: match version >= FORMAT_OF_JOIN_REPLAYS {
+            true => from.option(JoinReplays::read)?.map(Box::new),
+            false => None,
         },
         lost_through: from.position()?,
         open: from.list(|from| {

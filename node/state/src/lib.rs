@@ -6,6 +6,7 @@
 //! - `bucket`: maps namespaces to groups.
 //! - `namespace`, `room`, `members`, `positions`: namespaces, their rooms and their events.
 //! - `session`, `session_index`: sessions, and their index by identity and token.
+//! - `join_replays`: what a session's joins with a starting point replay.
 //! - `room_grant`: what room tokens allow a session.
 //! - `producer`: the nodes that write to the log, and their batch sequence numbers.
 //! - `cursors`: how far sessions have acknowledged events.
@@ -41,6 +42,7 @@ mod encoding;
 mod fair_queue;
 mod group;
 mod idempotency;
+mod join_replays;
 mod lineage;
 mod members;
 mod namespace;
@@ -63,15 +65,17 @@ mod costs;
 
 pub use bucket::{BUCKET_COUNT, bucket_of, default_table};
 pub use effect::{
-    AckRequest, Effect, Event, ExpiredSession, OpResult, Refusal, ResumeRefusal, Verdict,
+    AckRequest, Effect, EffectDetails, Event, ExpiredSession, JoinOutcome, JoinedSocket, OpResult,
+    Refusal, ResumeRefusal, Verdict,
 };
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,
     FollowItem, FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage,
-    KEY_BYTES_MAX, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS,
-    LEVEL_OF_UNTRUSTED_USERS, Member, MembersPage, MembersQuery, NamespaceCounts, Owed, Payload,
-    SERVER_TARGETS_MAX, SnapshotError, TARGETS_MAX,
+    KEY_BYTES_MAX, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS,
+    LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, Member, MembersPage, MembersQuery, NamespaceCounts,
+    Owed, Payload, SERVER_TARGETS_MAX, SnapshotError, TARGETS_MAX,
 };
+pub use join_replays::ReplayPoint;
 pub use overrides::{RetentionOverride, RetentionOverrides};
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use revocations::{Revocation, Revoked};

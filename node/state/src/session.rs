@@ -9,6 +9,7 @@ use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use crate::allowed_rooms::AllowedRooms;
 use crate::cursors::CursorKey;
 use crate::group::Member;
+use crate::join_replays::JoinReplays;
 use crate::namespace::{EventMeta, Namespace};
 use crate::room_grant::RoomGrant;
 use crate::session_index::Token;
@@ -37,7 +38,7 @@ pub struct Session {
     pub status: Option<Arc<[u8]>>,
     /// If false, the session ends with its transport.
     pub recoverable: bool,
-    /// The position of its connect. It receives no event at or before this position.
+    /// The position of its connect. Only a join can replay earlier events to it.
     pub connected_at: Position,
     /// Incremented by each resume. Operations of an older generation are rejected.
     pub generation: u64,
@@ -67,6 +68,8 @@ pub struct Session {
     /// Past memberships, sorted by their end. Only those that may contain a replayable event are
     /// kept.
     pub(super) closed: Vec<ClosedInterval>,
+    /// Set once a join has replayed earlier events.
+    pub(super) replays: Option<Box<JoinReplays>>,
     /// The last event within discarded intervals, or the last one that was dropped before a pinned
     /// event. A resume that starts before it fails.
     pub(super) lost_through: Position,
@@ -171,6 +174,11 @@ impl Session {
     #[must_use]
     pub fn is_in(&self, room: &str) -> bool {
         self.find(room).is_ok()
+    }
+
+    /// Returns the position at which the current membership of a room began.
+    pub(super) fn member_since(&self, room: &str) -> Option<Position> {
+        self.find(room).ok().map(|index| self.open[index].from)
     }
 
     /// Whether the session was in the room at a position that is still replayable.
@@ -309,8 +317,14 @@ impl Session {
             };
             interval.by_server || is_allowed(&interval.room) || !has_events()
         });
-        let has_lost =
-            session.open.len() < self.open.len() || session.closed.len() < self.closed.len();
+        if let Some(replays) = &mut session.replays {
+            replays
+                .intervals
+                .retain(|interval| interval.by_server || is_allowed(&interval.room));
+        }
+        let has_lost = session.open.len() < self.open.len()
+            || session.closed.len() < self.closed.len()
+            || session.replays != self.replays;
         has_lost.then_some(session)
     }
 }

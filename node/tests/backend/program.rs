@@ -238,6 +238,7 @@ fn one_by_one(saying: mpsc::Receiver<FromBackend>) -> impl stream::Stream<Item =
 pub(crate) fn join(room: &str) -> What {
     What::Join(Join {
         rooms: vec![room.to_owned()],
+        after: None,
     })
 }
 

@@ -92,7 +92,7 @@ async fn rooms_of_the_backend_are_closed_to_the_built_in_handler() {
     let node = Node::start().await;
     let mut hello = Program::hello(&["/a"]);
     let registration = &mut hello.namespaces[0];
-    registration.events = vec!["mine".to_owned()];
+    registration.events = vec!["history".to_owned()];
     registration.builtin = true;
     registration.reserved_rooms = vec!["staff:".to_owned()];
     let mut program = Program::dial(node.server.api_addr(), hello).await;
@@ -103,6 +103,8 @@ async fn rooms_of_the_backend_are_closed_to_the_built_in_handler() {
             r#"["publish",{"rooms":["open","staff:1"]},"x"]"#,
             "forbidden",
         ),
+        (r#"["join",["open","staff:1"]]"#, "forbidden"),
+        (r#"["join","open",{"after":"z.1.0"}]"#, "handles history"),
         (r#"["join","open"]"#, r#""ok":true"#),
     ] {
         client.send(&format!("42/a,1{event}")).await;

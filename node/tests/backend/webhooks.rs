@@ -397,3 +397,20 @@ async fn a_client_says_how_far_it_is_and_the_application_need_not_know() {
     assert_eq!(ask(&socket, "ack", json!("order-7")).await, "mine");
     stage.end().await;
 }
+
+#[tokio::test]
+async fn a_join_with_a_starting_point_replays_the_room() {
+    let stage = Stage::set().await;
+    let operations = json!([{ "emit": { "event": "start" } }, { "emit": { "rooms": ["a"], "event": "missed" } }]);
+    stage
+        .application
+        .answers("connected", json!({ "operations": operations }));
+    let (client, socket, mut inbox) = stage.come(json!({}));
+    let start = inbox.event().await.unwrap().offset.unwrap().to_string();
+    let join = json!({ "operations": [{ "join": ["a"], "after": start }], "answer": [1] });
+    stage.application.answers("event", join);
+    ask(&socket, "enter", json!(1)).await;
+    assert!(matches!(notice(&mut inbox).await, Notice::Event(event) if event.name == "missed"));
+    client.close().await;
+    stage.end().await;
+}

@@ -8,10 +8,9 @@ use crate::polling::request;
 use crate::wire::Wire;
 
 /// Those whose clients resume, and whose handlers do not mind offsets.
-const WITH_OFFSETS: [&str; 7] = [
+const WITH_OFFSETS: [&str; 6] = [
     "roomcast",
     "script_polling",
-    "script_polling_digits",
     "browser",
     "react_native",
     "node",
@@ -73,7 +72,7 @@ fn expect_offsets(packets: &[String], with_offsets: bool, line: &str) {
         panic!("{packets:?}");
     };
     assert_eq!(
-        connect.contains(r#""pid":"#),
+        connect.contains(r#""pid":"#) && !connect.contains(r#""pid":"~~"#),
         with_offsets,
         "{line}: {connect}"
     );
@@ -83,9 +82,9 @@ fn expect_offsets(packets: &[String], with_offsets: bool, line: &str) {
     assert_eq!(array[..2], [json!("name"), json!(1)]);
 }
 
-/// Flutter in a browser looks like JavaScript until it comes back.
+/// Flutter Web with only WebSocket looks like JavaScript. Its values must not change their form.
 #[tokio::test]
-async fn a_client_that_gives_itself_away_gets_no_more_offsets() {
+async fn a_client_that_had_offsets_keeps_them() {
     let node = one_node(Options::default()).await;
     let address = node.port.local_addr();
     let headers = "User-Agent: Mozilla/5.0\r\nOrigin: https://a.example\r\n";
@@ -96,10 +95,7 @@ async fn a_client_that_gives_itself_away_gets_no_more_offsets() {
     drop(wire);
     let mut wire = Wire::of(address, query, headers).await;
     let returns = format!(r#"40{{"pid":"{pid}","offset":null}}"#);
-    let connect = wire.join(&returns, "40").await;
-    assert!(connect.get("pid").is_none(), "{connect}");
-    let connect = wire.join("40/custom,", "40/custom,").await;
-    assert!(connect.get("pid").is_none(), "{connect}");
+    assert_eq!(wire.join(&returns, "40").await["pid"], pid);
     node.die().await;
 }
 

@@ -88,7 +88,8 @@ async fn a_subscriber_comes_back_by_its_name_and_gets_what_it_missed() {
     let (mut newer, exact) = node.connect(&auth).await;
     assert_eq!(exact["resume"], json!({ "ok": true, "from": third }));
     expect(&mut newer, 4..=4).await;
-    assert_eq!(wire.closed().await.0, 4003, "taken over");
+    assert!(wire.text().await.contains("taken_over"));
+    assert!(wire.text().await.starts_with("41"));
     // The name is within the identity.
     let eve = r#"{"name":"eve","subscriber":"mail"}"#;
     let (_wire, other) = node.connect(eve).await;

@@ -39,7 +39,7 @@ fn a_clock_in_base_36_may_be_off_by_an_hour() {
     let browser = HeaderValue::from_static("Mozilla/5.0");
     let headers = HeaderMap::from_iter([(USER_AGENT, browser)]);
     for (off_ms, kind) in [
-        (3_500_000, ClientKind::OtherPolling),
+        (3_500_000, ClientKind::Other),
         (3_700_000, ClientKind::ScriptPolling),
     ] {
         let stamp = in_base_36(NOW_MS + off_ms);

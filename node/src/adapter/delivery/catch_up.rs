@@ -1,10 +1,12 @@
-//! Replays events from the Raft log to a socket that resumed or fell behind.
+//! Replays events from the Raft log to a socket that resumed, fell behind, or joined rooms with a
+//! starting point.
 //!
 //! The replay runs page by page, at the pace of the transport, until it reaches the fan-out. Each
 //! event is matched against the socket's rooms as they were at the event's position. The task holds
 //! one page of positions and a few entries while it reads, and nothing while it waits for the
 //! transport.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,14 +14,15 @@ use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
 use roomcast_engine::CloseReason;
-use roomcast_state::GroupState;
+use roomcast_state::{Event, GroupState, ReplayPoint};
 
-use super::encoded::Encoded;
+use super::encoded::{Encoded, event_frames, replayed_offset};
 use super::fanout::Progress;
 use super::history::History;
 use super::meta::MetaView;
 use super::replica::Replica;
 use super::socket::{Advanced, Interrupted, LocalSocket};
+use super::source::Source;
 
 /// The pause when the fan-out has seen an event but has not yet published its new position.
 const PROGRESS_PAUSE: Duration = Duration::from_micros(200);
@@ -88,19 +91,24 @@ impl CatchUp {
             // Retention removed an event before it was replayed.
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }
+        let join = view
+            .next_join_replay(id, after)
+            .filter(|join| *join <= through);
+        if join == Some(after.next()) {
+            self.replay_join(&view, cursor).await?;
+            return Ok(advanced);
+        }
+        let through = join.map_or(through, Position::previous);
         let mut due = pending.positions;
         due.retain(|at| *at <= through);
-        if due.len() < limits::REPLAY_PAGE_EVENTS {
+        if due.len() < limits::REPLAY_PAGE_EVENTS && join.is_none() {
             self.socket.hold_live();
         }
-        let mut rest = due.as_slice();
-        while !rest.is_empty() {
-            let (page, later) = rest.split_at(in_entries(rest, limits::REPLAY_READ_ENTRIES));
+        for page in reads(&due) {
             self.play(&view, page, cursor).await?;
-            rest = later;
         }
         *cursor = pending.through.min(through).max(*cursor);
-        if due.is_empty() {
+        if due.is_empty() && join.is_none() {
             tokio::time::sleep(PROGRESS_PAUSE).await;
         }
         Ok(advanced)
@@ -113,10 +121,7 @@ impl CatchUp {
         due: &[Position],
         cursor: &mut Position,
     ) -> Result<(), Interrupted> {
-        let events = self.history.events(due).await;
-        // Neither this node nor a peer has the events.
-        let events = events.map_err(|_| Interrupted::Failed(CloseReason::NoQuorum))?;
-        for (event, source) in events {
+        for (event, source) in self.read(due).await? {
             if view.is_excepted(&self.socket.id, &event.except, event.position) {
                 continue;
             }
@@ -132,10 +137,62 @@ impl CatchUp {
         }
         Ok(())
     }
+
+    /// Delivers one page of what the join directly after the cursor replays. The cursor passes the
+    /// join after the last page.
+    async fn replay_join(
+        &self,
+        view: &GroupState,
+        cursor: &mut Position,
+    ) -> Result<(), Interrupted> {
+        let (socket, join) = (&self.socket, cursor.next());
+        let point = |event| ReplayPoint { join, event };
+        let from = socket.within_replay().unwrap_or(point(Position::ZERO));
+        let page = view.join_replay_page(&socket.id, from, limits::REPLAY_PAGE_EVENTS);
+        let page = page.ok_or(Interrupted::Stopped)?;
+        if page.lost {
+            return Err(Interrupted::Failed(CloseReason::SlowConsumer));
+        }
+        for due in reads(&page.positions) {
+            for (event, source) in self.read(due).await? {
+                let Some(rooms) = view.replayed_rooms(&socket.id, join, &event) else {
+                    continue;
+                };
+                let at = replayed_offset(self.replica.epoch(), point(event.position));
+                let data: Cow<'_, [u8]> = match MetaView::of(socket, &event, || rooms) {
+                    Some(meta) => meta.append(&event.event, at, &event.rooms, &source).into(),
+                    None => event.event[..].into(),
+                };
+                let stamp = socket.recoverable.then_some(at);
+                let frames = event_frames(&event, &data, stamp, None, socket.parser);
+                socket.deliver_for_join(point(event.position), &frames)?;
+                roomcast_base::metrics::replayed().increment(1);
+            }
+        }
+        match page.through == join {
+            true => *cursor = join,
+            false => socket.set_replayed(point(page.through)),
+        }
+        // A page of events that the socket already has needs no read, and would never yield.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    async fn read(&self, due: &[Position]) -> Result<Vec<(Event, Source)>, Interrupted> {
+        let events = self.history.events(due).await;
+        // Neither this node nor a peer has the events.
+        events.map_err(|_| Interrupted::Failed(CloseReason::NoQuorum))
+    }
 }
 
-/// Counts how many of the ascending positions lie in the first `count` entries.
-fn in_entries(positions: &[Position], count: usize) -> usize {
-    let entries = positions.chunk_by(|a, b| a.index == b.index);
-    entries.take(count).map(<[Position]>::len).sum()
+/// Splits ascending positions into parts that each need one bounded read of the log.
+fn reads(mut positions: &[Position]) -> impl Iterator<Item = &[Position]> {
+    std::iter::from_fn(move || {
+        let entries = positions.chunk_by(|a, b| a.index == b.index);
+        let count = entries
+            .take(limits::REPLAY_READ_ENTRIES)
+            .map(<[Position]>::len)
+            .sum();
+        positions.split_off(..count).filter(|part| !part.is_empty())
+    })
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
-use roomcast_proto::offset::Offset;
+use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::{Outgoing, Parser};
-use roomcast_state::Event;
+use roomcast_state::{Event, ReplayPoint};
 
 use super::meta::MetaView;
 use super::source::Source;
@@ -81,7 +81,7 @@ impl<'a> Encoded<'a> {
                 event_frames(
                     self.event,
                     &self.event.event,
-                    None,
+                    None::<Offset>,
                     Some(ack_id),
                     self.parser,
                 )
@@ -99,11 +99,22 @@ pub(crate) fn offset(epoch: u64, position: Position) -> Offset {
     }
 }
 
+/// Converts a point within a join replay to the offset that clients see.
+pub(crate) fn replayed_offset(
+    epoch: u64,
+    ReplayPoint { join, event }: ReplayPoint,
+) -> ResumeOffset {
+    ResumeOffset {
+        offset: offset(epoch, join),
+        replayed: Some((event.index, event.op)),
+    }
+}
+
 /// Builds the frames of an event. `data` is its JSON array, with or without metadata.
 pub(crate) fn event_frames(
     event: &Event,
     data: &[u8],
-    offset: Option<Offset>,
+    offset: Option<impl ToString>,
     ack_id: Option<u32>,
     parser: Parser,
 ) -> Arc<Frames> {

@@ -17,7 +17,7 @@ use roomcast_base::shares::Charge;
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_proto::socketio::Parser;
-use roomcast_state::{Effect, Event, OpResult};
+use roomcast_state::{Effect, EffectDetails, Event, JoinOutcome, OpResult};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
@@ -195,13 +195,14 @@ impl<S: SocketHooks> Fanout<S> {
             Applied::Entry {
                 index,
                 effects,
+                details,
                 command,
                 at,
             } => {
                 let mut sources = EntrySources::new(command);
                 self.latency.entry(at);
                 for effect in effects {
-                    self.effect(effect, &mut sources);
+                    self.effect(effect, &details, &mut sources);
                 }
                 self.latency.end();
                 self.arriving.clear();
@@ -226,7 +227,7 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
-    fn effect(&mut self, effect: Effect, sources: &mut EntrySources) {
+    fn effect(&mut self, effect: Effect, details: &EffectDetails, sources: &mut EntrySources) {
         match effect {
             Effect::Published(event) => self.deliver(&event, sources),
             Effect::Joined {
@@ -254,7 +255,11 @@ impl<S: SocketHooks> Fanout<S> {
                 result,
             } => {
                 let completion = self.pending.take(incarnation, sequence, op);
-                self.complete(completion, incarnation, position, result);
+                let join = details.joins.get(&position);
+                if let Some(join) = join {
+                    self.start_join_replays(position, join);
+                }
+                self.complete(completion, incarnation, position, result, join);
             }
             Effect::Registered { incarnation, .. } if self.pending.registered(incarnation) => {
                 // This entry detaches any sockets that an earlier incarnation left.
@@ -263,7 +268,7 @@ impl<S: SocketHooks> Fanout<S> {
             Effect::Detached { incarnation, .. } | Effect::UnknownProducer { incarnation, .. } => {
                 self.end_incarnation(incarnation, Failure::Unavailable, CloseReason::Fenced);
             }
-            other => self.depart(other),
+            other => self.depart(other, details),
         }
     }
 
@@ -298,6 +303,24 @@ impl<S: SocketHooks> Fanout<S> {
             self.index.join(socket, &rooms);
         } else if self.pending.incarnation() == owner {
             self.arriving.push((socket, rooms));
+        }
+    }
+
+    fn start_join_replays(&self, position: Position, join: &JoinOutcome) {
+        for joined in &join.sockets {
+            let Some(socket) = self
+                .index
+                .get(joined.socket)
+                .filter(|it| it.owner == joined.owner)
+            else {
+                continue;
+            };
+            if !joined.gaps.is_empty() {
+                socket.announce_gap(position, &joined.gaps, self.replica.epoch());
+            }
+            if joined.replays {
+                socket.start_join_replay(position);
+            }
         }
     }
 
@@ -376,15 +399,21 @@ impl<S: SocketHooks> Fanout<S> {
         owner: Incarnation,
         position: Position,
         result: OpResult,
+        join: Option<&JoinOutcome>,
     ) {
         let epoch = self.replica.epoch();
         match completion {
             Completion::Nothing => {}
-            Completion::Call(call) => call(match result {
-                OpResult::Done | OpResult::Resume(_) => Outcome::Applied(offset(epoch, position)),
-                OpResult::Duplicate { first } => Outcome::Duplicate(offset(epoch, first)),
-                OpResult::Refused(refusal) => Outcome::Refused(refusal),
-            }),
+            Completion::Call(call) => {
+                let outcome = match result {
+                    OpResult::Done | OpResult::Resume(_) => {
+                        Outcome::Applied(offset(epoch, position))
+                    }
+                    OpResult::Duplicate { first } => Outcome::Duplicate(offset(epoch, first)),
+                    OpResult::Refused(refusal) => Outcome::Refused(refusal),
+                };
+                call(outcome, join);
+            }
             Completion::Attach(attach) => self.attach(*attach, owner, position, result),
         }
     }

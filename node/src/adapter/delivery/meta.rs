@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use roomcast_base::clock::unix_time;
 use roomcast_core::ids::SocketId;
-use roomcast_proto::offset::Offset;
+use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::peer::SenderRooms;
 use roomcast_state::Event;
 use serde_json::Value;
@@ -137,15 +137,17 @@ impl MetaView {
     pub(super) fn append(
         &self,
         event: &[u8],
-        offset: Offset,
+        at: impl Into<ResumeOffset>,
         targets: &[Arc<str>],
         source: &Source,
     ) -> Vec<u8> {
         let open = event.trim_ascii_end().strip_suffix(b"]").unwrap_or(event);
-        let meta = format!(
-            r#",{{"offset":"{offset}"{}}}]"#,
-            self.fields(targets, source)
-        );
+        let (at, fields) = (at.into(), self.fields(targets, source));
+        let offset = at.event();
+        let meta = match at.replayed {
+            None => format!(r#",{{"offset":"{offset}"{fields}}}]"#),
+            Some(_) => format!(r#",{{"offset":"{offset}","resume":"{at}"{fields}}}]"#),
+        };
         [open, meta.as_bytes()].concat()
     }
 }

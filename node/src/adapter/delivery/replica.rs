@@ -13,7 +13,7 @@ use roomcast_base::edge;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
-use roomcast_state::{Effect, GroupState};
+use roomcast_state::{Effect, EffectDetails, GroupState};
 use tokio::sync::{mpsc, watch};
 
 use crate::adapter::maintenance::settings::Changes;
@@ -28,6 +28,7 @@ pub(crate) enum Applied {
     Entry {
         index: u64,
         effects: Vec<Effect>,
+        details: EffectDetails,
         /// The encoded entry, which has the sources of its events.
         command: Bytes,
         /// When it was applied.
@@ -149,9 +150,9 @@ impl Replica {
         self.epoch.load(Ordering::Acquire)
     }
 
-    fn apply_one(&self, committed: &Committed) -> Vec<Effect> {
+    fn apply_one(&self, committed: &Committed) -> (Vec<Effect>, EffectDetails) {
         let mut state = self.state.write();
-        match state.apply_encoded(committed.index, &committed.command) {
+        match state.apply_with_details(committed.index, &committed.command) {
             Ok(effects) => {
                 if self.epoch() == 0 {
                     self.epoch
@@ -174,7 +175,7 @@ impl Replica {
 impl StateMachine for Replica {
     async fn apply(&self, entries: Vec<Committed>) {
         for committed in entries {
-            let effects = self.apply_one(&committed);
+            let (effects, details) = self.apply_one(&committed);
             self.applied.send_replace(committed.index);
             self.entries_applied.increment(1);
             let bytes = committed.command.len() as u64;
@@ -183,6 +184,7 @@ impl StateMachine for Replica {
                 command: committed.command,
                 index: committed.index,
                 effects,
+                details,
                 at: Instant::now(),
             })
             .await;

@@ -9,7 +9,7 @@ use roomcast_core::ids::{Pid, SocketId};
 use roomcast_engine::SessionHandle;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::peer::{MovedChannel, SenderRooms};
-use roomcast_state::{Refusal, ResumeRefusal};
+use roomcast_state::{JoinOutcome, Refusal, ResumeRefusal};
 use tokio::sync::oneshot;
 
 use crate::adapter::delivery::socket::{LocalSocket, PendingAck};
@@ -40,13 +40,16 @@ pub enum Failure {
     TooLarge,
 }
 
+/// Receives an outcome, with the details of a join that asked for a replay.
+type Callback = dyn FnOnce(Outcome, Option<&JoinOutcome>) + Send;
+
 /// Executed when the outcome of an operation is known.
 pub(crate) enum Completion {
     /// A connect or resume: makes the socket live on this node.
     Attach(Box<Attach>),
     /// A callback, for any other operation. It runs in the fan-out task, so it MUST be short and
     /// never block.
-    Call(Box<dyn FnOnce(Outcome) + Send>),
+    Call(Box<Callback>),
     /// No caller waits for the outcome.
     Nothing,
 }
@@ -68,7 +71,7 @@ impl Completion {
             Self::Attach(attach) => {
                 attach.finish(Attached::Failed(failure));
             }
-            Self::Call(call) => call(Outcome::Failed(failure)),
+            Self::Call(call) => call(Outcome::Failed(failure), None),
             Self::Nothing => {}
         }
     }
@@ -81,6 +84,7 @@ pub(crate) struct Attach {
     pub(crate) namespace: Arc<str>,
     pub(crate) identity: Option<Arc<str>>,
     pub(crate) recoverable: bool,
+    pub(crate) resumable: bool,
     /// Set if the client receives event metadata.
     pub(crate) meta: Option<SenderRooms>,
     pub(crate) pid: Pid,
@@ -100,6 +104,10 @@ pub(crate) enum Opening {
         resume_rejection: Option<ResumeRefusal>,
         /// Whether CONNECT waits until the socket's backend knows the socket.
         is_gated: bool,
+        /// Whether the client connects as a durable subscriber.
+        is_subscriber: bool,
+        /// Whether CONNECT has a marker in place of a `pid`.
+        has_marker: bool,
     },
     /// The connection moved here. The client already received CONNECT from the previous node.
     Moved {

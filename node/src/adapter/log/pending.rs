@@ -162,7 +162,7 @@ mod tests {
 
     fn call(name: &'static str, outcomes: &Outcomes) -> Completion {
         let outcomes = Arc::clone(outcomes);
-        Completion::Call(Box::new(move |outcome| {
+        Completion::Call(Box::new(move |outcome, _| {
             outcomes.lock().push((name, outcome))
         }))
     }
@@ -180,8 +180,11 @@ mod tests {
             opening: Opening::Connect {
                 is_gated: false,
                 resume_rejection: None,
+                has_marker: false,
+                is_subscriber: false,
             },
             reply,
+            resumable: true,
         };
         (Completion::Attach(Box::new(attach)), attached)
     }
@@ -196,7 +199,7 @@ mod tests {
     /// Takes a completion and runs it if it is a callback.
     fn run(completion: Completion) -> bool {
         match completion {
-            Completion::Call(call) => call(Outcome::Refused(Refusal::Stale)),
+            Completion::Call(call) => call(Outcome::Refused(Refusal::Stale), None),
             Completion::Attach(_) | Completion::Nothing => return false,
         }
         true

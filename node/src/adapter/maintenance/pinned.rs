@@ -72,7 +72,7 @@ async fn catch_up(adapter: &Adapter) -> Result<(), String> {
 async fn pass_barrier(group: &Group) {
     loop {
         let (reply, outcome) = oneshot::channel();
-        let completion = Completion::Call(Box::new(move |outcome| drop(reply.send(outcome))));
+        let completion = Completion::Call(Box::new(move |outcome, _| drop(reply.send(outcome))));
         // It names no socket, so every version rejects it when it is applied.
         group.submit(Kind::Acknowledge(Acknowledge::default()), completion);
         if outcome

@@ -25,7 +25,7 @@ pub(crate) use lists::{member, remote_socket};
 pub(crate) use refusal::{error_of, http_status, not_found, refusal_status, unauthenticated};
 pub use report::BackendReport;
 pub(crate) use target::{
-    class, data, limit, names, namespace, offset, room, socket_id, target, timeout,
+    class, data, limit, names, namespace, offset, resume_offset, room, socket_id, target, timeout,
 };
 
 #[cfg(test)]

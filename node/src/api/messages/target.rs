@@ -6,6 +6,7 @@ use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::Offset;
 use roomcast_proto::api;
+use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::{Limits, args};
 use serde_json::value::RawValue;
 
@@ -81,6 +82,11 @@ pub(crate) fn socket_id(field: &str, text: &str) -> Result<SocketId, Refusal> {
 
 /// Parses an offset.
 pub(crate) fn offset(field: &str, text: &str) -> Result<Offset, Refusal> {
+    resume_offset(field, text).map(ResumeOffset::event)
+}
+
+/// Like [`offset`], but keeps the join that has replayed the event.
+pub(crate) fn resume_offset(field: &str, text: &str) -> Result<ResumeOffset, Refusal> {
     text.parse()
         .map_err(|_| Refusal::invalid(format!("{field} is not a valid offset")))
 }

@@ -83,6 +83,7 @@ fn to_response(io: &Io, result: OperationResult) -> Result<PublishResponse, Refu
         Ok((offset, duplicate)) => Ok(PublishResponse {
             offset: offset.to_string(),
             duplicate,
+            complete: None,
         }),
         Err(error) => Err(to_refusal(io, error, INVALID)),
     }

@@ -8,7 +8,7 @@ use roomcast_proto::api::{
 
 use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
-use crate::socketio::{Broadcast, Io, Operation, OperationError, Refusal};
+use crate::socketio::{Broadcast, Io, Operation, OperationError, Refusal, replay_request};
 
 /// The reason why the state machine rejects a join that passed validation here.
 const JOIN_INVALID: &str =
@@ -28,7 +28,13 @@ impl Operations {
         let (io, sockets) = self.selected(request.namespace, request.target)?;
         let rooms = messages::names(request.rooms)?;
         check_lengths(&io, rooms.iter())?;
-        done(&io, sockets.sockets_join(rooms), JOIN_INVALID).await
+        let replay = replay_request(request.after.as_deref())?;
+        done(
+            &io,
+            sockets.sockets_join(rooms).replaying(replay),
+            JOIN_INVALID,
+        )
+        .await
     }
 
     /// Removes the target's sockets from rooms.
@@ -64,6 +70,7 @@ impl Operations {
         match operation.start().await {
             Ok((offset, _)) => Ok(OperationResponse {
                 offset: offset.to_string(),
+                complete: None,
             }),
             Err(OperationError::Gone) => Err(messages::not_found("there is no such socket")),
             Err(error) => Err(to_refusal(&io, error, "data is too long")),
@@ -88,8 +95,10 @@ async fn done(
     operation: Operation,
     invalid: &'static str,
 ) -> Result<OperationResponse, Refusal> {
-    match operation.start().await {
+    let (result, joined) = operation.start_detailed().await;
+    match result {
         Ok((offset, _)) => Ok(OperationResponse {
+            complete: joined.map(|joined| joined.complete),
             offset: offset.to_string(),
         }),
         Err(error) => Err(to_refusal(io, error, invalid)),

@@ -350,8 +350,9 @@ impl InvalidToken {
 
     fn expired(ago_s: u64) -> Self {
         let message = format!(
-            "the token expired {ago_s} s ago: pass `auth` as a function, so that every connect \
-             sends a fresh token: auth: cb => getToken().then(token => cb({{ token }}))"
+            "the token expired {ago_s} s ago: every connect must send a fresh token; in \
+             JavaScript, pass `auth` as a function: \
+             auth: cb => getToken().then(token => cb({{ token }}))"
         );
         Self {
             code: EXPIRED,

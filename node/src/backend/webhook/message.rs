@@ -237,7 +237,8 @@ pub(super) struct EventError {
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "OperationFields")]
 pub(super) enum SocketOperation {
-    Join(Vec<String>),
+    /// The rooms, and the offset after which their events are replayed.
+    Join(Vec<String>, Option<String>),
     Leave(Vec<String>),
     Emit(Emit),
     SetData(Value),
@@ -255,6 +256,8 @@ pub(super) enum SocketOperation {
 struct OperationFields {
     #[serde(default, deserialize_with = "names")]
     join: Option<Vec<String>>,
+    /// An option of `join`.
+    after: Option<String>,
     #[serde(default, deserialize_with = "names")]
     leave: Option<Vec<String>>,
     emit: Option<Emit>,
@@ -277,8 +280,11 @@ impl TryFrom<OperationFields> for SocketOperation {
             Some(Value::Null) => (Some(Self::SetData(Value::Null)), None),
             data => (None, data),
         };
+        if named.after.is_some() && named.join.is_none() {
+            return Err("an entry of operations has after without join");
+        }
         let acts = [
-            named.join.map(Self::Join),
+            named.join.map(|rooms| Self::Join(rooms, named.after)),
             named.leave.map(Self::Leave),
             named.emit.map(Self::Emit),
             data.map(Self::SetData),
@@ -374,7 +380,7 @@ mod tests {
         )
         .unwrap();
         let [
-            SocketOperation::Join(rooms),
+            SocketOperation::Join(rooms, None),
             SocketOperation::Nothing,
             SocketOperation::SetData(Value::Null),
             SocketOperation::Emit(emit),
@@ -392,8 +398,10 @@ mod tests {
     fn rooms_may_be_numbers() {
         let by_number = r#"{"operations":[{"join":[42]},{"emit":{"rooms":[42],"event":"hi"}}]}"#;
         let event_response: EventResponse = serde_json::from_str(by_number).unwrap();
-        let [SocketOperation::Join(rooms), SocketOperation::Emit(emit)] =
-            &event_response.operations[..]
+        let [
+            SocketOperation::Join(rooms, None),
+            SocketOperation::Emit(emit),
+        ] = &event_response.operations[..]
         else {
             panic!("{event_response:?}");
         };

@@ -8,7 +8,9 @@ use serde_json::value::RawValue;
 
 use super::message::{Emit, EventError, EventResponse, SocketOperation};
 use crate::api::messages;
-use crate::socketio::{Class, Operation, Refusal, Socket, Target, UnloggedClass, error_ack};
+use crate::socketio::{
+    Class, Operation, Refusal, Socket, Target, UnloggedClass, error_ack, replay_request,
+};
 
 /// Runs the operations and waits until they are applied. Returns the acknowledgement as a JSON
 /// array, if there is one.
@@ -30,7 +32,9 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
     let mut end = None;
     for act in operations {
         let operation = match act {
-            SocketOperation::Join(rooms) => socket.join(rooms),
+            SocketOperation::Join(rooms, after) => socket
+                .join(rooms)
+                .replaying(replay_request(after.as_deref())?),
             SocketOperation::Leave(rooms) => socket.leave(rooms),
             SocketOperation::SetData(data) => socket.set_data(data),
             SocketOperation::Emit(emit) => match emitted(socket, emit)? {
@@ -38,7 +42,7 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
                 None => continue,
             },
             SocketOperation::Acknowledge(text) => {
-                socket.acknowledge(messages::offset("acknowledge", &text)?)
+                socket.acknowledge_through(messages::resume_offset("acknowledge", &text)?)
             }
             SocketOperation::Disconnect(close) => {
                 end = Some(close);

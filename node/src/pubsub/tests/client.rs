@@ -46,6 +46,9 @@ impl Client {
             io: guarded.io(),
         };
         client.ask(json!(["leave", "none"])).await;
+        client
+            .received
+            .retain(|event| event[0] != "roomcast:session");
         Ok(client)
     }
 
@@ -60,8 +63,11 @@ impl Client {
         if let Some(offset) = array
             .last_mut()
             .and_then(|meta| meta.as_object_mut()?.remove("offset"))
+            && !offset.is_null()
         {
-            assert_eq!(offset, self.resume["offset"]);
+            let stamp =
+                crate::pubsub::request::parse_offset(self.resume["offset"].as_str().unwrap());
+            assert_eq!(offset, stamp.unwrap().to_string());
         }
         self.received.push(array.into());
         None

@@ -49,6 +49,8 @@ fn ann(issued_s: u64, id: &str) -> ConnectParams {
         rooms: Vec::new(),
         allowed: None,
         token: Some(Token { issued_s, id }),
+        has_marker: false,
+        resumable: true,
     }
 }
 
@@ -71,6 +73,7 @@ async fn connect(
     let previous = previous.map(|socket| PreviousSession {
         pid: Some(socket.pid),
         offset: None,
+        replayed: None,
     });
     let deadline = Instant::now() + limits::OPERATION_DEADLINE;
     let new_id = node.adapter.entropy().socket_id();
@@ -142,6 +145,7 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
             socket: Some(socket_ref(&socket)),
             rooms: rooms.map(str::to_owned).into(),
             by_server,
+            replay: None,
         };
         let joined = Operation::new(Arc::clone(&group), None, Kind::Join(join));
         joined.await.unwrap();
@@ -181,6 +185,7 @@ async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
         socket: Some(socket_ref(&newer)),
         rooms: vec!["granted".to_owned()],
         by_server: false,
+        replay: None,
     };
     let joined = Operation::new(Arc::clone(&group), None, Kind::Join(join));
     joined.await.unwrap();

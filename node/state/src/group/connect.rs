@@ -16,6 +16,7 @@ use super::sessions::{Ending, bytes16};
 use super::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, OpContext};
 use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
+use crate::join_replays::ReplayPoint;
 use crate::namespace::Namespace;
 use crate::records::LifecycleKind;
 use crate::session::{OpenInterval, Presence, Session};
@@ -27,6 +28,10 @@ use crate::timers::TimerKey;
 /// The most sessions that one connect evicts. After the limit is lowered, an identity may be far
 /// above it; later connects evict the rest. Part of the format.
 const EVICTED_MAX: usize = 16;
+
+/// Where a resumed session continues: after a position, and after a point of the join replay that
+/// follows it. The default point is the start of any replay.
+type ReplayStart = (Position, ReplayPoint);
 
 impl GroupState {
     pub(super) fn connect(
@@ -48,6 +53,9 @@ impl GroupState {
         let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
+        if replaced.is_some() && subscriber.is_some() {
+            self.details.takeovers.insert(ctx.position);
+        }
 
         self.charge_namespace(&connect.namespace, identity);
         let namespace = self.namespace_mut(&connect.namespace);
@@ -305,7 +313,7 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let token = self.check_token(resume.identity.as_deref(), resume.token.as_ref())?;
-        let (socket, start, restricted) = match self.decide_resume(ctx.position, resume) {
+        let (socket, (start, point), restricted) = match self.decide_resume(ctx.position, resume) {
             Ok(decision) => decision,
             Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
         };
@@ -317,8 +325,15 @@ impl GroupState {
         if is_late && (resume.moved || restricted.is_some() || token != session.token) {
             return Err(Refusal::Stale);
         }
+        // A late resume may be an earlier attempt of the client that is connected now.
+        if session.subscription.is_some() && !resume.moved && !is_late {
+            self.details.takeovers.insert(ctx.position);
+        }
         if let Some(restricted) = restricted {
             self.restrict(ctx.position, restricted, effects);
+        }
+        if let Some(replays) = &mut self.session_mut(&socket).replays {
+            replays.resumed = point;
         }
         let verdict = self.take_over(ctx, socket, start, resume, effects);
         if !resume.moved {
@@ -358,12 +373,15 @@ impl GroupState {
         &self,
         position: Position,
         resume: &command::Resume,
-    ) -> Result<(SocketId, Position, Option<Session>), ResumeRefusal> {
+    ) -> Result<(SocketId, ReplayStart, Option<Session>), ResumeRefusal> {
         let session = self.find_resumable(resume)?;
         if session.identity.as_deref() != resume.identity.as_deref() {
             return Err(ResumeRefusal::OtherIdentity);
         }
-        let start = self.replay_start(session, position, resume)?;
+        let (start, point) = self.replay_start(session, position, resume)?;
+        let point = Some(point)
+            .filter(|point| point.join == start.next())
+            .unwrap_or_default();
         let namespace = self
             .namespaces
             .get(&session.namespace)
@@ -371,10 +389,13 @@ impl GroupState {
         // Dropped events of a room that is no longer allowed do not count as missed, unless
         // `lost_through` has recorded them. That position does not name a room.
         let restricted = self.restricted(session, resume);
-        if self.has_lost(restricted.as_ref().unwrap_or(session), namespace, start) {
+        let resumed = restricted.as_ref().unwrap_or(session);
+        if self.has_lost(resumed, namespace, start)
+            || resumed.has_lost_replay(namespace, start, point)
+        {
             return Err(ResumeRefusal::Dropped);
         }
-        Ok((session.id, start, restricted))
+        Ok((session.id, (start, point), restricted))
     }
 
     /// Returns where the replay starts. That is the client's offset, unless the offset is missing,
@@ -389,7 +410,7 @@ impl GroupState {
         session: &Session,
         position: Position,
         resume: &command::Resume,
-    ) -> Result<Position, ResumeRefusal> {
+    ) -> Result<ReplayStart, ResumeRefusal> {
         let is_from_backup = self.is_from_backup(session.connected_at);
         let is_by_name = resume.subscriber.is_some() && !presents_pid(session, resume);
         match &resume.offset {
@@ -414,12 +435,14 @@ impl GroupState {
                 if known > position {
                     return Err(ResumeRefusal::Invalid);
                 }
+                let point = self.resume_point(session, resume, *offset);
+                let known = point.map_or(known, |point| session.completed_at(point));
                 // The offset belongs to an earlier subscriber with this name. An unmodified client
                 // sends such an offset together with the new pid.
                 if is_by_name && known < session.connected_at {
                     return Err(ResumeRefusal::Dropped);
                 }
-                Ok(known.max(session.connected_at))
+                Ok((known.max(session.connected_at), point.unwrap_or_default()))
             }
         }
     }
@@ -429,16 +452,25 @@ impl GroupState {
     /// An ordinary session starts at its connect. A durable subscriber that brings its pid starts
     /// at `Subscription::start`. It starts at its cursor if it resumes by name alone, or if events
     /// after `start` were dropped, which it must then have acknowledged.
-    fn default_start(&self, session: &Session, resume: &command::Resume) -> Position {
+    fn default_start(&self, session: &Session, resume: &command::Resume) -> ReplayStart {
         let Some(subscription) = &session.subscription else {
-            return session.connected_at;
+            return (session.connected_at, ReplayPoint::default());
         };
+        let point = session
+            .replays
+            .as_ref()
+            .map(|it| it.acknowledged)
+            .unwrap_or_default();
         let namespace = self.namespaces.get(&session.namespace);
-        let is_gone = |start| namespace.is_none_or(|of| self.has_lost(session, of, start));
+        let is_gone = |start| {
+            namespace.is_none_or(|of| {
+                self.has_lost(session, of, start) || session.has_lost_replay(of, start, point)
+            })
+        };
         if presents_pid(session, resume) && !is_gone(subscription.start) {
-            return subscription.start;
+            return (subscription.start, point);
         }
-        self.cursor(&session.id).unwrap_or(session.cursor)
+        (self.cursor(&session.id).unwrap_or(session.cursor), point)
     }
 
     /// Whether an event addressed to the session after `start` was dropped. A durable subscriber's
@@ -609,6 +641,7 @@ fn new_session(
         // Space for its private room and at least one more, which nearly every client joins next.
         open: Vec::with_capacity(1 + connect.rooms.len().max(1)),
         closed: Vec::new(),
+        replays: None,
         lost_through: Position::ZERO,
     }
 }

@@ -4,6 +4,7 @@
 //! - `sessions`: how sessions go away and end, and their lifecycle records.
 //! - `tokens`: token renewal, and the grants of room tokens.
 //! - `rooms`: join, leave, publish, and the server's operations on many sockets.
+//! - `join_replay`: joins with a starting point.
 //! - `retention`: timers, acknowledgements, and dropping or pinning events.
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
 //! - `moderation`: deleting events, and listing and lifting revocations.
@@ -16,6 +17,7 @@
 //! records are stored. Each operation of a batch is applied whole or rejected whole.
 
 mod connect;
+mod join_replay;
 mod moderation;
 mod query;
 mod replay;
@@ -41,11 +43,11 @@ use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::op::Kind;
 pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
-pub(crate) use snapshot::FORMAT_OF_UNTRUSTED_USERS;
 pub use snapshot::SnapshotError;
+pub(crate) use snapshot::{FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS};
 
 use crate::bucket::{BUCKET_COUNT, default_table};
-use crate::effect::{Effect, OpResult};
+use crate::effect::{Effect, EffectDetails, OpResult};
 use crate::lineage::Lineage;
 use crate::namespace::Namespace;
 use crate::producer::{AppliedBatch, Gateway, Producer, SequenceCheck};
@@ -62,7 +64,7 @@ use crate::tombstones::Tombstones;
 pub const COMMAND_VERSION: u32 = 1;
 
 /// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// The feature level that enables removing rooms on resume, token revocation and the limit on
 /// sessions per identity. Below it, apply ignores those fields, as older builds do.
@@ -83,6 +85,9 @@ pub const LEVEL_OF_CHANNELS: u32 = 5;
 
 /// The feature level that protects the users of one cluster from each other.
 pub const LEVEL_OF_UNTRUSTED_USERS: u32 = 6;
+
+/// The feature level at which a join can replay earlier events.
+pub const LEVEL_OF_JOIN_REPLAYS: u32 = 7;
 
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.
@@ -186,6 +191,8 @@ pub struct GroupState {
     timers: Timers,
     /// The next early-drop check of each namespace. A due check may be deferred to a later entry.
     drop_checks: Timers<Arc<str>>,
+    /// Details of the current entry's effects. Empty between entries.
+    details: EffectDetails,
 }
 
 /// The values that are fixed when a group is bootstrapped.
@@ -256,6 +263,7 @@ impl GroupState {
             records: Records::default(),
             timers: Timers::default(),
             drop_checks: Timers::default(),
+            details: EffectDetails::default(),
         }
     }
 
@@ -264,11 +272,24 @@ impl GroupState {
     /// # Errors
     /// If this build cannot interpret the entry. The node must then stop.
     pub fn apply_encoded(&mut self, index: u64, entry: &Bytes) -> Result<Vec<Effect>, ApplyError> {
+        Ok(self.apply_with_details(index, entry)?.0)
+    }
+
+    /// Like [`Self::apply_encoded`], but also returns the details of the effects.
+    ///
+    /// # Errors
+    /// As for [`Self::apply_encoded`].
+    pub fn apply_with_details(
+        &mut self,
+        index: u64,
+        entry: &Bytes,
+    ) -> Result<(Vec<Effect>, EffectDetails), ApplyError> {
         let command = command::Command::decode(entry.clone())?;
         if command.body.is_none() && command.version == COMMAND_VERSION {
             reject_unknown_body(entry)?;
         }
-        self.apply(index, &command)
+        let effects = self.apply_command(index, &command)?;
+        Ok((effects, std::mem::take(&mut self.details)))
     }
 
     /// Applies an entry. `index` must increase from call to call.
@@ -276,6 +297,16 @@ impl GroupState {
     /// # Errors
     /// If this build cannot interpret the entry. The state is unchanged, and the node must stop.
     pub fn apply(
+        &mut self,
+        index: u64,
+        command: &command::Command,
+    ) -> Result<Vec<Effect>, ApplyError> {
+        let effects = self.apply_command(index, command);
+        self.details = EffectDetails::default();
+        effects
+    }
+
+    fn apply_command(
         &mut self,
         index: u64,
         command: &command::Command,

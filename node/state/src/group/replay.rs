@@ -29,13 +29,19 @@ pub struct Owed {
 
 /// The part of a track that lies within one membership interval.
 #[derive(Debug)]
-struct Run<'a> {
+pub(super) struct Run<'a> {
     track: &'a Track,
     index: usize,
     to: Option<Position>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// Both bounds are exclusive.
+    pub(super) fn new(track: &'a Track, from: Position, to: Option<Position>) -> Self {
+        let index = track.index_after(from);
+        Self { track, index, to }
+    }
+
     fn peek(&self) -> Option<Position> {
         let position = self.track.get(self.index)?;
         self.to.is_none_or(|to| position < to).then_some(position)
@@ -518,11 +524,7 @@ pub(super) fn merge_tracks(
     let after = after.max(session.connected_at);
     let mut runs: Vec<Run<'_>> = Vec::with_capacity(1 + session.open.len());
     let mut run = |track, from: Position, to| {
-        let run = Run {
-            track,
-            index: Track::index_after(track, after.max(from)),
-            to,
-        };
+        let run = Run::new(track, after.max(from), to);
         if run.peek().is_some() {
             runs.push(run);
         }
@@ -538,6 +540,17 @@ pub(super) fn merge_tracks(
             run(&room.track, interval.from, Some(interval.to));
         }
     }
+    let positions = merge_runs(runs, limit);
+    let through = positions.last().copied().unwrap_or(after);
+    Owed {
+        positions,
+        through,
+        lost: false,
+    }
+}
+
+/// Returns the first `limit` positions of the runs, in log order and without duplicates.
+pub(super) fn merge_runs(mut runs: Vec<Run<'_>>, limit: usize) -> Vec<Position> {
     let heads = runs.iter().enumerate();
     let mut heap: BinaryHeap<Reverse<(Position, usize)>> = heads
         .filter_map(|(i, run)| Some(Reverse((run.peek()?, i))))
@@ -556,10 +569,5 @@ pub(super) fn merge_tracks(
             heap.push(Reverse((next, i)));
         }
     }
-    let through = positions.last().copied().unwrap_or(after);
-    Owed {
-        positions,
-        through,
-        lost: false,
-    }
+    positions
 }

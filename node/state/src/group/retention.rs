@@ -299,8 +299,15 @@ impl GroupState {
             return Err(Refusal::Invalid);
         }
         let id = session.id;
+        let point = self.replay_point(offset, acknowledge.replayed);
+        let handled = point.map_or(handled, |point| session.completed_at(point));
         if handled > session.cursor {
             self.change_session(&id, |session| session.cursor = handled);
+        }
+        if let Some(point) = point
+            && let Some(replays) = &mut self.session_mut(&id).replays
+        {
+            replays.acknowledged = replays.acknowledged.max(point);
         }
         Ok(OpResult::Done)
     }

@@ -86,6 +86,9 @@ impl GroupState {
         if join.by_server {
             self.mark_server_joined(&id, &join.rooms);
         }
+        if let Some(request) = join.replay {
+            self.start_replays(ctx.position, &[id], &join.rooms, request, join.by_server);
+        }
         Ok(OpResult::Done)
     }
 
@@ -348,7 +351,7 @@ impl GroupState {
         let ids = self.select_sessions(join.sockets.as_ref(), &join.rooms)?;
         let mut entered = Vec::with_capacity(ids.len());
         // All or nothing: if any session would exceed its room limit, no session joins.
-        for id in ids {
+        for &id in &ids {
             let session = self
                 .session_by_id(&id)
                 .expect("the session was just selected");
@@ -362,6 +365,9 @@ impl GroupState {
         for (id, new) in entered {
             self.add_to_rooms(ctx.position, &id, &new, effects);
             self.mark_server_joined(&id, &join.rooms);
+        }
+        if let Some(request) = join.replay {
+            self.start_replays(ctx.position, &ids, &join.rooms, request, true);
         }
         Ok(OpResult::Done)
     }

@@ -17,8 +17,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use self::events::{read_events, write_events};
 use super::{
-    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_RIGHTS,
-    LEVEL_OF_UNTRUSTED_USERS, LOG_TIME_MAX_US, OpContext,
+    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS,
+    LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, LOG_TIME_MAX_US, OpContext,
 };
 use crate::codec::{Reader, Writer};
 use crate::encoding::{
@@ -46,13 +46,17 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// - 6 lacks gateways and node ids.
 /// - 7 lacks the lineage.
 /// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
+/// - 9 lacks join replays.
 ///
-/// Formats 5 to 8 are still written until the feature level is raised. Until then there is nothing
+/// Formats 5 to 9 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.
 ///
 /// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
 /// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
-const VERSION: u8 = 9;
+const VERSION: u8 = 10;
+
+/// The first format with the state of [`LEVEL_OF_JOIN_REPLAYS`].
+pub(crate) const FORMAT_OF_JOIN_REPLAYS: u8 = 10;
 
 /// The first format with the state of [`LEVEL_OF_UNTRUSTED_USERS`].
 pub(crate) const FORMAT_OF_UNTRUSTED_USERS: u8 = 9;
@@ -111,7 +115,8 @@ impl GroupState {
     /// Returns the newest format that every node of the cluster can read.
     fn format(&self) -> u8 {
         match self.feature_level {
-            LEVEL_OF_UNTRUSTED_USERS.. => FORMAT_OF_UNTRUSTED_USERS,
+            LEVEL_OF_JOIN_REPLAYS.. => FORMAT_OF_JOIN_REPLAYS,
+            LEVEL_OF_UNTRUSTED_USERS => FORMAT_OF_UNTRUSTED_USERS,
             _ if self.is_restored() => VERSION_WITH_LINEAGE,
             ..LEVEL_OF_RIGHTS => VERSION_WITHOUT_RIGHTS,
             LEVEL_OF_RIGHTS..LEVEL_OF_GATEWAYS => VERSION_WITHOUT_GATEWAYS,

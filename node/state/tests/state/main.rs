@@ -6,6 +6,7 @@ mod checks;
 mod followers;
 mod formats;
 mod fuzz;
+mod join_replays;
 mod model;
 mod model_cursors;
 mod model_identities;

@@ -104,6 +104,16 @@ fn offset(text: &str) -> command::Offset {
     }
 }
 
+fn replay(words: &mut Words<'_>) -> Option<command::ReplayRequest> {
+    let after = Some(offset(words.value("after")?));
+    Some(command::ReplayRequest { after })
+}
+
+fn replayed(words: &mut Words<'_>) -> Option<command::Position> {
+    let Position { index, op } = position(words.value("replayed")?);
+    Some(command::Position { index, op })
+}
+
 fn id_bytes(text: &str) -> Bytes {
     let number: u8 = text[1..].parse().expect("a number after the letter");
     Bytes::copy_from_slice(&[number; 16])
@@ -174,6 +184,7 @@ pub(crate) fn operation(line: &str) -> command::Op {
                 socket,
                 rooms,
                 by_server,
+                replay: replay(&mut words),
             })
         }
         "leave" => {
@@ -213,6 +224,7 @@ pub(crate) fn operation(line: &str) -> command::Op {
         "ack" => Kind::Acknowledge(command::Acknowledge {
             socket: reference(words.word()),
             offset: Some(offset(words.word())),
+            replayed: replayed(&mut words),
         }),
         "ack-all" => Kind::AcknowledgeAll(acknowledge_all(&mut words)),
         other => server_operation(other, &mut words),
@@ -231,6 +243,7 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
         "sockets-join" => Kind::SocketsJoin(command::SocketsJoin {
             sockets: Some(selector(words)),
             rooms: rooms(words),
+            replay: replay(words),
         }),
         "sockets-leave" => Kind::SocketsLeave(command::SocketsLeave {
             sockets: Some(selector(words)),
@@ -345,6 +358,8 @@ fn resume(words: &mut Words<'_>) -> command::Resume {
         seen_index: words.number("seen"),
         allowed: words.value("allowed").map(allowed),
         token: words.value("token").map(token),
+        is_event_offset: false,
+        replayed: replayed(words),
     }
 }
 

@@ -170,6 +170,7 @@ impl World {
                 rooms: shared,
                 by_server: act.number.is_multiple_of(4),
                 grant: grant(act),
+                replay: None,
             }),
             12 if act.number % 2 == 1 => Kind::SetStatus(command::SetStatus {
                 socket,
@@ -200,7 +201,11 @@ impl World {
             14 => {
                 let epoch = self.some_epoch(act) + u64::from(act.number.is_multiple_of(50));
                 let offset = Some(self.offset(epoch, act.number));
-                Kind::Acknowledge(command::Acknowledge { socket, offset })
+                Kind::Acknowledge(command::Acknowledge {
+                    socket,
+                    offset,
+                    replayed: None,
+                })
             }
             _ => {
                 let namespace = picked.map_or("/".to_owned(), |(_, session)| session.namespace);
@@ -342,6 +347,8 @@ impl World {
                     .map(|&n| ROOMS[n % 4].to_owned())
                     .collect(),
             }),
+            is_event_offset: false,
+            replayed: None,
         })
     }
 
@@ -428,7 +435,11 @@ fn sockets(
     });
     let rooms = joined;
     match act.kind {
-        24 => Kind::SocketsJoin(command::SocketsJoin { sockets, rooms }),
+        24 => Kind::SocketsJoin(command::SocketsJoin {
+            sockets,
+            rooms,
+            replay: None,
+        }),
         25 => Kind::SocketsLeave(command::SocketsLeave { sockets, rooms }),
         _ if act.number % 4 < 3 => Kind::SetData(command::SetData {
             namespace,

@@ -311,6 +311,7 @@ impl World {
                 index: session.cursor.index,
                 op: session.cursor.op,
             }),
+            replayed: None,
         });
         let ops = acknowledge.map(|acknowledge| command::Op {
             kind: Some(command::op::Kind::Acknowledge(acknowledge)),

@@ -3,12 +3,12 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{Incarnation, Position, SocketId};
-use roomcast_engine::Frames;
-use roomcast_state::{OpResult, ResumeRefusal, Verdict};
+use roomcast_state::{OpResult, Verdict};
 
 use super::{Fanout, SocketHooks, deliver_to};
-use crate::adapter::delivery::encoded::{Encoded, offset};
+use crate::adapter::delivery::encoded::Encoded;
 use crate::adapter::delivery::meta::{MetaView, SenderAccess};
 use crate::adapter::delivery::socket::{LocalSocket, SocketInfo};
 use crate::adapter::delivery::source::Source;
@@ -63,6 +63,13 @@ impl<S: SocketHooks> Fanout<S> {
                 let socket =
                     LocalSocket::catching_up(info, attach.session.clone(), start, position);
                 socket.skip_ack_ids(position);
+                if let Some(point) = self
+                    .replica
+                    .with_state(|state| state.resumed_within_replay(&id))
+                    && !is_planted("join-replay-restarts")
+                {
+                    socket.set_replayed(point);
+                }
                 self.begin(attach, Arc::new(socket), rooms, Some(start));
             }
             OpResult::Resume(Verdict::NotRecovered(reason)) => {
@@ -87,13 +94,24 @@ impl<S: SocketHooks> Fanout<S> {
         let is_gated = matches!(attach.opening, Opening::Connect { is_gated: true, .. });
         match &attach.opening {
             Opening::Connect {
-                resume_rejection, ..
+                resume_rejection,
+                is_subscriber,
+                has_marker,
+                ..
             } => {
-                let resume = (start, *resume_rejection);
-                let connect = connect_frames(&socket, resume, self.replica.epoch());
+                let (epoch, resume) = (
+                    self.replica.epoch(),
+                    resume_rejection.map(Err).or(start.map(|_| Ok(()))),
+                );
+                let connect = socket.connect_frames(resume, *has_marker, epoch);
                 match is_gated {
                     true => socket.gate(connect),
                     false => socket.send_now(&connect),
+                }
+                // Roomcast's own client reads CONNECT, and its releases would pass the event on.
+                let is_refused = *is_subscriber && start.is_none();
+                if socket.meta.is_some() || is_refused && !socket.session.client().takes_codes() {
+                    socket.announce_session(resume, epoch);
                 }
             }
             Opening::Moved {
@@ -149,6 +167,7 @@ impl<S: SocketHooks> Fanout<S> {
             namespace: Arc::clone(&attach.namespace),
             identity: attach.identity.clone(),
             recoverable: attach.recoverable,
+            resumable: attach.resumable,
             meta: attach
                 .meta
                 .clone()
@@ -159,26 +178,4 @@ impl<S: SocketHooks> Fanout<S> {
             catch_ups: Arc::<S>::clone(&self.sockets),
         }
     }
-}
-
-fn connect_frames(
-    socket: &LocalSocket,
-    resume: (Option<Position>, Option<ResumeRefusal>),
-    epoch: u64,
-) -> Arc<Frames> {
-    let resume = match resume {
-        (Some(start), _) => Some(format!(
-            r#"{{"ok":true,"from":"{}"}}"#,
-            offset(epoch, start)
-        )),
-        (None, Some(reason)) => Some(format!(r#"{{"ok":false,"reason":"{}"}}"#, reason.word())),
-        (None, None) => None,
-    };
-    let pid = socket.recoverable.then(|| socket.pid.reveal());
-    Frames::of(socket.parser.connect(
-        &socket.namespace,
-        &socket.id_text,
-        pid.as_deref(),
-        resume.as_ref().map(String::as_bytes),
-    ))
 }

@@ -4,20 +4,22 @@ use roomcast_base::edge::is_planted;
 use roomcast_base::probe;
 use roomcast_core::ids::SocketId;
 use roomcast_engine::CloseReason;
-use roomcast_state::Effect;
+use roomcast_state::{Effect, EffectDetails};
 
 use super::{Fanout, SocketHooks};
 
 impl<S: SocketHooks> Fanout<S> {
     /// Handles an effect that removes a socket, if this node has that socket.
-    pub(super) fn depart(&mut self, effect: Effect) {
+    pub(super) fn depart(&mut self, effect: Effect, details: &EffectDetails) {
         match effect {
             Effect::Fenced {
                 socket,
                 owner,
                 generation,
-                ..
-            } if self.has(socket, owner) => self.fence(socket, generation),
+                position,
+            } if self.has(socket, owner) => {
+                self.fence(socket, generation, details.takeovers.contains(&position))
+            }
             Effect::Kicked {
                 socket,
                 owner,
@@ -72,7 +74,8 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
-    fn fence(&mut self, id: SocketId, generation: u64) {
+    /// A takeover is final, because two clients that reconnect would fence each other forever.
+    fn fence(&mut self, id: SocketId, generation: u64, is_takeover: bool) {
         if is_planted("resume-without-fence") {
             return;
         }
@@ -83,6 +86,9 @@ impl<S: SocketHooks> Fanout<S> {
             && let Some(socket) = self.remove(id)
         {
             probe!("socket fenced during its replay", !socket.is_live());
+            if is_takeover && !socket.is_stopped() {
+                return socket.end_taken_over(self.replica.epoch());
+            }
             socket.stop();
             socket.session.close(CloseReason::Fenced);
         }

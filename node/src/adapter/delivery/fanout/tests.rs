@@ -88,8 +88,11 @@ fn connecting_as(
         opening: Opening::Connect {
             is_gated: false,
             resume_rejection: None,
+            has_marker: false,
+            is_subscriber: false,
         },
         reply,
+        resumable: true,
     };
     change(&mut attach);
     let completion = Completion::Attach(Box::new(attach));
@@ -142,6 +145,7 @@ fn entry(fanout: &mut Fanout<Noted>, index: u64, effects: Vec<Effect>) {
         index,
         effects,
         at: Instant::now(),
+        details: EffectDetails::default(),
     });
 }
 
@@ -370,7 +374,7 @@ fn outcomes_carry_their_positions_in_log_order() {
     let outcomes = Arc::new(Mutex::new(BTreeMap::new()));
     for n in 1..=3_u64 {
         let outcomes = Arc::clone(&outcomes);
-        let call = move |outcome| {
+        let call = move |outcome, _: Option<&JoinOutcome>| {
             outcomes.lock().insert(n, outcome);
         };
         fanout
@@ -422,6 +426,7 @@ async fn in_a_burst_those_who_write_get_their_turns() {
             index,
             effects,
             at,
+            details: EffectDetails::default(),
         };
         entries.try_send(entry).unwrap();
     }

@@ -113,7 +113,7 @@ impl LocalSocket {
 
     /// Pushes an acknowledgement that has no log position, or buffers it until the catch-up finds
     /// space. These acknowledgements keep their order.
-    fn send(self: &Arc<Self>, delivery: &mut Delivery, frames: Arc<Frames>) {
+    pub(super) fn send(self: &Arc<Self>, delivery: &mut Delivery, frames: Arc<Frames>) {
         let is_next = match &delivery.mode {
             Mode::CatchingUp(backlog) => backlog.acks.is_empty(),
             Mode::Live | Mode::Closed => true,

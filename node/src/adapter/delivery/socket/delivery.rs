@@ -6,6 +6,8 @@ use std::sync::Arc;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::Frames;
+use roomcast_proto::offset::ResumeOffset;
+use roomcast_state::ReplayPoint;
 
 use super::ack_requests::{OpenAckRequests, PendingAck};
 use super::acks::Operations;
@@ -13,6 +15,7 @@ use super::channel::Channel;
 use super::quota::Quota;
 use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
+use crate::adapter::delivery::encoded::{offset, replayed_offset};
 use crate::adapter::delivery::unlogged::HeldTransients;
 
 /// The quota for frames that cannot be replayed.
@@ -40,7 +43,9 @@ pub(super) struct Delivery {
     pub(super) mode: Mode,
     /// The socket's events up to here were put into the outbox. Never decreases.
     pub(super) delivered: Position,
-    /// How much of that has reached the client.
+    /// How far the latest join replay has come. See [`Self::within_replay`].
+    pub(super) replayed: ReplayPoint,
+    /// How much of `delivered` has reached the client.
     pub(super) receipt: Receipt,
     /// The ack requests that the client has not acknowledged.
     pub(super) ack_requests: OpenAckRequests,
@@ -66,7 +71,7 @@ pub(super) enum Mode {
 }
 
 /// What a socket must receive before it becomes live.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// The position that the replay must reach. It starts at the resume, and then follows the last
     /// unbuffered event that the fan-out saw for this socket. Never decreases.
@@ -94,12 +99,34 @@ impl Delivery {
         Self {
             mode,
             delivered,
+            replayed: ReplayPoint::default(),
             receipt: Receipt::new(delivered, attached),
             ack_requests: OpenAckRequests::new(),
             acks_due: 0,
             operations: Operations::default(),
             quota: HELD,
             channel: None,
+        }
+    }
+
+    /// Returns the progress of a join replay that has begun and not ended.
+    pub(super) fn within_replay(&self) -> Option<ReplayPoint> {
+        Some(self.replayed).filter(|point| point.join == self.delivered.next())
+    }
+
+    /// Returns the offset with which a client resumes after everything that is in the outbox.
+    pub(super) fn offset(&self, epoch: u64) -> ResumeOffset {
+        match self.within_replay() {
+            Some(point) => replayed_offset(epoch, point),
+            None => offset(epoch, self.delivered).into(),
+        }
+    }
+
+    /// Makes a running catch-up read the log up to `position`.
+    pub(super) fn leave_to_replay(&mut self, position: Position) {
+        if let Mode::CatchingUp(backlog) = &mut self.mode {
+            backlog.early.leave_events();
+            backlog.replay_until = backlog.replay_until.max(position);
         }
     }
 
@@ -139,9 +166,7 @@ impl Mode {
     pub(super) fn catching_up(replay_until: Position) -> Self {
         Self::CatchingUp(Box::new(Backlog {
             replay_until,
-            acks: VecDeque::new(),
-            early: ReorderBuffer::default(),
-            transients: HeldTransients::default(),
+            ..Backlog::default()
         }))
     }
 }

@@ -70,10 +70,27 @@ impl LocalSocket {
         match self.stop_with_backlog(&disconnect) {
             Some(backlog) => drop(tokio::spawn(Arc::clone(self).flush(backlog, close))),
             None => {
-                self.send_now(&disconnect);
+                let last = (!self.is_stopped()).then_some(disconnect);
                 self.stop();
-                self.notify_kicked(close);
+                self.finish_with(last, close);
             }
+        }
+    }
+
+    /// Sends the last frames of a stopped socket, even if its outbox is full at present.
+    pub(super) fn finish_with(
+        self: &Arc<Self>,
+        last: impl IntoIterator<Item = Arc<Frames>>,
+        close: bool,
+    ) {
+        let mut backlog = Backlog::default();
+        let is_sent = |frames: &Arc<Frames>| self.session.try_push(frames) != Err(PushError::Full);
+        backlog.acks.extend(last.into_iter().skip_while(is_sent));
+        match backlog.acks.is_empty() {
+            true => drop(self.notify_kicked(close)),
+            false => drop(tokio::spawn(
+                Arc::clone(self).flush(Box::new(backlog), close),
+            )),
         }
     }
 

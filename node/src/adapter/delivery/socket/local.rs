@@ -32,8 +32,10 @@ pub struct LocalSocket {
     pub identity: Option<Arc<str>>,
     /// The user that is charged for its operations. It is set before its first event.
     pub(crate) user: OnceLock<User>,
-    /// Whether its events carry offsets and its session outlives its transport.
+    /// Whether its events carry offsets, with which the client's library recovers the session.
     pub recoverable: bool,
+    /// Whether its session outlives its transport. Metadata allows that without `recoverable`.
+    pub(crate) resumable: bool,
     /// Set if its events carry metadata.
     pub(crate) meta: Option<Box<SenderAccess>>,
     /// The packet encoding that the client uses.
@@ -70,6 +72,7 @@ pub(crate) struct SocketInfo {
     pub(crate) namespace: Arc<str>,
     pub(crate) identity: Option<Arc<str>>,
     pub(crate) recoverable: bool,
+    pub(crate) resumable: bool,
     pub(crate) meta: Option<Box<SenderAccess>>,
     pub(crate) parser: Parser,
     pub(crate) generation: u64,
@@ -103,6 +106,7 @@ impl LocalSocket {
             identity: info.identity,
             user: OnceLock::new(),
             recoverable: info.recoverable,
+            resumable: info.resumable,
             meta: info.meta,
             parser: info.parser,
             generation: info.generation,
@@ -155,10 +159,16 @@ impl LocalSocket {
         if delivery.is_live() && position > delivery.delivered {
             self.fall_behind(delivery);
         }
-        if let Mode::CatchingUp(backlog) = &mut delivery.mode {
-            backlog.early.leave_events();
-            backlog.replay_until = backlog.replay_until.max(position);
+        delivery.leave_to_replay(position);
+    }
+
+    /// Makes the catch-up deliver the events that the join at `position` replays.
+    pub(crate) fn start_join_replay(self: &Arc<Self>, position: Position) {
+        let delivery = &mut *self.delivery.lock();
+        if delivery.is_live() {
+            self.start_catch_up(delivery);
         }
+        delivery.leave_to_replay(position);
     }
 
     /// Buffers an event for a socket that is catching up. Returns false if it is left to the
@@ -191,6 +201,10 @@ impl LocalSocket {
     /// acknowledgements, ack requests, and frames of the connection's other sockets.
     pub(super) fn fall_behind(self: &Arc<Self>, delivery: &mut Delivery) {
         metrics::fell_behind().increment(1);
+        self.start_catch_up(delivery);
+    }
+
+    fn start_catch_up(self: &Arc<Self>, delivery: &mut Delivery) {
         // A live socket has every event that was fanned out and addressed to it.
         let start = delivery.delivered.max(self.catch_ups.fanned_out());
         delivery.delivered = start;

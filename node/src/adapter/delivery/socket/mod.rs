@@ -9,6 +9,7 @@
 //! - `ack_requests`: events that the client has yet to acknowledge.
 //! - `channel`: the state of a backend's channel to the socket.
 //! - `packets`: delivers the packets of that channel.
+//! - `notices`: CONNECT, and the node's own events.
 //! - `disconnect`: server-side disconnects.
 //! - `receipt`: which events have reached the client.
 //!
@@ -37,6 +38,7 @@ mod channel;
 mod packets;
 
 mod disconnect;
+mod notices;
 pub(in crate::adapter) mod receipt;
 
 #[cfg(test)]
@@ -48,5 +50,6 @@ pub(crate) use delivery::Frozen;
 pub(crate) use disconnect::DisconnectListener;
 pub use local::LocalSocket;
 pub(crate) use local::{CatchUps, SocketInfo};
+pub(crate) use notices::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};
 pub(crate) use packets::PACKET_REQUEST;
 pub(crate) use replay::{Advanced, Interrupted};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_state::ReplayPoint;
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
@@ -77,6 +78,32 @@ impl LocalSocket {
         self.push(event)?;
         delivery.delivered = delivery.delivered.max(position);
         Ok(())
+    }
+
+    /// Delivers an event that a join replays, after the acknowledgement of that join.
+    ///
+    /// # Errors
+    /// [`Interrupted`].
+    pub(crate) fn deliver_for_join(
+        &self,
+        point: ReplayPoint,
+        event: &Arc<Frames>,
+    ) -> Result<(), Interrupted> {
+        let delivery = &mut *self.delivery.lock();
+        self.deliver_held(delivery, point.join)?;
+        self.push(event)?;
+        delivery.replayed = point;
+        Ok(())
+    }
+
+    /// Returns the progress of a join replay that has begun and not ended.
+    pub(crate) fn within_replay(&self) -> Option<ReplayPoint> {
+        self.delivery.lock().within_replay()
+    }
+
+    /// Records that a join replay has passed a point.
+    pub(crate) fn set_replayed(&self, point: ReplayPoint) {
+        self.delivery.lock().replayed = point;
     }
 
     /// Records that the replay has reached `cursor`. Makes the socket live if all later events that

@@ -158,7 +158,9 @@ impl Rig {
     fn submit_sized(&self, name: &str, deadline: Option<Instant>, bytes: usize) {
         let capacity = Arc::new(Semaphore::new(bytes));
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
-        let call = move |outcome| outcomes.lock().push((named, outcome));
+        let call = move |outcome, _: Option<&roomcast_state::JoinOutcome>| {
+            outcomes.lock().push((named, outcome))
+        };
         let submission = Submission {
             permit: capacity.try_acquire_many_owned(bytes as u32).ok(),
             op: op(name),

@@ -81,6 +81,7 @@ pub(super) struct SocketsJoin {
     #[serde(default)]
     except: Vec<String>,
     join: Vec<String>,
+    after: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -209,6 +210,7 @@ impl From<SocketsJoin> for api::SocketsJoinRequest {
             namespace: join.namespace,
             target: target(join.rooms, join.except),
             rooms: join.join,
+            after: join.after,
         }
     }
 }

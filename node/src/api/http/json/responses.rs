@@ -37,6 +37,8 @@ struct ErrorOf {
 pub(super) struct Applied {
     ok: bool,
     offset: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    complete: Option<bool>,
 }
 
 #[derive(Serialize)]
@@ -211,6 +213,7 @@ impl From<api::OperationResponse> for Applied {
         Self {
             ok: true,
             offset: applied.offset,
+            complete: applied.complete,
         }
     }
 }

@@ -142,8 +142,11 @@ impl World {
             opening: Opening::Connect {
                 is_gated: false,
                 resume_rejection: None,
+                has_marker: false,
+                is_subscriber: false,
             },
             reply,
+            resumable: true,
         };
         (attach, attached)
     }

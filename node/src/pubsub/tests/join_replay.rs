@@ -1,0 +1,245 @@
+//! Tests joins with a starting point.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use roomcast_engine::EngineConfig;
+
+use super::authorizer::{Guarded, auth};
+use super::client::{Client, room_token};
+use super::notices::{PLAIN, connect, next_json};
+use super::*;
+use crate::socketio::replay_request;
+
+const POLICY: &str = r#"["/"]
+"open:*" = "join history"
+"live" = "join"
+"user:{sub}" = "joined"
+"#;
+
+#[tokio::test]
+async fn a_replay_obeys_permissions_and_exclusions() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let io = guarded.io();
+    let after = io.to("open:a").emit("old", ()).await.unwrap().to_string();
+    io.to(["open:a", "open:b", "live"])
+        .emit("both", ())
+        .await
+        .unwrap();
+    io.to("open:a")
+        .except("user:ada")
+        .emit("hidden", ())
+        .await
+        .unwrap();
+    io.to("dm").emit("direct", ()).await.unwrap();
+    let mut ada = Client::connect(&guarded, &auth("ada", json!({})))
+        .await
+        .unwrap();
+    let token = |allow| room_token("ada", 3600, "", "dm", allow);
+    for (rooms, options, code) in [
+        (
+            json!(["open:a", "live"]),
+            json!({ "after": after }),
+            "forbidden",
+        ),
+        (json!("live"), json!({ "after": null }), "forbidden"),
+        (json!(["open:a", "secret"]), json!({}), "forbidden"),
+        (json!(["open:a", ada.id]), json!({}), "forbidden"),
+        (
+            json!("dm"),
+            json!({ "after": after, "token": token("") }),
+            "forbidden",
+        ),
+        (
+            json!(["dm", "secret"]),
+            json!({ "token": token("") }),
+            "invalid",
+        ),
+        (json!("live"), json!("any text of a released client"), "ok"),
+        (json!(["open:a", "open:b"]), json!({ "after": after }), "ok"),
+        (
+            json!("dm"),
+            json!({ "after": after, "token": token("history") }),
+            "ok",
+        ),
+    ] {
+        assert_eq!(
+            ada.outcome(json!(["join", rooms, options])).await,
+            code,
+            "{rooms}"
+        );
+    }
+    let events = ada.events().await;
+    let events: Value = events
+        .iter()
+        .map(|it| json!([it[0], it[1]["rooms"]]))
+        .collect();
+    assert_eq!(
+        events,
+        json!([["both", ["open:a", "open:b"]], ["direct", ["dm"]]])
+    );
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn the_verdict_precedes_the_replay() {
+    let node = node().await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let first = io.to("a").emit("e", 1).await.unwrap();
+    io.to("a").emit("e", 2).await.unwrap();
+    let mut wire = node.joined().await;
+    let future = Offset {
+        index: 1 << 40,
+        ..first
+    };
+    for after in [
+        json!(null),
+        json!(""),
+        json!("1.1.0"),
+        json!(future.to_string()),
+    ] {
+        let ack = wire
+            .ask(&json!(["join", "a", { "after": after }]).to_string())
+            .await;
+        assert_eq!(
+            (&ack["ok"], &ack["complete"]),
+            (&json!(true), &json!(false)),
+            "{after}"
+        );
+    }
+    let join = json!(["join", "a", { "after": first.to_string() }]).to_string();
+    let expected = json!({ "ok": true, "offset": first.to_string(), "complete": true });
+    assert_eq!(wire.ask(&join).await, expected);
+    assert_eq!(next_json(&mut wire).await[1], 2);
+    // A repeated join must not move the client's offset back.
+    assert_ne!(wire.ask(&join).await["offset"], expected["offset"]);
+    let unknown = replay_request(Some("1.1.0")).unwrap();
+    io.sockets_join("b").replaying(unknown).await.unwrap();
+    let gap = next_json(&mut wire).await;
+    assert_eq!(
+        (&gap[0], &gap[1]),
+        (&json!("roomcast:gap"), &json!({ "rooms": ["b"] }))
+    );
+    node.end().await;
+}
+
+/// A client that reads slowly, and that resumes with the first of `fields` that an event has.
+struct Reader {
+    wire: Wire,
+    auth: Value,
+    fields: &'static [&'static str],
+    expected: VecDeque<usize>,
+}
+
+impl Reader {
+    async fn next(&mut self) -> Value {
+        let event = next_json(&mut self.wire).await;
+        if let Some(offset) = self
+            .fields
+            .iter()
+            .find_map(|field| event.pointer(field)?.as_str())
+        {
+            self.auth["offset"] = offset.into();
+        }
+        event
+    }
+
+    async fn read(&mut self, count: usize) {
+        for _ in 0..count.min(self.expected.len()) {
+            assert_eq!(
+                self.next().await[1][0],
+                self.expected.pop_front().unwrap(),
+                "{}",
+                self.auth
+            );
+        }
+    }
+}
+
+/// The model: a session gets each event once, when it is published or when a join asks for it.
+async fn search(node: &Node, seed: u64) {
+    let (rng, io) = (
+        &mut StdRng::seed_from_u64(seed),
+        Io::new(Arc::clone(&node.adapter), "/".into()),
+    );
+    let modes: [(_, &[&str]); 3] = [
+        (None, &["/3"]),
+        (Some(PLAIN), &["/2/resume", "/2/offset"]),
+        (Some(PLAIN), &["/2/offset"]),
+    ];
+    let (pid, fields) = modes[seed as usize % 3];
+    let auth = json!({ "meta": true, "seed": seed, "pid": pid });
+    let (wire, _) = connect(node, auth.clone()).await;
+    let mut reader = Reader {
+        wire,
+        auth,
+        fields,
+        expected: VecDeque::new(),
+    };
+    let session = reader.next().await[1].clone();
+    reader.auth["pid"] = session["pid"].clone();
+    let socket = || io.to(session["id"].as_str().unwrap());
+    let (mut log, mut member, mut sent) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for step in 0..60 {
+        let rooms = BTreeSet::from([(); 2].map(|()| format!("{seed}:{}", rng.random_range(0..4))));
+        let names = Vec::from_iter(rooms.clone());
+        let mut due = Vec::new();
+        match rng.random_range(0..=step.min(6)) {
+            0 | 1 => {
+                let count = if rng.random_ratio(1, 40) {
+                    limits::REPLAY_PAGE_EVENTS + 9
+                } else {
+                    5
+                };
+                let numbers = log.len()..log.len() + count;
+                due.extend(numbers.clone().filter(|_| !rooms.is_disjoint(&member)));
+                let emit = |n| {
+                    io.to(names.clone())
+                        .emit("e", json!([n, "x".repeat(500)]))
+                        .start()
+                };
+                for published in Vec::from_iter(numbers.map(emit)) {
+                    log.push((published.await.unwrap().0.to_string(), rooms.clone()));
+                }
+            }
+            2 => {
+                let after = rng.random_range(0..log.len());
+                let request = replay_request(Some(&log[after].0)).unwrap();
+                socket()
+                    .sockets_join(names)
+                    .replaying(request)
+                    .await
+                    .unwrap();
+                due.extend((after + 1..log.len()).filter(|n| !rooms.is_disjoint(&log[*n].1)));
+                member.extend(rooms);
+            }
+            3 | 4 => {
+                socket().sockets_leave(names).await.unwrap();
+                member = &member - &rooms;
+            }
+            _ => {
+                reader
+                    .read(rng.random_range(0..=reader.expected.len()))
+                    .await;
+                reader.wire = connect(node, reader.auth.clone()).await.0;
+                assert_eq!(reader.next().await[1]["recovered"], true, "{}", reader.auth);
+            }
+        }
+        reader
+            .expected
+            .extend(due.into_iter().filter(|n| sent.insert(*n)));
+    }
+    reader.read(usize::MAX).await;
+    socket().emit("end", ()).await.unwrap();
+    assert_eq!(reader.next().await[0], "end", "seed {seed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_joins_and_resumes_deliver_each_event_once() {
+    let mut config = EngineConfig::standard();
+    config.outbox.frames_max = 8;
+    let node = Node::start_with(Namespaces::closed().open("/", Pubsub::default()), config).await;
+    futures_util::future::join_all((0..24).map(|seed| search(&node, seed))).await;
+    node.end().await;
+}

@@ -1,0 +1,79 @@
+//! Joins that first replay the events of their rooms after an offset.
+
+use roomcast_base::edge::is_planted;
+use roomcast_proto::command;
+use roomcast_proto::offset::{Offset, ResumeOffset};
+use roomcast_state::JoinOutcome;
+
+use super::operation::OperationError;
+use super::refusal::Refusal;
+use super::socket::Socket;
+use super::target::Rooms;
+use crate::adapter::offset;
+
+/// The result of a join with a starting point.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Joined {
+    /// The socket now receives the events of the rooms after this offset.
+    pub offset: Offset,
+    /// Whether all events after the starting point were still retained.
+    pub complete: bool,
+}
+
+impl Joined {
+    pub(super) fn new(epoch: u64, outcome: &JoinOutcome) -> Self {
+        Self {
+            offset: offset(epoch, outcome.start),
+            complete: outcome.complete
+                || is_planted("join-hides-gap") && outcome.sockets.iter().any(|it| it.replays),
+        }
+    }
+}
+
+impl Socket {
+    /// Joins rooms. The socket first gets their retained events after `after`, and then live ones.
+    ///
+    /// Events that the session was already sent are not repeated. If events are missing, the client
+    /// gets the event `roomcast:gap` before the replay.
+    ///
+    /// # Errors
+    /// As for [`Socket::join`].
+    pub async fn join_after(
+        &self,
+        rooms: impl Rooms,
+        after: Offset,
+    ) -> Result<Joined, OperationError> {
+        let request = command::ReplayRequest {
+            after: Some(to_command(after.into()).0),
+        };
+        let (result, joined) = self
+            .join(rooms)
+            .replaying(Some(request))
+            .start_detailed()
+            .await;
+        result.and(joined.ok_or(OperationError::UnknownOutcome))
+    }
+}
+
+/// Parses the option `after`. An empty text means that the client has no starting point yet.
+pub(crate) fn replay_request(
+    after: Option<&str>,
+) -> Result<Option<command::ReplayRequest>, Refusal> {
+    let Some(text) = after else { return Ok(None) };
+    let after = (!text.is_empty())
+        .then(|| text.parse::<ResumeOffset>())
+        .transpose();
+    let after = after.map_err(|_| Refusal::invalid("after is not a valid offset"))?;
+    let after = after.map(|after| to_command(after.event().into()).0);
+    Ok(Some(command::ReplayRequest { after }))
+}
+
+/// Splits an offset into the two fields that a command has for it.
+pub(super) fn to_command(at: ResumeOffset) -> (command::Offset, Option<command::Position>) {
+    let Offset { epoch, index, op } = at.offset;
+    let replayed = at
+        .replayed
+        .map(|(index, op)| command::Position { index, op });
+    (command::Offset { epoch, index, op }, replayed)
+}

@@ -1,0 +1,184 @@
+//! Tests join replays against retention, acknowledgements, lost permissions and snapshots.
+
+use proptest::prelude::*;
+use prost::Message;
+use roomcast_core::ids::Position;
+use roomcast_state::{Effect, EffectDetails, GroupState, OpResult, ReplayPoint, Verdict};
+
+use crate::script;
+
+#[derive(Clone, Default)]
+struct Log {
+    state: GroupState,
+    batches: u64,
+    details: EffectDetails,
+}
+
+impl Log {
+    fn new(settings: &str) -> Self {
+        let mut log = Self::default();
+        log.apply(&format!("found epoch=7 {settings}"), &[]);
+        log.apply("register 10 node=1", &[]);
+        log
+    }
+
+    fn apply(&mut self, line: &str, operations: &[&str]) -> Vec<Effect> {
+        let entry = script::command(line, operations)
+            .expect("a command")
+            .encode_to_vec()
+            .into();
+        let index = self.state.position().index + 1;
+        let (effects, details) = self
+            .state
+            .apply_with_details(index, &entry)
+            .expect("a valid entry");
+        self.details = details;
+        effects
+    }
+
+    fn run(&mut self, operation: &str) -> (Position, OpResult) {
+        self.batches += 1;
+        match self
+            .apply(&format!("batch 10 {}", self.batches), &[operation])
+            .pop()
+        {
+            Some(Effect::Op {
+                position, result, ..
+            }) => (position, result),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn publish(&mut self, rooms: &str) -> Position {
+        self.run(&format!("publish server / to={rooms} [1]")).0
+    }
+
+    /// Resumes on a copy that went through a snapshot, and returns the events that joins replay.
+    fn resume(&self, options: &str) -> Option<Vec<Position>> {
+        let state = GroupState::decode(&self.state.encode()).expect("its own snapshot");
+        assert_eq!(state, self.state);
+        let mut log = Self {
+            state,
+            ..self.clone()
+        };
+        let OpResult::Resume(Verdict::Recovered {
+            socket, mut start, ..
+        }) = log.run(&format!("resume {options}")).1
+        else {
+            return None;
+        };
+        let (mut events, mut resumed) = (Vec::new(), log.state.resumed_within_replay(&socket));
+        while let Some(join) = log.state.next_join_replay(&socket, start) {
+            let mut event = resumed.take().unwrap_or_default().event;
+            while event != join {
+                let page = log
+                    .state
+                    .join_replay_page(&socket, ReplayPoint { join, event }, 2)?;
+                assert!(!page.lost && page.through > event);
+                events.extend(page.positions);
+                event = page.through;
+            }
+            start = join;
+        }
+        Some(events)
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_verdict_is_positive_exactly_if_no_event_is_missing(
+        targets in prop::collection::vec(prop::sample::select(&["a", "b", "a,b", "c"][..]), 1..16),
+        after in any::<prop::sample::Index>(),
+        later in 0..10usize,
+    ) {
+        let mut log = Log::new("level=7 retention_count=8");
+        let all: Vec<_> = targets.iter().map(|rooms| log.publish(rooms)).collect();
+        let after = after.index(all.len());
+        let is_retained = |number: &usize, later| all.len() + later - number <= 8;
+        let mut wanted: Vec<_> = (after + 1..all.len()).filter(|n| targets[*n] != "c").collect();
+        log.run("connect s1 pid=p1 /");
+        let (join, _) = log.run(&format!("join s1#1 a b after=7:{}", all[after]));
+        let complete = log.details.joins[&join].complete;
+        prop_assert_eq!(complete, wanted.iter().all(|number| is_retained(number, 0)));
+        wanted.retain(|number| is_retained(number, 0));
+        for _ in 0..later {
+            log.publish("c");
+        }
+        for count in 0..=wanted.len() {
+            let (read, rest) = wanted.split_at(count);
+            let at = read.last().map(|last| format!("at=7:{join} replayed={}", all[*last]));
+            let kept = rest.iter().filter(|number| is_retained(number, later));
+            let kept: Vec<_> = kept.map(|number| all[*number]).collect();
+            let expected = (!complete || kept.len() == rest.len()).then_some(kept);
+            prop_assert_eq!(log.resume(&format!("p1 / {}", at.unwrap_or_default())), expected);
+        }
+    }
+}
+
+#[test]
+fn a_subscriber_continues_after_its_last_acknowledgement_in_the_rooms_that_it_may_read() {
+    let mut log = Log::new("level=7");
+    let events = ["a", "b", "a", "b"].map(|room| log.publish(room));
+    log.run("connect s1 pid=p1 / name=mail manual=yes");
+    let (join, _) = log.run("join s1#1 a b after=7:1.0");
+    assert_eq!(
+        log.resume("- / name=mail allowed=a"),
+        Some(vec![events[0], events[2]])
+    );
+    for (count, event) in events.iter().enumerate() {
+        log.run(&format!("ack s1#1 7:{join} replayed={event}"));
+        assert_eq!(
+            log.resume("- / name=mail").as_deref(),
+            Some(&events[count + 1..])
+        );
+    }
+    assert_eq!(log.state.cursor(&script::socket_id(1)), Some(join));
+}
+
+#[test]
+fn below_its_level_a_starting_point_changes_no_state_and_is_incomplete() {
+    let mut log = Log::new("level=6");
+    log.publish("a");
+    log.run("connect s1 pid=p1 /");
+    let mut older = log.clone();
+    older.run("join s1#1 a");
+    let (join, _) = log.run("join s1#1 a after=7:1.0");
+    assert!(!log.details.joins[&join].complete);
+    assert_eq!(log.state, older.state);
+}
+
+#[test]
+fn endless_joins_cost_the_client_its_old_offsets_and_not_the_server_its_memory() {
+    let mut log = Log::new("level=7 lifecycle_records=0");
+    log.publish("a");
+    log.run("connect s1 pid=p1 /");
+    let sizes = [(); 2].map(|()| {
+        for _ in 0..1_100 {
+            log.run("join s1#1 a after=7:1.0");
+            log.run("leave s1#1 a");
+        }
+        log.state.encode().len()
+    });
+    assert_eq!((sizes[0], log.resume("p1 /")), (sizes[1], None));
+}
+
+#[test]
+fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
+    let mut log = Log::new("level=7");
+    log.run("connect s1 pid=p1 / name=mail");
+    log.run("connect s2 pid=p2 /");
+    for (resume, is_takeover) in [
+        ("- / name=mail generation=1", true),
+        ("- / name=mail generation=1", false),
+        ("p1 / generation=3 moved=yes", false),
+        ("p1 / generation=4", true),
+        ("p2 / generation=1", false),
+    ] {
+        let (position, _) = log.run(&format!("resume {resume}"));
+        assert_eq!(
+            log.details.takeovers.contains(&position),
+            is_takeover,
+            "{resume}"
+        );
+    }
+}
