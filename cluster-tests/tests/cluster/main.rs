@@ -44,6 +44,7 @@ mod presence_chain;
 mod providers;
 mod python_backend;
 mod real_clients;
+mod recorded_clients;
 mod refused_connect;
 mod refused_resume;
 mod released;
