@@ -63,6 +63,9 @@ PEER_NODE := cluster-tests/peers/socketio
 PEER_RUST := cluster-tests/peers/socketioxide
 # Socket.IO applications in Node.js.
 NODE_BACKEND := client-sdk/node-backend
+PYTHON_SDK := client-sdk/python
+PYTHON_SDK_VENV := .tools/python-sdk-venv
+WHEELS := .tools/wheels
 
 # Creates a virtual environment in the target's directory from the requirements in its first prerequisite.
 define install-venv
@@ -75,7 +78,7 @@ endef
 .PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s \
 	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release test-programs first-version \
-	differential bench-node release-node
+	differential bench-node release-node python python-lint
 
 include .ci/release.mk
 
@@ -101,8 +104,9 @@ example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when i
 	@exec python3 -B $(STREAM)/start.py $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --data-dir roomcast-data/stream
 
-# grpcio, and the stubs of our .proto files.
-$(EXAMPLE_VENV)/ready: $(EXAMPLE)/requirements.txt proto/proto/api.proto proto/proto/backend.proto
+# The Python package, and the stubs that programs for roomcast_backend.py import. pip builds the package from its
+# source, which must not happen while the wheel is being built.
+$(EXAMPLE_VENV)/ready: $(EXAMPLE)/requirements.txt $(WHEELS)/ready
 	$(install-venv)
 	@mkdir -p $(@D)/stubs
 	@$(@D)/bin/python -m grpc_tools.protoc -Iproto/proto --python_out=$(@D)/stubs \
@@ -122,7 +126,7 @@ build: ## Build the binary
 # A filter in the environment must not shorten the run, and dist/ stays as it is.
 test: ## Run everything that must pass before a change lands (.ci/run adds a soak)
 	@$(MAKE) -j4 MAKEFLAGS= DIST=$(TARGET)/checked test-programs first-version deny interop docs
-	@$(MAKE) -j1 ONLY= PAGES= PREBUILT= LOG= unit guard sim-check cluster examples chart packaging
+	@$(MAKE) -j1 ONLY= PAGES= PREBUILT= LOG= SEEDS= unit guard sim-check cluster python examples chart packaging
 	@echo "make test: all passed"
 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
@@ -142,7 +146,7 @@ test-programs: verify
 first-version:
 	@.ci/released >/dev/null
 
-verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Check formatting, lints and types in every language
+verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Check formatting, lints and types in every language
 	$(CARGO) clippy $(SIM_PACKAGE) -- -D warnings
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
@@ -151,11 +155,18 @@ verify: lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACK
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
 	$(PYTHON_CHECKS)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING)
-	$(PYTHON_CHECKS)/bin/mypy --strict --ignore-missing-imports --no-error-summary $(EXAMPLE)
 	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(SITE)
 	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(PACKAGING)
+
+MYPY_SDK := $(abspath $(PYTHON_CHECKS))/bin/mypy --no-error-summary --python-executable $(abspath $(PYTHON_SDK_VENV))/bin/python
+
+python-lint: $(PYTHON_CHECKS)/ready $(PYTHON_SDK_VENV)/installed
+	$(PYTHON_CHECKS)/bin/ruff check --quiet $(PYTHON_SDK)
+	$(PYTHON_CHECKS)/bin/ruff format --quiet --diff $(PYTHON_SDK)
+	cd $(PYTHON_SDK) && $(MYPY_SDK)
+	$(MYPY_SDK) --strict --ignore-missing-imports $(EXAMPLE)
 
 $(PYTHON_CHECKS)/ready: .ci/python-requirements.txt
 	$(install-venv)
@@ -202,6 +213,23 @@ sim-program:
 cluster: build first-version interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
 	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS) $(ONLY)
 
+python: $(if $(PREBUILT),,build) $(PYTHON_SDK_VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
+	ROOMCAST_BIN=$(abspath $(or $(PREBUILT),$(BIN))) $(PYTHON_SDK_VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
+
+$(PYTHON_SDK_VENV)/ready: $(PYTHON_SDK)/requirements-dev.txt $(PYTHON_SDK)/requirements.txt
+	$(install-venv)
+	@touch $@
+
+$(WHEELS)/ready: $(PYTHON_SDK_VENV)/ready Cargo.toml proto/proto/api.proto proto/proto/backend.proto \
+		$(wildcard $(addprefix $(PYTHON_SDK)/,README.md pyproject.toml *.py src/roomcast/*.py src/roomcast/*/_*.py))
+	@rm -rf $(@D)
+	cd $(PYTHON_SDK) && $(abspath $(PYTHON_SDK_VENV))/bin/python -B -m hatchling build -t wheel -d $(abspath $(@D))
+	@touch $@
+
+$(PYTHON_SDK_VENV)/installed $(MANUAL_VENV)/installed: %/installed: %/ready $(WHEELS)/ready
+	@$(@D)/bin/pip install -q --disable-pip-version-check --no-index --no-deps --force-reinstall $(WHEELS)/*.whl
+	@touch $@
+
 examples: build first-version interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
 	@node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || { echo "examples: expected Node.js 20 or later" >&2; exit 1; }
@@ -210,7 +238,7 @@ examples: build first-version interop ## Execute the manual's code blocks; PAGES
 	ROOMCAST_RELEASED_BIN=$$(.ci/released) \
 		$(MANUAL_VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
 
-$(MANUAL_VENV)/ready: $(MANUAL)/requirements.txt
+$(MANUAL_VENV)/ready: $(MANUAL)/requirements.txt $(PYTHON_SDK)/requirements.txt
 	$(install-venv)
 	@touch $@
 
@@ -221,7 +249,7 @@ $(SITE_VENV)/ready: $(SITE)/requirements.txt
 	$(install-venv)
 	@touch $@
 
-interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(MANUAL)/node_modules $(MANUAL_VENV)/ready $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
+interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(MANUAL)/node_modules $(MANUAL_VENV)/installed $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
 
 # The package @roomcast/backend, which its examples use as their dependency.
 $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts backend/*.ts cluster/*.ts) proto/proto/*.proto) \

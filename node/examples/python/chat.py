@@ -4,7 +4,7 @@
 
 It dials one of the nodes and serves the namespace /chat on all of them. When that node or this
 program dies, no socket is disconnected. Nodes in production want a token: ROOMCAST_API_TOKEN_FILE
-names a file whose first line is one. roomcast_backend.py has what every backend does.
+names a file whose first line is one. The package `roomcast` is in client-sdk/python.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ import sys
 from typing import Any
 
 import grpc
-from roomcast_backend import Backend, Refused, event
+from roomcast.backend import Backend, Refused, event
 
 NAME = re.compile(r"[\w .-]{1,24}")
 
@@ -35,15 +35,17 @@ class Chat(Backend):
     async def connected(self, call: int, socket: Any) -> None:
         name = self.identities[socket.id] = socket.identity
         if f"@{name}" not in socket.rooms:
-            await self.operate(call, join={"rooms": [f"@{name}"]})
+            await self.join(call, f"@{name}")
 
     def disconnected(self, socket: str) -> None:
         self.identities.pop(socket, None)
 
-    async def on_join(self, call: int, socket: str, room: str) -> object:
+    async def on_join(self, call: int, socket: str, room: str, options: Any = None) -> object:
+        if not isinstance(room, str):
+            raise Refused("invalid", "join one room at a time")
         if room.startswith("@"):
             raise Refused("forbidden", "rooms with @ are mailboxes")
-        return {"ok": True, "offset": await self.operate(call, join={"rooms": [room]})}
+        return await self.join(call, room, **(options or {}))
 
     async def on_say(self, call: int, socket: str, line: dict[str, Any], key: str) -> object:
         if line["room"].startswith("@"):

@@ -1,0 +1,30 @@
+"""Python package for Roomcast.
+
+- `client`: a Socket.IO client that receives each event once and in order, or reports a gap.
+- `publisher`: publishes through the API port, with idempotent retries.
+- `backend`: handles the connects and events of a namespace.
+"""
+
+from ._grpc import Tls
+from ._results import Disconnected, Published, PublishError, RoomcastError
+from .backend import Backend, Refused
+from .client import Client, Event, FileStore, Gap, Store
+from .publisher import ALL, AsyncPublisher, Publisher
+
+__all__ = [
+    "ALL",
+    "AsyncPublisher",
+    "Backend",
+    "Client",
+    "Disconnected",
+    "Event",
+    "FileStore",
+    "Gap",
+    "PublishError",
+    "Published",
+    "Publisher",
+    "Refused",
+    "RoomcastError",
+    "Store",
+    "Tls",
+]

@@ -1,0 +1,38 @@
+"""The results and errors that the client and the publisher share."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Published:
+    """An event that a majority of the nodes has on disk."""
+
+    offset: str
+    duplicate: bool
+    """Whether an earlier call or attempt had already published the event with this key."""
+
+
+class RoomcastError(Exception):
+    """A failure with a machine-readable `code`, such as `forbidden`."""
+
+    def __init__(self, code: str, message: str) -> None:
+        # Task queues pickle exceptions, which restores them from `args`.
+        super().__init__(code, message)
+        self.code = code
+        self.message = message
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.message}"
+
+
+class PublishError(RoomcastError):
+    """A publish failed. With the code `unknown_outcome`, the event may exist; retry with the same `key`."""
+
+    def __init__(self, code: str, message: str, key: str) -> None:
+        super().__init__(code, message)
+        self.args = (code, message, key)
+        self.key = key
+
+
+class Disconnected(RoomcastError):
+    """The server rejected or disconnected the client, which does not reconnect."""

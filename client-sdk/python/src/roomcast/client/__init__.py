@@ -1,0 +1,17 @@
+"""A Socket.IO client that receives each event once and in order, or reports a gap.
+
+- `_client`: the public class; retries requests.
+- `_session`: reconnects, resumes and renews the token.
+- `_connection`: one WebSocket, on python-socketio's transport and codec.
+- `_rooms`: joins rooms, and joins them again in a new session.
+- `_inbox`: queues events, runs their handlers in order, and saves the position.
+- `_position`: what the client has received, as a pure value.
+- `_events`: the values that handlers receive.
+- `_store`: keeps the position across restarts.
+"""
+
+from ._client import Client
+from ._events import Event, Gap
+from ._store import FileStore, Store
+
+__all__ = ["Client", "Event", "FileStore", "Gap", "Store"]

@@ -1,0 +1,246 @@
+"""The client's public class, which starts and stops its tasks and retries requests."""
+
+import asyncio
+import contextlib
+import ssl
+import uuid
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from functools import partial
+from typing import Any, Self, TypeVar
+from urllib.parse import urlsplit
+
+from .. import _checks, _retry
+from .._results import Disconnected, Published, PublishError, RoomcastError
+from ._connection import Connection, Transport
+from ._events import Event, Gap, T
+from ._inbox import Inbox
+from ._position import is_offset
+from ._rooms import Rooms, RoomToken
+from ._session import Session, Token
+from ._store import Store
+
+_RESERVED_AUTH = frozenset({"ack", "meta", "offset", "pid", "recovery", "subscriber"})
+_Handler = TypeVar("_Handler", bound=Callable[[Event], object])
+
+
+class Client:
+    """A client of one namespace. `async with` connects it, and can be used once.
+
+    Every callback may be a plain function or a coroutine function. README.md describes the options.
+    """
+
+    def __init__(
+        self,
+        urls: str | Iterable[str],
+        *,
+        on_gap: Callable[[Gap], object],
+        namespace: str = "/",
+        token: Token = None,
+        room_token: RoomToken | None = None,
+        auth: Mapping[str, object] | None = None,
+        store: Store | None = None,
+        subscriber: str | None = None,
+        path: str = "/socket.io/",
+        headers: Mapping[str, str] | None = None,
+        ssl_context: ssl.SSLContext | None = None,
+        timeout: float = 30,
+        queue_bytes_max: int = 16 << 20,
+    ) -> None:
+        if not callable(on_gap):
+            raise TypeError(f"on_gap is {on_gap!r}; expected a function that takes a Gap")
+        if reserved := _RESERVED_AUTH.intersection(auth or ()):
+            raise ValueError(f"auth contains {sorted(reserved)}, which the client sets")
+        self._timeout = _checks.positive("timeout", timeout)
+        self._inbox = Inbox(namespace, on_gap, store, _checks.positive("queue_bytes_max", queue_bytes_max))
+        self._rooms = Rooms(self._inbox, room_token, timeout)
+        self._session = Session(
+            [_checked_url(url) for url in _checks.names("urls", urls)],
+            Transport(_checks.namespace(namespace), path, headers or {}, ssl_context),
+            self._inbox,
+            self._rooms,
+            auth={**(auth or {}), **({} if subscriber is None else {"subscriber": subscriber})},
+            token=token,
+            timeout=timeout,
+            keep=store is not None or subscriber is not None,
+        )
+        self._membership = asyncio.Lock()
+        self._task: asyncio.Task[None] | None = None
+        self._error_reported = False
+
+    @property
+    def id(self) -> str | None:
+        """The socket's ID, which changes only when the session is lost."""
+        return self._session.id
+
+    @property
+    def connected(self) -> bool:
+        return self._session.connection is not None
+
+    @property
+    def rooms(self) -> frozenset[str]:
+        """The rooms that the client has joined, including those in its store."""
+        return frozenset(self._inbox.received.rooms)
+
+    def on(self, event: str) -> Callable[[_Handler], _Handler]:
+        """Registers the event's handler. `*` handles all events that have no other handler."""
+
+        def register(handler: _Handler) -> _Handler:
+            if self._task:
+                raise RuntimeError("register handlers before `async with`, or they would miss events")
+            self._inbox.handlers[event] = handler
+            return handler
+
+        return register
+
+    async def __aenter__(self) -> Self:
+        if self._task:
+            raise RuntimeError("this client has already been used; create another one")
+        await self._inbox.load()
+        task = self._task = asyncio.create_task(self._run())
+        task.add_done_callback(lambda _: self._session.changed.set())
+        try:
+            async with self._deadline("unavailable"):
+                await self._connection()
+        except BaseException as error:
+            # A handler may have called stop() during the replay.
+            if isinstance(error, Disconnected) and error.code == "stopped":
+                return self
+            task.cancel()
+            await asyncio.wait([task])
+            raise
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        task = self._started()
+        self.stop()
+        if kind:
+            task.cancel()
+            await asyncio.wait([task])
+        elif not self._error_reported:
+            await task
+
+    def stop(self) -> None:
+        """Stops the client after the running handler. A handler may call it."""
+        self._inbox.stop()
+
+    async def wait(self) -> None:
+        """Returns after `stop`. Raises `Disconnected`, or the exception of a handler or the store."""
+        await asyncio.wait([self._started()])
+        self._error_reported = True
+        self._started().result()
+
+    async def join(self, rooms: str | Iterable[str], *, after: str | None = None) -> None:
+        """Joins rooms. The rooms that are not in `self.rooms` first replay their events after `after`."""
+        names = _checks.names("rooms", rooms)
+        if after is not None and not is_offset(after):
+            raise ValueError(f"after is {after!r}; expected the offset of an event")
+        self._started()
+        async with self._membership:
+            with self._rooms.adding(names, after):
+                await self._retry(partial(self._rooms.join, names))
+
+    async def leave(self, room: str) -> None:
+        """Leaves a room. Its events that are already queued are still handled."""
+        async with self._membership:
+            await self._retry(partial(self._rooms.leave, room))
+
+    async def publish(
+        self,
+        rooms: str | Iterable[str],
+        event: str,
+        *args: object,
+        exclude: str | Iterable[str] = (),
+        key: str | None = None,
+    ) -> Published:
+        """Publishes the event once, also across reconnects, or raises `PublishError`."""
+        key = uuid.uuid4().hex if key is None else key
+        excluded = _checks.names("exclude", exclude, may_be_empty=True)
+        target = {"rooms": _checks.names("rooms", rooms), "except": excluded, "key": key}
+        sessions: set[str | None] = set()
+
+        async def attempt(connection: Connection) -> Any:
+            sessions.add(self._session.id)
+            # Without an identity, a key is valid only in its session.
+            if len(sessions) > 1 and not self._session.has_identity:
+                return None
+            return await connection.request("publish", target, event, *args)
+
+        try:
+            ack = await self._retry(attempt)
+        except Disconnected:
+            raise
+        except RoomcastError as error:
+            raise PublishError(error.code, error.message, key) from None
+        if ack is None:
+            raise PublishError("unknown_outcome", "the session was lost, and the key with it", key)
+        return Published(ack["offset"], ack.get("duplicate", False))
+
+    async def call(self, event: str, *args: object) -> Any:
+        """Emits an event at most once. Returns its acknowledgement, or raises the error in it."""
+        async with self._deadline("unavailable"):
+            connection = await self._connection()
+        async with self._deadline("unknown_outcome"):
+            return await connection.request(event, *args)
+
+    async def emit(self, event: str, *args: object) -> None:
+        """Emits an event at most once, without an acknowledgement."""
+        async with self._deadline("unavailable"):
+            await (await self._connection()).emit(event, *args)
+
+    def _started(self) -> asyncio.Task[None]:
+        if self._task is None:
+            raise RuntimeError("the client is not started; use `async with client:`")
+        return self._task
+
+    @contextlib.asynccontextmanager
+    async def _deadline(self, code: str) -> AsyncIterator[None]:
+        try:
+            async with asyncio.timeout(self._timeout):
+                yield
+        except TimeoutError:
+            cause = "the request has not succeeded" if self.connected else self._session.last_failure
+            raise RoomcastError(code, f"timed out after {self._timeout} s: {cause}") from None
+
+    async def _connection(self) -> Connection:
+        while not self._started().done():
+            if self._session.error:
+                raise self._session.error
+            if connection := self._session.connection:
+                return connection
+            self._session.changed.clear()
+            await self._session.changed.wait()
+        if not self._started().cancelled():
+            await self.wait()
+        raise Disconnected("stopped", "the client has stopped")
+
+    async def _retry(self, attempt: Callable[[Connection], Awaitable[T]]) -> T:
+        delays = _retry.delays()
+        async with self._deadline("unknown_outcome"):
+            while True:
+                connection = await self._connection()
+                try:
+                    return await attempt(connection)
+                except RoomcastError as error:
+                    if error.code not in _retry.TEMPORARY:
+                        raise
+                await asyncio.sleep(next(delays))
+
+    async def _run(self) -> None:
+        connecting = asyncio.create_task(self._session.run())
+        connecting.add_done_callback(lambda _: self._inbox.stop(drain=True))
+        try:
+            await self._inbox.run()
+        finally:
+            connecting.cancel()
+            await asyncio.wait([connecting])
+        if not connecting.cancelled():
+            raise connecting.result()
+
+
+def _checked_url(url: str) -> str:
+    parts = urlsplit(url)
+    if parts.scheme not in ("http", "https", "ws", "wss") or not parts.hostname or parts.port == 0:
+        raise ValueError(f"the URL {url!r} is invalid; expected http://HOST:PORT or https://HOST:PORT")
+    if parts.path not in ("", "/"):
+        raise ValueError(f"the URL {url!r} has a path; use the option namespace or path")
+    return url

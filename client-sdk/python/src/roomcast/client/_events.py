@@ -1,0 +1,34 @@
+"""The values that handlers receive."""
+
+import inspect
+from collections.abc import Awaitable
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Event:
+    """An event with its metadata (docs/reference/events.md, "Metadata")."""
+
+    name: str
+    args: tuple[Any, ...]
+    offset: str | None
+    rooms: tuple[str, ...]
+    origin: str
+    sender: dict[str, Any] | None
+
+
+@dataclass(frozen=True)
+class Gap:
+    """Events may be missing."""
+
+    reason: str
+    rooms: tuple[str, ...] = ()
+    """Empty for a lost session, which affects only the events outside the rooms of `Client.join`."""
+
+
+async def resolve(value: T | Awaitable[T]) -> T:
+    """Returns the result of a callback, which may be a plain function or a coroutine function."""
+    return await value if inspect.isawaitable(value) else value

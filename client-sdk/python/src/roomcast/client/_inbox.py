@@ -1,0 +1,108 @@
+"""Queues events and gaps, runs their handlers one at a time, and saves the position after each.
+
+A full inbox cannot stop reading, because a handler may be waiting for an acknowledgement. It discards further
+events instead, without advancing its position. Once it is empty, the client reconnects and resumes there.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import NamedTuple
+
+from ._events import Event, Gap, resolve
+from ._position import Position
+from ._store import Store
+
+# The approximate memory of a queued event in addition to its payload.
+EVENT_OVERHEAD_BYTES = 1024
+
+Reply = Callable[[object], Awaitable[None]]
+
+
+class _Item(NamedTuple):
+    position: Position
+    handle: Callable[[], object] | None
+    size: int = 0
+
+
+class Inbox:
+    def __init__(
+        self, namespace: str, on_gap: Callable[[Gap], object], store: Store | None, bytes_max: float
+    ) -> None:
+        self.handlers: dict[str, Callable[[Event], object]] = {}
+        self.received = self.handled = Position()
+        self.discarding = False
+        self.drained = asyncio.Event()
+        self._namespace = namespace
+        self._on_gap = on_gap
+        self._store = store
+        self._bytes_free = bytes_max
+        self._queue = asyncio.Queue[_Item]()
+        self._stopping = False
+        self._runs_handlers = True
+
+    async def load(self) -> None:
+        if self._store is None:
+            return
+        try:
+            if (text := await resolve(self._store.load())) is not None:
+                self.received = self.handled = Position.decode(text, self._namespace)
+        except ValueError as error:
+            raise ValueError(f"the position in {self._store!r} cannot be used: {error}") from error
+
+    def advance(self, position: Position, gap: Gap | None = None) -> None:
+        """The position is saved only after the gap is handled, so a crash cannot hide the gap."""
+        self._put(_Item(position, partial(self._on_gap, gap) if gap else None))
+
+    def add(self, event: Event, resume: str | None, reply: Reply | None, size: int) -> None:
+        self.discarding |= self._bytes_free <= 0
+        if self.discarding:
+            return
+        position, is_new = self.received, True
+        # An event that expects an acknowledgement is never replayed.
+        if event.offset and not reply:
+            is_new = not resume or position.wants(event.offset, event.rooms)
+            position = position.with_event(event.offset, resume, event.rooms)
+        handle = partial(self._handle, event, reply) if is_new else None
+        self._put(_Item(position, handle, size + EVENT_OVERHEAD_BYTES))
+
+    def resume(self) -> None:
+        """Accepts events again, for a connection that starts at `received`."""
+        self.discarding = False
+        self.drained.clear()
+
+    def stop(self, *, drain: bool = False) -> None:
+        """Makes `run` return after the running handler, or with `drain` after all queued handlers."""
+        self._runs_handlers &= drain
+        self._stopping = True
+        self.advance(self.received)
+
+    async def run(self) -> None:
+        while True:
+            item = await self._queue.get()
+            if item.handle:
+                if not self._runs_handlers:
+                    return
+                await resolve(item.handle())
+            if self._store is not None:
+                await resolve(self._store.save(item.position.encode(self._namespace)))
+            self.handled = item.position
+            self._bytes_free += item.size
+            if self._queue.empty():
+                if self._stopping:
+                    return
+                if self.discarding:
+                    self.drained.set()
+            # A backlog must not starve the connection's heartbeat.
+            await asyncio.sleep(0)
+
+    def _put(self, item: _Item) -> None:
+        self.received = item.position
+        self._bytes_free -= item.size
+        self._queue.put_nowait(item)
+
+    async def _handle(self, event: Event, reply: Reply | None) -> None:
+        if handler := self.handlers.get(event.name) or self.handlers.get("*"):
+            result = await resolve(handler(event))
+            if reply:
+                await reply(result)

@@ -1,0 +1,158 @@
+"""What a client has received, as an immutable value.
+
+`pid` and `resume` continue the session. If the session is lost, `rooms` says where each room continues. One
+join replays all rooms from the earliest of these offsets, so that their events stay in log order. `wants`
+removes the events that the other rooms have already delivered.
+"""
+
+import json
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple, Self, TypeGuard
+
+FORMAT = 1
+_OFFSET = re.compile(r"[0-9a-z]{1,13}(\.[0-9a-z]{1,13}){2}")
+
+
+def is_offset(value: object) -> TypeGuard[str]:
+    return isinstance(value, str) and _OFFSET.fullmatch(value) is not None
+
+
+def _order(offset: str) -> tuple[int, ...]:
+    return tuple(int(part, 36) for part in offset.split("."))
+
+
+def _follows(new: str, known: str) -> bool:
+    """An offset of another epoch comes from a restored or new cluster, and so counts as later."""
+    left, right = _order(new), _order(known)
+    return left[0] != right[0] or left > right
+
+
+def _later(known: str, new: str | None) -> str:
+    return new if new and _follows(new, known) else known
+
+
+class Room(NamedTuple):
+    """The client has the room's events after `start`, up to and including `through`."""
+
+    start: str
+    through: str
+    after: str | None = None
+    """The offset of a join that is not acknowledged yet. A retry must repeat it to learn of a gap."""
+
+
+@dataclass(frozen=True)
+class Position:
+    pid: str | None = None
+    resume: str | None = None
+    rooms: Mapping[str, Room | None] = field(default_factory=dict)
+    """None stands for a room without a known offset."""
+    pending: frozenset[str] = frozenset()
+    """The rooms whose join this session has not acknowledged."""
+    requested: frozenset[str] = frozenset()
+    """The pending rooms whose join was sent in this session. Their replay may precede the acknowledgement."""
+    latest: str | None = None
+    """Raises `through` of all rooms that are not pending, so that an event does not copy `rooms`."""
+    early: frozenset[str] = frozenset()
+    """The events that a pending room has delivered ahead of its replay."""
+    skipped: str | None = None
+    """The latest event that this session has replayed from before the start of its rooms."""
+
+    def _room(self, name: str) -> Room | None:
+        room = self.rooms.get(name)
+        if room is None or name in self.pending:
+            return room
+        return room._replace(through=_later(room.through, self.latest))
+
+    def after(self, names: Iterable[str]) -> str | None:
+        """The offset from which a join must replay these rooms."""
+        offsets = [room.after for name in names if (room := self.rooms.get(name)) and room.after]
+        return min(offsets, key=_order, default=None)
+
+    def wants(self, offset: str, names: Sequence[str]) -> bool:
+        """Whether a replayed event is new to the client."""
+        if offset in self.early or self._precedes_start(offset, names):
+            return False
+        rooms = [room for name in names if (room := self._room(name))]
+        return all(_follows(offset, room.through) for room in rooms if _follows(offset, room.start))
+
+    def _precedes_start(self, offset: str, names: Sequence[str]) -> bool:
+        starts = [room.start for name in names if (room := self.rooms.get(name))]
+        return bool(starts) and not any(_follows(offset, start) for start in starts)
+
+    def can_replay(self, after: str) -> bool:
+        """A skipped event may also belong to a further room, but a session is sent each event only once."""
+        return not (self.skipped and _follows(self.skipped, after))
+
+    def with_event(self, offset: str, resume: str | None, names: Sequence[str]) -> Self:
+        """Records an event. Only a replayed event has `resume`."""
+        rooms, early = self.rooms, self.early
+        for name in self.pending.intersection(names):
+            if resume and name in self.requested and (room := rooms[name]) and self.can_replay(room.through):
+                rooms = {**rooms, name: room._replace(through=_later(room.through, offset))}
+            else:
+                early |= {offset}
+        if not resume and not self.pending:
+            early = frozenset()
+        latest = _later(self.latest or offset, offset)
+        skipped = self.skipped
+        if resume and self._precedes_start(offset, names):
+            skipped = _later(skipped or offset, offset)
+        return replace(
+            self, resume=resume or offset, rooms=rooms, latest=latest, early=early, skipped=skipped
+        )
+
+    def with_session(self, pid: str | None) -> Self:
+        """Starts a new session, in which all rooms are pending."""
+        rooms = {name: self._room(name) for name in self.rooms}
+        rooms = {
+            name: room and room._replace(after=room.after or room.through) for name, room in rooms.items()
+        }
+        return type(self)(pid=pid, rooms=rooms, pending=frozenset(rooms), early=self.early)
+
+    def with_rooms(self, names: Sequence[str], after: str | None) -> Self:
+        """Adds pending rooms."""
+        added = dict.fromkeys(names, Room(after, after, after) if after else None)
+        return replace(self, rooms={**self.rooms, **added}, pending=self.pending.union(names))
+
+    def with_request(self, names: Sequence[str]) -> Self:
+        return replace(self, requested=self.requested | self.pending.intersection(names))
+
+    def with_join(self, names: Sequence[str], offset: str | None, *, complete: bool) -> Self:
+        """Records the acknowledgement of a join."""
+        rooms = {name: self._room(name) for name in self.rooms}
+        for name in self.pending.intersection(names):
+            if room := rooms[name]:
+                rooms[name] = Room(room.start, room.through if complete else _later(room.through, offset))
+            elif offset:
+                rooms[name] = Room(offset, offset)
+        return replace(self._settled(names), rooms=rooms, latest=None)
+
+    def without_rooms(self, names: Sequence[str]) -> Self:
+        rooms = {name: room for name, room in self.rooms.items() if name not in names}
+        return replace(self._settled(names), rooms=rooms)
+
+    def _settled(self, names: Sequence[str]) -> Self:
+        return replace(
+            self, pending=self.pending.difference(names), requested=self.requested.difference(names)
+        )
+
+    def encode(self, namespace: str) -> str:
+        return json.dumps({"format": FORMAT, "namespace": namespace, **vars(self)}, default=sorted)
+
+    @classmethod
+    def decode(cls, text: str, namespace: str) -> Self:
+        """Raises ValueError unless `encode` has written the text for this namespace."""
+        try:
+            fields = json.loads(text)
+            if (found := fields.pop("format")) != FORMAT:
+                raise ValueError(f"it has the format {found}; expected {FORMAT}")
+            if (found := fields.pop("namespace")) != namespace:
+                raise ValueError(f"it belongs to the namespace {found}; expected {namespace}")
+            fields["rooms"] = {name: room and Room(*room) for name, room in fields["rooms"].items()}
+            for name in ("pending", "requested", "early"):
+                fields[name] = frozenset(fields[name])
+            return cls(**fields)
+        except (json.JSONDecodeError, AttributeError, KeyError, TypeError) as error:
+            raise ValueError("it is damaged") from error

@@ -1,0 +1,125 @@
+"""Joins and leaves rooms, and joins them again in a new session."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from functools import partial
+from typing import Any
+
+from .._results import RoomcastError
+from .._retry import TEMPORARY
+from ._connection import Connection, checked
+from ._events import Event, Gap, resolve
+from ._inbox import Inbox
+from ._position import is_offset
+
+RoomToken = Callable[[str], str | Awaitable[str | None] | None]
+
+
+class Rooms:
+    def __init__(self, inbox: Inbox, room_token: RoomToken | None, timeout: float) -> None:
+        self._inbox = inbox
+        self._room_token = room_token
+        self._timeout = timeout
+        self._adding: list[str] = []
+
+    @contextlib.contextmanager
+    def adding(self, names: Sequence[str], after: str | None) -> Iterator[None]:
+        """Tracks new rooms while the caller joins them. `restore` leaves them to the caller."""
+        inbox = self._inbox
+        self._adding = [name for name in names if name not in inbox.received.rooms]
+        inbox.advance(inbox.received.with_rooms(self._adding, after))
+        try:
+            yield
+        except BaseException:
+            failed = [name for name in self._adding if name in inbox.received.pending]
+            inbox.advance(inbox.received.without_rooms(failed))
+            raise
+        finally:
+            self._adding = []
+
+    async def join(self, names: Sequence[str], connection: Connection) -> None:
+        for batch, token in await self._batches(names):
+            await self._join(connection, batch, token, self._inbox.received.after(batch))
+
+    async def leave(self, name: str, connection: Connection) -> None:
+        def on_ack(ack: object) -> None:
+            checked(ack)
+            self._inbox.advance(self._inbox.received.without_rooms([name]))
+
+        await connection.request("leave", name, on_ack=on_ack)
+
+    async def restore(self, connection: Connection) -> None:
+        """Joins all pending rooms. Raises only temporary failures."""
+        pending = sorted(self._inbox.received.pending.difference(self._adding))
+        for batch, token in await self._batches(pending):
+            await self._restore(connection, batch, token, self._inbox.received.after(batch))
+
+    def observe(self, event: Event) -> None:
+        """Turns the server's notices about rooms into gaps."""
+        position = self._inbox.received
+        match event:
+            case Event(name="roomcast:gap", args=[{"rooms": list(names)}]):
+                # The acknowledgement reports the gaps of the client's own joins.
+                if names := [name for name in names if not position.after([name])]:
+                    self._inbox.advance(position, Gap("incomplete", tuple(names)))
+            case Event(name="left", origin="server", args=[list(names)]):
+                names = [name for name in position.rooms if name in names]
+                # An event to a room comes from the application.
+                if names and position.rooms.keys().isdisjoint(event.rooms):
+                    self._remove(names)
+
+    def _remove(self, names: Sequence[str]) -> None:
+        self._inbox.advance(self._inbox.received.without_rooms(names), Gap("removed", tuple(names)))
+
+    async def _batches(self, names: Sequence[str]) -> list[tuple[list[str], str | None]]:
+        """Groups the rooms into joins. The rooms that replay share a join, unless they need a token."""
+        shared, single = [], []
+        for name in names:
+            async with asyncio.timeout(self._timeout):
+                token = await resolve(self._room_token(name)) if self._room_token else None
+            if not token and self._inbox.received.after([name]):
+                shared.append(name)
+            else:
+                single.append(([name], token))
+        return [(shared, None), *single] if shared else single
+
+    async def _restore(
+        self, connection: Connection, names: list[str], token: str | None, after: str | None
+    ) -> None:
+        """After a rejection, tries each room alone, and then without a replay."""
+        try:
+            async with asyncio.timeout(self._timeout):
+                await self._join(connection, names, token, after)
+        except RoomcastError as error:
+            if error.code in TEMPORARY:
+                raise
+            if len(names) > 1:
+                for name in names:
+                    await self._restore(connection, [name], token, self._inbox.received.after([name]))
+            elif after:
+                await self._restore(connection, names, token, None)
+            else:
+                self._remove(names)
+
+    async def _join(
+        self, connection: Connection, names: list[str], token: str | None, after: str | None
+    ) -> None:
+        options = {name: value for name, value in (("token", token), ("after", after)) if value}
+        args = [names[0] if len(names) == 1 else names, *([options] if options else [])]
+        self._inbox.advance(self._inbox.received.with_request(names))
+        await connection.request("join", *args, on_ack=partial(self._joined, names, after))
+
+    def _joined(self, names: list[str], after: str | None, ack: Any) -> None:
+        fields = ack if isinstance(checked(ack), dict) else {}
+        position = self._inbox.received
+        if after and self._inbox.discarding:
+            # The discarded events precede the replay. The rooms stay pending until the next connection.
+            return
+        if after:
+            complete = fields.get("complete") is True and position.can_replay(after)
+        else:
+            complete = all(name in self._adding for name in position.pending.intersection(names))
+        offset = fields.get("offset")
+        position = position.with_join(names, offset if is_offset(offset) else None, complete=complete)
+        self._inbox.advance(position, None if complete else Gap("incomplete", tuple(names)))

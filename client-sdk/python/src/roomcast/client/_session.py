@@ -1,0 +1,198 @@
+"""Keeps a session connected: reconnects, resumes, renews the token and acknowledges handled events."""
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import random
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Any
+
+from .. import _retry
+from .._results import Disconnected, RoomcastError
+from ._connection import Connection, Transport
+from ._events import Event, Gap, resolve
+from ._inbox import Inbox
+from ._rooms import Rooms
+
+CONNECT_TIMEOUT_S = 10
+FINISH_TIMEOUT_S = 5
+ACK_INTERVAL_S = 1
+RENEWAL_INTERVAL_S = 1
+
+Token = str | Callable[[], str | Awaitable[str]] | None
+
+_logger = logging.getLogger("roomcast.client")
+
+
+class Session:
+    def __init__(
+        self,
+        urls: list[str],
+        transport: Transport,
+        inbox: Inbox,
+        rooms: Rooms,
+        *,
+        auth: Mapping[str, object],
+        token: Token,
+        timeout: float,
+        keep: bool,
+    ) -> None:
+        """With `keep`, the session stays recoverable after the client has stopped."""
+        self.id: str | None = None
+        self.error: Disconnected | None = None
+        self.last_failure = "no node has responded"
+        self.changed = asyncio.Event()
+        self._urls = urls
+        self._transport = transport
+        self._inbox = inbox
+        self._rooms = rooms
+        self._auth = {**auth, "meta": True, "ack": "manual"}
+        self._token = token
+        self._timeout = timeout
+        self._keep = keep
+        self._ready: Connection | None = None
+        self._has_session = asyncio.Event()
+        self._token_expiring = asyncio.Event()
+
+    @property
+    def connection(self) -> Connection | None:
+        """The open connection, once it has a session with all rooms."""
+        return self._ready if self._ready and not self._ready.ended.is_set() else None
+
+    @property
+    def has_identity(self) -> bool:
+        return bool(self._auth.get("token") or self._auth.get("identity"))
+
+    async def run(self) -> Disconnected:
+        """Connects to one node after the other, until the server rejects or disconnects the client."""
+        delays = _retry.delays()
+        urls = itertools.cycle(random.sample(self._urls, len(self._urls)))
+        while True:
+            url, connection = next(urls), Connection(self._transport, self._receive)
+            try:
+                await _first(self._serve(connection, url), connection.ended.wait())
+                self.last_failure = f"{url}: the connection was lost"
+            except Exception as error:  # noqa: BLE001 - the token callbacks can raise anything
+                self.last_failure = f"{url}: {error!r}"
+            except asyncio.CancelledError:
+                if self._has_session.is_set():
+                    await self._finish(connection)
+                raise
+            finally:
+                await connection.close()
+            if connection.error:
+                self.error = connection.error
+                self.changed.set()
+                # After a takeover, the queued events belong to the other process.
+                if connection.error.code == "taken_over":
+                    self._inbox.stop()
+                return connection.error
+            _logger.log(logging.INFO if connection is self._ready else logging.WARNING, self.last_failure)
+            if connection is self._ready:
+                delays = _retry.delays()
+            await asyncio.sleep(next(delays))
+
+    async def _serve(self, connection: Connection, url: str) -> None:
+        """Uses the connection until the inbox needs the events that it has discarded."""
+        self._has_session.clear()
+        self._token_expiring.clear()
+        self._inbox.resume()
+        async with asyncio.timeout(self._timeout):
+            await self._fetch_token()
+        position = self._inbox.received
+        resume = {"pid": position.pid, "offset": position.resume} if position.pid else {}
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            await connection.open(url, self._auth | {name: value for name, value in resume.items() if value})
+        try:
+            async with asyncio.timeout(self._timeout):
+                await self._has_session.wait()
+        except TimeoutError:
+            raise TimeoutError("the node has sent no roomcast:session") from None
+        await self._rooms.restore(connection)
+        self._ready = connection
+        self.changed.set()
+        await _first(self._inbox.drained.wait(), self._renew(connection), self._report_progress(connection))
+
+    async def _fetch_token(self) -> None:
+        if self._token is not None:
+            self._auth["token"] = await resolve(self._token()) if callable(self._token) else self._token
+
+    async def _renew(self, connection: Connection) -> None:
+        """Retries until the node accepts a new token or closes the connection."""
+        accepted = self._auth.get("token")
+        while await self._token_expiring.wait():
+            self._token_expiring.clear()
+            try:
+                await self._fetch_token()
+                if (token := self._auth.get("token")) == accepted:
+                    # The application may cache its token.
+                    self._token_expiring.set()
+                else:
+                    await connection.request("token", token)
+                    accepted = token
+            except Exception as error:  # noqa: BLE001 - the token callback can raise anything
+                _logger.warning("the token was not renewed: %r", error)
+                self._token_expiring.set()
+            await asyncio.sleep(RENEWAL_INTERVAL_S)
+
+    async def _report_progress(self, connection: Connection) -> None:
+        reported = None
+        while True:
+            await asyncio.sleep(ACK_INTERVAL_S)
+            if (offset := self._handled_offset()) and offset != reported:
+                reported = offset
+                await connection.emit("ack", offset)
+
+    def _handled_offset(self) -> str | None:
+        handled = self._inbox.handled
+        return handled.resume if handled.pid == self._inbox.received.pid else None
+
+    async def _finish(self, connection: Connection) -> None:
+        with contextlib.suppress(TimeoutError, RoomcastError):
+            async with asyncio.timeout(FINISH_TIMEOUT_S):
+                if self._keep and (offset := self._handled_offset()):
+                    await connection.request("ack", offset)
+                await _first(connection.flush(end_session=not self._keep), connection.ended.wait())
+
+    def _receive(self, connection: Connection, data: list[Any], ack_id: int | None, size: int) -> None:
+        # A durable subscriber's events end with an offset after the metadata.
+        name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
+        if name == "roomcast:session":
+            self._begin_session(args[0])
+        elif name == "roomcast:token_expiring":
+            self._token_expiring.set()
+        elif name == "roomcast:disconnect":
+            connection.end(Disconnected(args[0]["reason"], "the server ended the connection permanently"))
+        else:
+            rooms = tuple(meta["rooms"])
+            event = Event(str(name), tuple(args), meta["offset"], rooms, meta["origin"], meta.get("sender"))
+            self._rooms.observe(event)
+            if not event.name.startswith("roomcast:"):
+                reply = None if ack_id is None else partial(connection.acknowledge, ack_id)
+                self._inbox.add(event, meta.get("resume"), reply, size)
+
+    def _begin_session(self, session: dict[str, Any]) -> None:
+        position = self._inbox.received
+        # A subscriber's name can recover a newer session than the one that this client knows.
+        if not session["recovered"] or session["pid"] != position.pid:
+            reason = None if session["reason"] == "new" else session["reason"]
+            is_lost = reason or position.pid or self.id
+            gap = Gap(reason or "unknown") if is_lost else None
+            self._inbox.advance(position.with_session(session["pid"]), gap)
+        self.id = session["id"]
+        self._has_session.set()
+
+
+async def _first(*jobs: Awaitable[object]) -> None:
+    """Runs the jobs until one of them returns or raises, and cancels the others."""
+    tasks = [asyncio.ensure_future(job) for job in jobs]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        for task in done:
+            task.result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

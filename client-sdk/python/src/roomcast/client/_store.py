@@ -1,0 +1,43 @@
+"""Keeps a client's position across restarts of its process."""
+
+import os
+from collections.abc import Awaitable
+from pathlib import Path
+from typing import Protocol
+
+
+class Store(Protocol):
+    """Holds one string for one client. Both methods may be coroutines."""
+
+    def load(self) -> str | Awaitable[str | None] | None:
+        """Returns the last saved position, or None at the first start."""
+
+    def save(self, position: str, /) -> Awaitable[None] | None:
+        """Called after each handler has returned, and before the next handler starts."""
+
+
+class FileStore:
+    """A file that is replaced atomically. With `fsync`, it also survives a power failure."""
+
+    def __init__(self, path: str | os.PathLike[str], *, fsync: bool = False) -> None:
+        self._path = Path(path)
+        self._fsync = fsync
+
+    def __repr__(self) -> str:
+        return f"FileStore({str(self._path)!r})"
+
+    def load(self) -> str | None:
+        try:
+            return self._path.read_text(encoding="utf-8-sig")
+        except FileNotFoundError:
+            return None
+
+    def save(self, position: str, /) -> None:
+        temporary = f"{self._path}.tmp"
+        # The position contains the session's private ID.
+        with open(temporary, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
+            file.write(position.encode())
+            if self._fsync:
+                file.flush()
+                os.fsync(file.fileno())
+        os.replace(temporary, self._path)

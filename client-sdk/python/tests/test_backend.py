@@ -1,0 +1,140 @@
+"""The backend, and programs that were written for the released example module."""
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+import uuid
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+
+from cluster import ROOT, Cluster, until
+from listener import Listener
+from proxy import Proxy
+from roomcast import Backend, Disconnected, Gap, Refused, RoomcastError
+
+# It mixes the module's messages with those of its own stubs.
+RELEASED_PROGRAM = """
+import asyncio, sys
+import api_pb2 as api, backend_pb2 as backend
+from roomcast_backend import Backend, Refused, event
+
+class Program(Backend):
+    namespace = sys.argv[1]
+    def admit(self, auth):
+        return "ada"
+    async def on_go(self, call, socket):
+        await self.operate(call, join=backend.Operation.Join(rooms=["room"]))
+        await self.operate(call, emit={"target": api.Target(rooms=["room"]), "event": event("n", 1)})
+        await self.operate(call, emit=backend.Operation.Emit(event=event("n", 2)))
+        raise Refused("finished", "")
+
+asyncio.run(Program().run(sys.argv[2:]))
+"""
+
+
+class Application(Backend):
+    def __init__(self) -> None:
+        super().__init__()
+        self.namespace = f"/backend-{uuid.uuid4().hex[:8]}"
+        self.bound: list[str] = []
+        self.gone: list[str] = []
+
+    async def admit(self, auth: Any) -> str:
+        if auth.get("banned"):
+            raise Refused("banned", "this user is banned")
+        return "ada"
+
+    async def connected(self, call: int, socket: Any) -> None:
+        self.bound.append(socket.id)
+
+    def disconnected(self, socket: str) -> None:
+        self.gone.append(socket)
+
+    async def on_join(self, call: int, socket: str, rooms: Any, options: Any = None) -> object:
+        return await self.join(call, rooms, **(options or {}))
+
+    async def on_reverse(self, call: int, socket: str, value: bytes) -> bytes:
+        return value[::-1]
+
+
+@contextlib.asynccontextmanager
+async def serving(cluster: Cluster, nodes: str | list[str]) -> AsyncIterator[Application]:
+    backend = Application()
+    task = asyncio.create_task(backend.run(nodes, token=cluster.api_token))
+    try:
+        yield backend
+    finally:
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await task
+
+
+async def test_a_backend_keeps_its_sockets_when_its_stream_breaks(cluster: Cluster) -> None:
+    async with Proxy(cluster.api_ports) as proxy, serving(cluster, proxy.address) as backend:
+        with pytest.raises(Disconnected, match="banned: this user"):
+            await Listener(cluster, backend.namespace, auth={"banned": True}).__aenter__()
+        async with Listener(cluster, backend.namespace) as client:
+            with pytest.raises(RoomcastError, match="invalid"):
+                await client.call("reverse")
+            with proxy.offline():
+                backend.bound.clear()
+            await until(lambda: client.id in backend.bound)
+            assert await client.call("reverse", b"\1\2") == b"\2\1"
+        await until(lambda: client.id in backend.gone)
+
+
+@pytest.mark.parametrize("missed", [3, 10])
+async def test_a_backends_join_replays_or_reports_a_gap(forgetful: Cluster, missed: int) -> None:
+    async with (
+        serving(forgetful, forgetful.apis) as backend,
+        forgetful.publisher(backend.namespace) as publisher,
+        Proxy(forgetful.ports) as proxy,
+        Listener(forgetful, backend.namespace, urls=proxy.url) as client,
+    ):
+        await client.join(["a", "b"])
+        with proxy.offline():
+            await forgetful.end_sessions(backend.namespace)
+            for number in range(missed):
+                await publisher.publish("ab"[number % 2], "n", number)
+        await client.expect(*range(missed)[-5:])
+        # The client learns of a gap even if it has not called `Client.join`.
+        await client.emit("join", "c", {"after": None})
+        await until(lambda: Gap("incomplete", ("c",)) in client.gaps)
+    assert client.room_gaps[:-1] == ([Gap("incomplete", ("a", "b"))] if missed > 5 else [])
+
+
+async def test_a_wrong_token_ends_the_backend(cluster: Cluster) -> None:
+    with pytest.raises(grpc.aio.AioRpcError, match="UNAUTHENTICATED"):
+        await Application().run(cluster.apis, token="wrong")
+
+
+@pytest.fixture
+def released_stubs(tmp_path: Path) -> Path:
+    flags = [f"-I{ROOT}/cluster-tests/released/b9a3b6e/proto", f"--python_out={tmp_path}"]
+    subprocess.check_call([sys.executable, "-m", "grpc_tools.protoc", *flags, "api.proto", "backend.proto"])
+    return tmp_path
+
+
+async def test_a_program_for_the_released_module_still_works(cluster: Cluster, released_stubs: Path) -> None:
+    environment = os.environ | {
+        "PYTHONPATH": f"{released_stubs}:{ROOT}/node/examples/python",
+        "ROOMCAST_API_TOKEN_FILE": str(cluster.folder / "tokens"),
+    }
+    command = [sys.executable, "-B", "-c", RELEASED_PROGRAM, "/backend-released", *cluster.apis]
+    program = await asyncio.create_subprocess_exec(*command, env=environment, stdout=subprocess.PIPE)
+    try:
+        assert program.stdout
+        assert b"python: serving /backend-released" in await program.stdout.readline()
+        async with Listener(cluster, "/backend-released") as client:
+            with pytest.raises(RoomcastError, match="finished"):
+                await client.call("go")
+            await client.expect(1, 2)
+    finally:
+        program.kill()
+        await program.wait()

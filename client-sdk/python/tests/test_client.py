@@ -1,0 +1,276 @@
+"""The client's handlers, gaps, tokens and errors."""
+
+import asyncio
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster import Cluster, until
+from listener import Listener
+from proxy import Proxy
+from roomcast import (
+    ALL,
+    AsyncPublisher,
+    Client,
+    Disconnected,
+    Event,
+    FileStore,
+    Gap,
+    PublishError,
+    RoomcastError,
+)
+
+
+async def test_arguments_and_metadata_arrive_unchanged(cluster: Cluster, namespace: str) -> None:
+    args = ("é😀", [bytes(n) for n in range(10)], 10**200, None, {"offset": "forged"}, "a.1.0")
+    tasks = asyncio.all_tasks()
+    async with Listener(cluster, namespace) as client:
+        await client.join("room")
+        published = await client.publish("room", "n", *args)
+        await client.expect(args[0])
+    sender = {"identity": "ada", "id": client.id, "data": None}
+    assert client.events == [Event("n", args, published.offset, ("room",), "client", sender)]
+    await until(lambda: asyncio.all_tasks() <= tasks)
+
+
+async def test_a_handlers_result_is_the_acknowledgement(cluster: Cluster, namespace: str) -> None:
+    client = Listener(cluster, namespace)
+    client.on("*")(lambda event: (event.name, sum(event.args)))
+    async with client:
+        response = await cluster.post("/v1/emit-with-ack", namespace=namespace, event="add", args=[1, 2])
+    assert [each["args"] for each in response["answers"]] == [["add", 3]]
+
+
+async def test_a_handler_can_make_requests_while_the_queue_is_full(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, proxy: Proxy
+) -> None:
+    client = Listener(cluster, namespace, urls=proxy.url, queue_bytes_max=5000)
+
+    @client.on("flood")
+    async def flood(_: Event) -> None:
+        for number in range(20):
+            await client.publish("room", "n", number)
+        await client.join("room-b", after=start.offset)
+
+    start = await publisher.publish("room-b", "start")
+    await publisher.publish("room-b", "n", "replayed")
+    async with client:
+        await client.join("room")
+        await client.publish("room", "flood")
+        await client.expect(*range(20), "replayed")
+    assert proxy.connections > 1
+    assert client.gaps == []
+
+
+async def test_a_resume_includes_events_outside_rooms(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, proxy: Proxy
+) -> None:
+    async with Listener(cluster, namespace, urls=proxy.url) as client:
+        with proxy.offline():
+            await publisher.publish(ALL, "n", 1)
+            await publisher.publish(str(client.id), "n", 2)
+        await client.expect(1, 2)
+    assert client.gaps == []
+
+
+async def test_a_lost_session_reports_each_room_that_cannot_continue(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, proxy: Proxy
+) -> None:
+    teams = ["red"]
+    tokens = {"dm": cluster.token(room_grant={"room": "dm", "allow": "history", "namespace": namespace})}
+    rooms = ["room", "room-left", "live", "team:red", "dm"]
+    async with Listener(
+        cluster, namespace, urls=proxy.url, token=lambda: cluster.token(teams=teams), room_token=tokens.get
+    ) as client:
+        await client.join(rooms)
+        await client.leave("room-left")
+        teams.clear()
+        with proxy.offline():
+            await cluster.end_sessions(namespace)
+            for room in rooms:
+                await publisher.publish(room, "n", room)
+        await client.expect("room", "dm")
+        await publisher.publish("live", "n", "later")
+        await client.expect("room", "dm", "later")
+    assert client.gaps == [Gap("unknown"), Gap("incomplete", ("live",)), Gap("removed", ("team:red",))]
+    assert client.rooms == {"room", "live", "dm"}
+
+
+@pytest.mark.parametrize("reconnects", [False, True])
+async def test_a_lost_permission_is_a_gap(
+    cluster: Cluster, namespace: str, proxy: Proxy, reconnects: bool
+) -> None:
+    teams = ["red"]
+    async with Listener(
+        cluster, namespace, urls=proxy.url, token=lambda: cluster.token(teams=teams)
+    ) as client:
+        await client.join(["room", "team:red"])
+        if reconnects:
+            with proxy.offline():
+                teams.clear()
+        else:
+            await client.call("token", cluster.token())
+        await until(lambda: client.gaps)
+    assert client.gaps == [Gap("removed", ("team:red",))]
+    assert client.rooms == {"room"}
+
+
+async def test_a_gap_survives_a_crash_and_a_lost_acknowledgement(
+    forgetful: Cluster, namespace: str, tmp_path: Path
+) -> None:
+    def crash(gap: Gap) -> None:
+        if gap.rooms:
+            raise OSError("the database is down")
+
+    store = FileStore(tmp_path / "position", fsync=True)
+    async with Listener(forgetful, namespace, store=store) as client:
+        await client.join("room")
+    async with forgetful.publisher(namespace) as publisher:
+        for number in range(20):
+            await publisher.publish("room", "n", number)
+    with pytest.raises(OSError, match="the database is down"):
+        async with Listener(forgetful, namespace, store=store, on_gap=crash) as client:
+            await client.wait()
+    assert client.values == []
+    async with Proxy(forgetful.ports) as proxy:
+        proxy.cut_at = b'"complete"'
+        async with Listener(forgetful, namespace, store=store, urls=proxy.url) as client:
+            await client.expect(*range(15, 20))
+            await until(lambda: client.room_gaps)
+    assert client.room_gaps == [Gap("incomplete", ("room",))]
+
+
+async def test_an_event_whose_handler_failed_is_delivered_again(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, tmp_path: Path
+) -> None:
+    store = FileStore(tmp_path / "position")
+    async with Listener(cluster, namespace, store=store) as client:
+        await client.join("live")
+    for number in (1, 0, 2):
+        await publisher.publish("live", "n", number)
+    client = Listener(cluster, namespace, store=store)
+    client.on("n")(lambda event: 1 / event.args[0])
+    with pytest.raises(ZeroDivisionError):
+        async with client:
+            await client.wait()
+    async with Listener(cluster, namespace, store=store) as client:
+        await client.expect(0, 2)
+    assert client.gaps == []
+
+
+async def test_a_subscriber_continues_by_its_name_until_it_is_taken_over(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher
+) -> None:
+    async with Listener(cluster, namespace, subscriber="mail") as first:
+        await first.join("live")
+        await publisher.publish("live", "n", 1)
+        await first.expect(1)
+    await publisher.publish("live", "n", 2)
+    async with Listener(cluster, namespace, subscriber="mail") as second:
+        await second.expect(2)
+        async with Listener(cluster, namespace, subscriber="mail") as third:
+            with pytest.raises(Disconnected, match="taken_over"):
+                await second.wait()
+            await publisher.publish("live", "n", 3)
+            await until(lambda: 3 in third.values)
+    assert second.gaps == third.gaps == []
+
+
+async def test_an_expiring_token_is_renewed_on_the_open_connection(
+    cluster: Cluster, namespace: str, proxy: Proxy
+) -> None:
+    calls: list[None] = []
+
+    async def token() -> str:
+        calls.append(None)
+        if len(calls) == 2:
+            raise OSError("the login service is down")
+        return cluster.token(valid_s=14) if len(calls) == 1 else cluster.token(teams=["renewed"])
+
+    async with Listener(cluster, namespace, urls=proxy.url, token=token) as client:
+        await until(lambda: len(calls) == 3)
+        await client.join("team:renewed")
+    assert proxy.connections == 1
+
+
+async def test_an_expired_token_costs_no_events(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher
+) -> None:
+    short = cluster.token(valid_s=5)
+    tokens = [short]
+
+    def token() -> str:
+        if not tokens:
+            raise OSError("the login service is down")
+        return tokens.pop()
+
+    async with (
+        Listener(cluster, namespace, token=token) as client,
+        Listener(cluster, namespace, token=short) as fixed,
+    ):
+        with pytest.raises(Disconnected, match="token_expired"):
+            await fixed.wait()
+        await until(lambda: not client.connected)
+        await publisher.publish(ALL, "n", 1)
+        tokens += [cluster.token()] * 10
+        await client.expect(1)
+    assert client.gaps == []
+
+
+async def test_a_publish_whose_acknowledgement_is_lost_creates_one_event(
+    cluster: Cluster, namespace: str, proxy: Proxy
+) -> None:
+    async with Listener(cluster, namespace, urls=proxy.url) as client:
+        await client.join("room")
+        proxy.cut_at = b'"ok":true'
+        assert (await client.publish("room", "n", 1)).duplicate
+        await client.publish("room", "n", 2)
+        await client.expect(1, 2)
+
+
+async def test_rejections_have_their_codes(cluster: Cluster, namespace: str) -> None:
+    with pytest.raises(Disconnected, match="token_invalid"):
+        await Listener(cluster, namespace, token="nonsense").__aenter__()
+    async with Listener(cluster, namespace) as client:
+        with pytest.raises(RoomcastError, match="forbidden"):
+            await client.join("secret")
+        assert not client.rooms
+        with pytest.raises(RoomcastError, match="unknown_event"):
+            await client.call("nothing")
+        with pytest.raises(ValueError, match="at most 10"):
+            await client.publish("room", "n", [b""] * 11)
+        for size in (1_010_000, 1_200_000):
+            with pytest.raises(PublishError, match="too_large"):
+                await client.publish("room", "n", "x" * size)
+        await client.join("room")
+        await cluster.end_sessions(namespace)
+        with pytest.raises(Disconnected, match="server_disconnect"):
+            await client.wait()
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"format": 2}', '{"format": 1, "namespace": "/other"}'])
+async def test_a_damaged_store_is_an_error(
+    cluster: Cluster, namespace: str, tmp_path: Path, text: str
+) -> None:
+    (tmp_path / "position").write_text(text)
+    with pytest.raises(ValueError, match=r"FileStore.* cannot be used"):
+        await Listener(cluster, namespace, store=FileStore(tmp_path / "position")).__aenter__()
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"urls": "127.0.0.1:3000"}, "expected http://"),
+        ({"urls": "http://127.0.0.1/chat"}, "has a path"),
+        ({"urls": []}, "urls is empty"),
+        ({"namespace": "chat"}, "leading slash"),
+        ({"auth": {"pid": "x"}}, "which the client sets"),
+        ({"on_gap": None}, "expected a function"),
+        ({"timeout": 0}, "positive"),
+    ],
+)
+def test_invalid_options_are_named(options: dict[str, Any], message: str) -> None:
+    options = {"urls": "http://127.0.0.1", "on_gap": print, **options}
+    with pytest.raises((TypeError, ValueError), match=message):
+        Client(**options)

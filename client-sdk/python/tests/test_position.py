@@ -1,0 +1,99 @@
+"""Checks the position against a model of the server, with faults between any two packets."""
+
+import random
+from collections import deque
+from typing import NamedTuple
+
+from roomcast.client._position import Position
+
+ROOMS = "abc"
+RUNS = 4000
+
+
+class Delivery(NamedTuple):
+    number: int
+    rooms: list[str]
+    replayed: bool
+
+
+def offset(number: int) -> str:
+    # Decimal digits keep their order in base 36.
+    return f"e.{number}.0"
+
+
+class Model:
+    def __init__(self) -> None:
+        self.log: list[set[str]] = [set()]
+        self.members: set[str] = set()
+        self.sent: set[int] = set()
+        # A list of rooms stands for the acknowledgement of their join.
+        self.wire = deque[Delivery | list[str]]()
+        self.position = Position()
+        self.starts: dict[str, int] = {}
+        self.handled: list[int] = []
+        self.incomplete: set[str] = set()
+
+    def send(self, number: int, rooms: set[str], *, replayed: bool) -> None:
+        if self.log[number] & rooms and number not in self.sent:
+            self.sent.add(number)
+            self.wire.append(Delivery(number, sorted(self.log[number] & self.members), replayed))
+
+    def publish(self, rooms: set[str]) -> None:
+        self.log.append(rooms)
+        self.send(len(self.log) - 1, self.members, replayed=False)
+
+    def join_pending(self) -> None:
+        names = sorted(self.position.pending)
+        if after := self.position.after(names):
+            self.position = self.position.with_request(names)
+            self.members.update(names)
+            self.wire.append(names)
+            for number in range(int(after.split(".")[1]) + 1, len(self.log)):
+                self.send(number, set(names), replayed=True)
+
+    def add_room(self, name: str, start: int) -> None:
+        if name not in self.starts and not self.position.pending:
+            self.starts[name] = start
+            self.position = self.position.with_rooms([name], offset(start))
+            self.join_pending()
+
+    def receive(self) -> None:
+        match self.wire.popleft():
+            case Delivery(number, rooms, replayed):
+                if not replayed or self.position.wants(offset(number), rooms):
+                    self.handled.append(number)
+                self.position = self.position.with_event(offset(number), "r" if replayed else None, rooms)
+            case names:
+                if (after := self.position.after(names)) and not self.position.can_replay(after):
+                    self.incomplete.update(names)
+                self.position = self.position.with_join(names, after, complete=True)
+
+    def reconnect(self, *, recovered: bool) -> None:
+        self.wire = deque(each for each in self.wire if recovered and isinstance(each, Delivery))
+        self.position = Position.decode(self.position.encode("/"), "/")
+        if not recovered:
+            self.members, self.sent = set(), set()
+            self.position = self.position.with_session("pid")
+        self.join_pending()
+
+
+def test_rooms_with_different_starting_points_deliver_each_event_once_or_report_a_gap() -> None:
+    gaps = 0
+    for seed in range(RUNS):
+        choices, model = random.Random(seed), Model()
+        for action in choices.choices(["publish", "receive", "join", "reconnect"], [4, 5, 1, 2], k=60):
+            if action == "publish":
+                model.publish(set(choices.choices(ROOMS, k=2)))
+            elif action == "join":
+                model.add_room(choices.choice(ROOMS), choices.randrange(len(model.log)))
+            elif action == "reconnect":
+                model.reconnect(recovered=choices.random() < 0.5)
+            elif model.wire:
+                model.receive()
+        while model.wire:
+            model.receive()
+        for number, rooms in enumerate(model.log):
+            due = {name for name in rooms if number > model.starts.get(name, number)}
+            assert bool(due - model.incomplete) <= model.handled.count(number) <= bool(due), f"seed {seed}"
+        gaps += bool(model.incomplete)
+    assert gaps < RUNS / 10

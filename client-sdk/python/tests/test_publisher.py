@@ -1,0 +1,124 @@
+"""The publisher's retries, credentials and errors."""
+
+import asyncio
+import pickle
+import ssl
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import trustme
+
+from cluster import DEADLINE_S, Cluster, running
+from listener import Listener
+from proxy import Proxy
+from roomcast import AsyncPublisher, Published, Publisher, PublishError, RoomcastError, Tls
+
+# Like a prefork server, it creates the publisher at import and uses it in threads of its workers.
+PREFORK = """
+import multiprocessing.pool, sys, roomcast
+publisher = roomcast.Publisher(sys.argv[3:], namespace=sys.argv[1], token=sys.argv[2])
+def work(_):
+    publish = lambda n: publisher.publish("room", "n", n, key=str(n))
+    return multiprocessing.pool.ThreadPool(4).map(publish, range(20))
+with multiprocessing.get_context("fork").Pool(3) as pool:
+    results = sum(pool.map(work, range(3)), [])
+print(len({each.offset for each in results}), sum(each.duplicate for each in results))
+"""
+
+
+async def test_a_lost_response_creates_no_second_event(cluster: Cluster, namespace: str) -> None:
+    async with (
+        Proxy(cluster.api_ports) as proxy,
+        AsyncPublisher(proxy.address, namespace=namespace, token=cluster.api_token) as publisher,
+    ):
+        epoch = (await publisher.publish("room", "n", 1)).offset.split(".")[0].encode()
+        proxy.cut_at = epoch
+        assert (await publisher.publish("room", "n", 2)).duplicate
+        with Publisher(proxy.address, namespace=namespace, token=cluster.api_token) as blocking:
+            proxy.cut_at = epoch
+            assert (await asyncio.to_thread(blocking.publish, "room", "n", 3)).duplicate
+
+
+def test_forked_workers_and_their_threads_share_a_publisher(cluster: Cluster, namespace: str) -> None:
+    command = [sys.executable, "-c", PREFORK, namespace, cluster.api_token, *cluster.apis]
+    assert subprocess.check_output(command, text=True, timeout=DEADLINE_S) == "20 40\n"
+
+
+async def test_a_silent_node_is_skipped(
+    cluster: Cluster, namespace: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("random.choice", lambda nodes: nodes[0])
+    async with Proxy(cluster.api_ports) as proxy:
+        with proxy.offline():
+            with pytest.raises(PublishError, match="unknown_outcome") as failure:
+                async with AsyncPublisher(proxy.address, token=cluster.api_token, timeout=0.2) as publisher:
+                    await publisher.publish("room", "n")
+            # Celery sends exceptions between processes.
+            assert vars(pickle.loads(pickle.dumps(failure.value))) == vars(failure.value)
+            nodes = [proxy.address, *cluster.apis]
+            async with AsyncPublisher(
+                nodes, namespace=namespace, token=cluster.api_token, attempt_timeout=1
+            ) as publisher:
+                assert (await publisher.publish("room", "n", key=failure.value.key)).offset
+
+
+def test_permanent_failures_are_raised(cluster: Cluster, namespace: str) -> None:
+    with Publisher(cluster.apis, namespace=namespace, token=cluster.api_token) as publisher:
+        first = publisher.publish("room", "n", 1, key="k")
+        assert publisher.publish("room", "n", 1, key="k") == Published(first.offset, duplicate=True)
+        with pytest.raises(PublishError, match="key_reused"):
+            publisher.publish("room", "n", 2, key="k")
+        for size in (2 << 20, 9 << 20):
+            with pytest.raises(PublishError, match="too_large"):
+                publisher.publish("room", "n", bytes(size))
+        with pytest.raises(ValueError, match="rooms is empty"):
+            publisher.publish([], "n")
+        with pytest.raises(TypeError, match="contains a set"):
+            publisher.publish("room", "n", {1})
+    with pytest.raises(ValueError, match="HOST:PORT"):
+        Publisher(cluster.urls)
+
+
+def test_the_token_file_can_be_rotated(
+    cluster: Cluster, namespace: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = tmp_path / "token"
+    monkeypatch.setenv("ROOMCAST_API_TOKEN_FILE", str(file))
+    with Publisher(cluster.apis, namespace=namespace) as publisher:
+        file.write_text("outdated")
+        with pytest.raises(PublishError, match="unauthenticated"):
+            publisher.publish("room", "n")
+        file.write_text(f"# a comment\r\n\r\nshop publish {cluster.api_token}\r\n", encoding="utf-8-sig")
+        assert publisher.publish("room", "n").offset
+
+
+async def test_tls_verifies_the_node(namespace: str, tmp_path: Path) -> None:
+    authority, ca_file = trustme.CA(), tmp_path / "ca.pem"
+    authority.cert_pem.write_to_path(ca_file)
+    certificate = authority.issue_cert("127.0.0.1")
+    certificate.cert_chain_pems[0].write_to_path(tmp_path / "cert")
+    certificate.private_key_pem.write_to_path(tmp_path / "key")
+    flags = [f"--{port}-tls-{part}-file={part}" for port in ("api", "client") for part in ("cert", "key")]
+    with running(tmp_path, 1, *flags) as node:
+        node.urls = [url.replace("http", "https") for url in node.urls]
+        await node.ready()
+        async with (
+            Listener(node, namespace, ssl_context=ssl.create_default_context(cafile=ca_file)) as client,
+            AsyncPublisher(
+                node.apis, namespace=namespace, token=node.api_token, tls=Tls(ca_file)
+            ) as publisher,
+        ):
+            await client.join("room")
+            await publisher.publish("room", "n", 1)
+            await publisher.publish("room", "n", "excluded", exclude=str(client.id))
+            with Publisher(
+                node.apis, namespace=namespace, token=node.api_token, tls=Tls(ca_file)
+            ) as blocking:
+                blocking.publish("room", "n", 2)
+            await client.expect(1, 2)
+        with pytest.raises(PublishError, match="unknown_outcome"):
+            Publisher(node.apis, token=node.api_token, tls=Tls(), timeout=0.5).publish("room", "n")
+        with pytest.raises(RoomcastError, match="unavailable"):
+            await Listener(node, namespace, timeout=0.5).__aenter__()
