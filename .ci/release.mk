@@ -7,7 +7,7 @@ REGISTRY ?=
 override REGISTRY := $(shell tr A-Z a-z <<< '$(REGISTRY)')
 # The platforms whose images `publish-image` expects, as `uname -m` names them.
 ARCHES ?= x86_64 aarch64
-# Additional flags for `helm push`, `cargo publish` and `npm publish`.
+# Additional flags for `helm push`, `cargo publish`, `npm publish` and `twine upload`.
 PUBLISH_FLAGS ?=
 # STRICT=1 turns every skipped packaging check into a failure.
 export STRICT
@@ -26,13 +26,17 @@ IMAGE_ARCHIVE = $(DIST)/roomcast-$(VERSION)-image-$(ARCH).tar
 CHART_ARCHIVE = $(DIST)/roomcast-$(VERSION).tgz
 # npm would read a path without a leading slash or dot as the name of a Git repository.
 NPM_ARCHIVE = $(abspath $(DIST))/roomcast-backend-$(VERSION).tgz
+# Python writes the version 1.0.0-rc.1 as 1.0.0rc1.
+WHEEL = roomcast-$(shell sed -E 's/-(a|b|rc)[a-z]*\.?/\1/' <<< '$(VERSION)')-py3-none-any.whl
+TWINE_VENV := .tools/twine-venv
+RELEASE_FILES = $(sort $(shell ls -d $(DIST)/roomcast-*$(VERSION)* $(DIST)/$(WHEEL) 2>/dev/null))
 # Reproducible archives.
 TAR := tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX
 PACKAGING_TESTS = ROOMCAST_BIN=$(abspath $(1)) python3 -B $(PACKAGING)/run.py
 
-.PHONY: static image-files image archive chart-archive crates npm-archive sbom dist-platform dist-common checksums dist \
+.PHONY: static image-files image archive chart-archive crates npm-archive wheel sbom dist-platform dist-common checksums dist \
 	packaging versions image-check rehearsal advisories registry registry-login publish-image publish-chart publish-crates \
-	publish-npm publish-release
+	publish-npm publish-pypi publish-release
 
 # Building
 
@@ -82,6 +86,10 @@ npm-archive: $(NODE_BACKEND)/node_modules
 	@mkdir -p $(DIST)
 	@cd $(NODE_BACKEND) && npm pack --silent --pack-destination $(abspath $(DIST))
 
+wheel: $(WHEELS)/ready ## Build the Python package into dist/
+	@mkdir -p $(DIST)
+	cp $(WHEELS)/$(WHEEL) $(DIST)/
+
 sbom:
 	@mkdir -p $(DIST)
 	@CARGO="$(CARGO)" .ci/sbom $(VERSION) $(DIST)/roomcast-$(VERSION).cdx.json \
@@ -89,10 +97,10 @@ sbom:
 
 dist-platform: archive image
 
-dist-common: chart-archive crates npm-archive sbom
+dist-common: chart-archive crates npm-archive wheel sbom
 
 checksums:
-	@cd $(DIST) && sha256sum roomcast-*$(VERSION)* > SHA256SUMS && cat SHA256SUMS
+	@cd $(DIST) && sha256sum $(or $(notdir $(RELEASE_FILES)),$(error $(DIST) has no files of version $(VERSION))) > SHA256SUMS && cat SHA256SUMS
 
 dist: dist-platform dist-common ## Build all release artifacts for this platform, with checksums, in dist/
 	@$(MAKE) checksums
@@ -110,7 +118,7 @@ versions:
 image-check: balancers
 	@IMAGE_ARCHIVE=$(abspath $(IMAGE_ARCHIVE)) python3 -B $(PACKAGING)/run.py test_containers
 
-rehearsal: $(NODE_BACKEND)/node_modules ## Run the publishing targets against registries on loopback
+rehearsal: $(NODE_BACKEND)/node_modules $(WHEELS)/ready $(TWINE_VENV)/ready ## Run the publishing targets against registries on loopback
 	@python3 -B $(PACKAGING)/run.py test_publishing
 
 advisories: $(DENY_VENV)/ready npm ## Check the dependencies for security advisories; needs the internet
@@ -150,9 +158,16 @@ publish-crates:
 publish-npm:
 	npm publish $(NPM_ARCHIVE) --access public $(if $(findstring -,$(VERSION)),--tag next) $(PUBLISH_FLAGS)
 
+publish-pypi: $(TWINE_VENV)/ready
+	$(TWINE_VENV)/bin/twine upload --non-interactive $(PUBLISH_FLAGS) $(DIST)/$(WHEEL)
+
+$(TWINE_VENV)/ready: .ci/twine-requirements.txt
+	$(install-venv)
+	@touch $@
+
 # The notes are the version's section of the changelog.
 publish-release:
 	@cd $(DIST) && sha256sum --check --quiet SHA256SUMS
 	awk '/^## / { inside = $$2 == "$(VERSION)"; next } inside' CHANGELOG.md \
 		| gh release create v$(VERSION) --verify-tag --title "Roomcast $(VERSION)" --notes-file - \
-		$(if $(findstring -,$(VERSION)),--prerelease) $(DIST)/roomcast-*$(VERSION)* $(DIST)/SHA256SUMS
+		$(if $(findstring -,$(VERSION)),--prerelease) $(RELEASE_FILES) $(DIST)/SHA256SUMS

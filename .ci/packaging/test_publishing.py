@@ -1,4 +1,4 @@
-"""Runs the publishing targets against an OCI registry and an npm registry on loopback, and a mock of `gh`."""
+"""Runs the publishing targets against OCI, npm and Python registries on loopback, and a mock of `gh`."""
 
 import base64
 import http.server
@@ -98,6 +98,24 @@ class Publishing(unittest.TestCase):
         [attachment] = upload["_attachments"].values()
         packed = self.dist / f"roomcast-backend-{VERSION}.tgz"
         self.assertEqual(base64.b64decode(attachment["data"]), packed.read_bytes())
+
+    def test_pypi_receives_the_wheel(self) -> None:
+        uploads: list[bytes] = []
+
+        class Index(http.server.BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                uploads.append(self.rfile.read(int(self.headers["Content-Length"])))
+                self.send_response_only(200)
+                self.end_headers()
+
+        server = http.server.HTTPServer(("127.0.0.1", 0), Index)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        flags = f"--repository-url http://127.0.0.1:{server.server_port}/ -u test -p test"
+        self.make("wheel", "checksums", "publish-pypi", f"PUBLISH_FLAGS={flags}")
+        [upload], [wheel] = uploads, self.dist.glob("*.whl")
+        self.assertIn(wheel.read_bytes(), upload)
+        self.assertIn(wheel.name, (self.dist / "SHA256SUMS").read_text())
 
     def test_the_release_gets_the_files_of_this_version_and_their_checksums(self) -> None:
         (self.folder / "gh").write_text('#!/bin/sh\necho "$@" > "$HOME/arguments"; cat > "$HOME/notes"\n')

@@ -99,7 +99,7 @@ jobs:
           REGISTRY_PASSWORD: ${{ github.token }}
       - run: make publish-image publish-chart
 
-  # An upload to crates.io or npm cannot be replaced, so these follow the registry.
+  # An upload to crates.io, npm or PyPI cannot be replaced, so these follow the registry.
   crates:
     needs: registry
     runs-on: ubuntu-24.04
@@ -137,6 +137,23 @@ jobs:
       - run: make publish-npm
         env:
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+
+  pypi:
+    needs: registry
+    runs-on: ubuntu-24.04
+    environment: release
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          name: dist-common
+          path: dist
+      - run: make publish-pypi
+        env:
+          TWINE_USERNAME: __token__
+          TWINE_PASSWORD: ${{ secrets.PYPI_TOKEN }}
 
   release:
     needs: registry
