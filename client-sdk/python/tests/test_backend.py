@@ -57,7 +57,12 @@ class Application(Backend):
         self.gone.append(socket)
 
     async def on_join(self, call: int, socket: str, rooms: Any, options: Any = None) -> object:
-        return await self.join(call, rooms, **(options or {}))
+        joined = await self.join(call, rooms, **(options or {}))
+        if options and options["after"]:
+            assert joined["offset"] == options["after"]
+            # The client must also cope with a backend that reports an offset after the replay.
+            joined["offset"] = joined["offset"].split(".")[0] + ".zzzz.0"
+        return joined
 
     async def on_reverse(self, call: int, socket: str, value: bytes) -> bytes:
         return value[::-1]
@@ -110,8 +115,10 @@ async def test_a_backends_join_replays_or_reports_a_gap(forgetful: Cluster, miss
 
 
 async def test_a_wrong_token_ends_the_backend(cluster: Cluster) -> None:
+    tasks = asyncio.all_tasks()
     with pytest.raises(grpc.aio.AioRpcError, match="UNAUTHENTICATED"):
         await Application().run(cluster.apis, token="wrong")
+    await until(lambda: asyncio.all_tasks() <= tasks)
 
 
 @pytest.fixture

@@ -66,7 +66,7 @@ class Model:
             case names:
                 if (after := self.position.after(names)) and not self.position.can_replay(after):
                     self.incomplete.update(names)
-                self.position = self.position.with_join(names, after, complete=True)
+                self.position = self.position.with_join(names, None)
 
     def reconnect(self, *, recovered: bool) -> None:
         self.wire = deque(each for each in self.wire if recovered and isinstance(each, Delivery))

@@ -67,7 +67,7 @@ class Backend:
 
     def __init__(self) -> None:
         self.__numbers = itertools.count(1)
-        self.__outgoing: asyncio.Queue[protocol.FromBackend] | None = None
+        self.__outgoing: asyncio.Queue[protocol.FromBackend | None] | None = None
         self.__results: dict[int, asyncio.Future[protocol.Result]] = {}
         self.__running: set[asyncio.Task[None]] = set()
         self.__connections: dict[str, int] = {}
@@ -93,7 +93,8 @@ class Backend:
         if after is _Default.ABSENT:
             return {"ok": True, "offset": await self.operate(call, join=join)}
         result = await self.__operate(call, {"join": {**join, "after": after or ""}})
-        return {"ok": True, "offset": result.done.offset, "complete": result.done.complete}
+        # A client may store this offset before the replay arrives, so it must not be that of the join.
+        return {"ok": True, "offset": after or result.done.offset, "complete": result.done.complete}
 
     async def operate(self, call: int, **what: Any) -> str:
         """Runs an `Operation` of backend.proto for the call's socket, and returns its offset."""
@@ -119,6 +120,9 @@ class Backend:
             await asyncio.sleep(REDIAL_PAUSE_S)
 
     def __end_stream(self) -> None:
+        if self.__outgoing is not None:
+            # gRPC does not cancel the task that reads this queue.
+            self.__outgoing.put_nowait(None)
         self.__outgoing = None
         for task in self.__running:
             task.cancel()
@@ -144,14 +148,14 @@ class Backend:
             self.__outgoing.put_nowait(protocol.FromBackend(**adopt(message)))
 
     async def __serve(self, endpoints: Endpoints, node: str) -> None:
-        queue = self.__outgoing = asyncio.Queue[protocol.FromBackend]()
+        queue = self.__outgoing = asyncio.Queue[protocol.FromBackend | None]()
         events = [name.removeprefix("on_") for name in dir(self) if name.startswith("on_")]
         registration = {"namespace": self.namespace, "events": events, "admits": True, "disconnects": True}
         self._send(hello={"name": self.name, "namespaces": [registration]})
 
         async def outgoing() -> AsyncIterator[protocol.FromBackend]:
-            while True:
-                yield await queue.get()
+            while (message := await queue.get()) is not None:
+                yield message
 
         async with endpoints.async_channel(node) as channel:
             serve = channel.stream_stream(

@@ -119,12 +119,12 @@ class Position:
     def with_request(self, names: Sequence[str]) -> Self:
         return replace(self, requested=self.requested | self.pending.intersection(names))
 
-    def with_join(self, names: Sequence[str], offset: str | None, *, complete: bool) -> Self:
-        """Records the acknowledgement of a join."""
+    def with_join(self, names: Sequence[str], offset: str | None) -> Self:
+        """Records the acknowledgement of a join. `offset` is where a join without a replay starts."""
         rooms = {name: self._room(name) for name in self.rooms}
         for name in self.pending.intersection(names):
             if room := rooms[name]:
-                rooms[name] = Room(room.start, room.through if complete else _later(room.through, offset))
+                rooms[name] = Room(room.start, _later(room.through, offset))
             elif offset:
                 rooms[name] = Room(offset, offset)
         return replace(self._settled(names), rooms=rooms, latest=None)

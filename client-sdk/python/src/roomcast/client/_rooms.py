@@ -120,6 +120,7 @@ class Rooms:
             complete = fields.get("complete") is True and position.can_replay(after)
         else:
             complete = all(name in self._adding for name in position.pending.intersection(names))
-        offset = fields.get("offset")
-        position = position.with_join(names, offset if is_offset(offset) else None, complete=complete)
+        # A backend may report the offset of the join itself, which is later than the replay.
+        offset = None if after else fields.get("offset")
+        position = position.with_join(names, offset if is_offset(offset) else None)
         self._inbox.advance(position, None if complete else Gap("incomplete", tuple(names)))
