@@ -111,7 +111,8 @@ async def test_a_backends_join_replays_or_reports_a_gap(forgetful: Cluster, miss
         # The client learns of a gap even if it has not called `Client.join`.
         await client.emit("join", "c", {"after": None})
         await until(lambda: Gap("incomplete", ("c",)) in client.gaps)
-    assert client.room_gaps[:-1] == ([Gap("incomplete", ("a", "b"))] if missed > 5 else [])
+    # The node's notice reports the gap again if it follows the backend's acknowledgement.
+    assert set(client.room_gaps[:-1]) == ({Gap("incomplete", ("a", "b"))} if missed > 5 else set())
 
 
 async def test_a_wrong_token_ends_the_backend(cluster: Cluster) -> None:
