@@ -347,6 +347,7 @@ impl CatchUps for Starter {
             replica: Arc::clone(&self.replica),
             history: self.history.clone(),
             progress: Arc::clone(&self.progress),
+            submissions: Weak::clone(&self.submissions),
             socket,
         };
         tokio::spawn(catch_up.run(start));

@@ -37,14 +37,21 @@ pub(crate) fn required<T: DeserializeOwned>(
 }
 
 /// Reads the options of a `join` or `leave`. Released clients may send any value there, so a value
-/// that is not an object is ignored, unless it is an offset.
+/// that is not an object is ignored, unless it is meant as a starting point.
 pub(super) fn options<T: DeserializeOwned + Default>(event: &Event) -> Result<T, Refusal> {
     match argument(event, 1, "the options") {
         Ok(Some(Value::Object(_))) => required(event, 1, "the options"),
-        Ok(Some(Value::String(text))) if parse_offset(&text).is_ok() => Err(Refusal::invalid(
+        Ok(Some(other)) if is_starting_point(&other) => Err(Refusal::invalid(
             "the options must be an object, such as { after: offset }",
         )),
         _ => Ok(T::default()),
+    }
+}
+
+fn is_starting_point(value: &Value) -> bool {
+    match value {
+        Value::String(text) => parse_offset(text).is_ok() || text.contains(r#""after""#),
+        other => other.pointer("/0/after").is_some(),
     }
 }
 

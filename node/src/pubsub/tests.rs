@@ -52,6 +52,8 @@ const REFUSALS: &[(&str, &str, &str)] = &[
         "invalid",
         "unknown field `after`",
     ),
+    (r#"["join","a",[{"after":""}]]"#, "invalid", "an object"),
+    (r#"["join","a","{\"after\":1}"]"#, "invalid", "an object"),
     (r#"["leave"]"#, "invalid", "the room is missing"),
     (r#"["publish"]"#, "invalid", "the target is missing"),
     (

@@ -497,7 +497,6 @@ impl Connecting {
             identity: params.identity.clone(),
             offset,
             replayed: previous.replayed,
-            is_event_offset: !params.recoverable,
             moved: false,
             generation: seen_generation,
             seen_index: params.seen_index,

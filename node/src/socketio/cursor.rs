@@ -65,7 +65,7 @@ impl Socket {
             .with_state(|state| state.has_offset(offset.epoch, offset.index))
     }
 
-    /// Advances the cursor, and acknowledges at the operation's position.
+    /// Advances the cursor, and responds without waiting for a replay to end.
     pub(crate) fn take_acknowledgement(&self, event: &Event, ack: Option<Ack>) {
         let of_this_log = |offset: ResumeOffset| match self.log_has(offset) {
             true => Ok(offset),
@@ -77,7 +77,7 @@ impl Socket {
         match acknowledged_offset(event).and_then(of_this_log) {
             Ok(offset) => {
                 self.acknowledge_through(offset)
-                    .send_ack(ack, AckTiming::InOrder, |result, _| match result {
+                    .send_ack(ack, AckTiming::Immediate, |result, _| match result {
                         Ok((offset, _)) => format!(r#"[{{"ok":true,"offset":"{offset}"}}]"#),
                         Err(refusal) => {
                             let Answer { data, .. } = refusal.to_answer();

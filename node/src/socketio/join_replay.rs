@@ -26,7 +26,7 @@ impl Joined {
         Self {
             offset: offset(epoch, outcome.start),
             complete: outcome.complete
-                || is_planted("join-hides-gap") && outcome.sockets.iter().any(|it| it.replays),
+                || is_planted("join-hides-gap") && !outcome.replaying.is_empty(),
         }
     }
 }

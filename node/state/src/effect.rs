@@ -136,20 +136,8 @@ pub struct JoinOutcome {
     pub start: Position,
     /// Whether all requested events were retained.
     pub complete: bool,
-    /// The sessions that the join selected.
-    pub sockets: Vec<JoinedSocket>,
-}
-
-/// What a join with a starting point means for one session.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct JoinedSocket {
-    pub socket: SocketId,
-    pub owner: Incarnation,
-    /// Whether there are events to replay.
-    pub replays: bool,
-    /// The incomplete rooms, if the client gets no acknowledgement because the server made the join.
-    pub gaps: Vec<Arc<str>>,
+    /// The sessions that have something to replay, with their owners.
+    pub replaying: Vec<(SocketId, Incarnation)>,
 }
 
 /// A session that ended while it was away.

@@ -1,5 +1,6 @@
 //! What a session's joins with a starting point replay (docs/internals/design.md, "Join replays").
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use roomcast_core::ids::Position;
@@ -17,6 +18,9 @@ pub struct ReplayPoint {
 }
 
 impl ReplayPoint {
+    /// The place of a gap notice within a replay. It precedes every event of a log.
+    pub const GAP_NOTICE: Position = Position::new(1, 0);
+
     /// Returns how far the replay of `join` has come at this point, unless it is over.
     pub(crate) fn progress_of(self, join: Position) -> Position {
         if self.join == join {
@@ -34,8 +38,12 @@ pub(crate) struct ReplayedInterval {
     pub(crate) join: Position,
     /// The exclusive start.
     pub(crate) after: Position,
-    /// The last event.
+    /// The last event, or [`ReplayPoint::GAP_NOTICE`] if there is only a gap to report.
     pub(crate) last: Position,
+    /// No event after this one is sent. It is `last`, unless the replay was trimmed.
+    pub(crate) last_due: Position,
+    /// The position at which the session left the room.
+    pub(crate) left: Option<Position>,
     /// Whether the join was reported as complete. Only then must no event be skipped.
     pub(crate) is_complete: bool,
     /// Whether the server made the join, regardless of the client's permissions.
@@ -60,20 +68,34 @@ pub(crate) struct JoinReplays {
 }
 
 impl JoinReplays {
-    /// Returns the intervals of a room, oldest join first.
-    pub(crate) fn of_room(&self, room: &str) -> &[ReplayedInterval] {
-        let rest = &self.intervals[self.intervals.partition_point(|it| *it.room < *room)..];
-        &rest[..rest.partition_point(|it| *it.room == *room)]
+    fn range_of(&self, room: &str) -> Range<usize> {
+        let start = self.intervals.partition_point(|it| *it.room < *room);
+        start..self.intervals.partition_point(|it| *it.room <= *room)
+    }
+
+    /// Returns the intervals of the membership that a room had at `join`, newest first.
+    pub(crate) fn of_membership(
+        &self,
+        room: &str,
+        join: Position,
+    ) -> impl Iterator<Item = &ReplayedInterval> {
+        let all = &self.intervals[self.range_of(room)];
+        let earlier = all[..all.partition_point(|it| it.join <= join)]
+            .iter()
+            .rev();
+        earlier.take_while(move |it| it.left.is_none_or(|left| left > join))
+    }
+
+    pub(crate) fn leave(&mut self, room: &str, position: Position) {
+        let range = self.range_of(room);
+        let intervals = self.intervals[range].iter_mut().rev();
+        intervals
+            .take_while(|it| it.left.is_none())
+            .for_each(|it| it.left = Some(position));
     }
 
     pub(crate) fn of_join(&self, join: Position) -> impl Iterator<Item = &ReplayedInterval> {
         self.intervals.iter().filter(move |it| it.join == join)
-    }
-
-    /// Returns the first join whose interval in `room` contains an event.
-    pub(crate) fn join_of(&self, room: &str, event: Position) -> Option<Position> {
-        let interval = self.of_room(room).iter().find(|it| it.contains(event));
-        interval.map(|it| it.join)
     }
 
     /// Adds intervals, and discards the oldest joins until at most `max` intervals remain. Returns
@@ -107,13 +129,16 @@ impl JoinReplays {
                 join,
                 after,
                 last,
+                last_due,
+                left,
                 is_complete,
                 by_server,
             } = interval;
             out.text(room);
-            [join, after, last]
+            [join, after, last, last_due]
                 .into_iter()
                 .for_each(|at| out.position(*at));
+            out.option(*left, Writer::position);
             out.flag(*is_complete);
             out.flag(*by_server);
         }
@@ -133,6 +158,8 @@ impl JoinReplays {
                 join: from.position()?,
                 after: from.position()?,
                 last: from.position()?,
+                last_due: from.position()?,
+                left: from.option(Reader::position)?,
                 is_complete: from.flag()?,
                 by_server: from.flag()?,
             })

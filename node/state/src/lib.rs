@@ -65,8 +65,8 @@ mod costs;
 
 pub use bucket::{BUCKET_COUNT, bucket_of, default_table};
 pub use effect::{
-    AckRequest, Effect, EffectDetails, Event, ExpiredSession, JoinOutcome, JoinedSocket, OpResult,
-    Refusal, ResumeRefusal, Verdict,
+    AckRequest, Effect, EffectDetails, Event, ExpiredSession, JoinOutcome, OpResult, Refusal,
+    ResumeRefusal, Verdict,
 };
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,

@@ -184,12 +184,17 @@ impl Session {
     /// Whether the session was in the room at a position that is still replayable.
     #[must_use]
     pub fn was_in(&self, room: &str, position: Position) -> bool {
+        self.stayed_in(room, position, position)
+    }
+
+    /// Whether one membership lasted from a replayable event until a later position.
+    pub(super) fn stayed_in(&self, room: &str, position: Position, until: Position) -> bool {
         if let Ok(index) = self.find(room)
             && self.open[index].from < position
         {
             return true;
         }
-        let inside = |closed: &ClosedInterval| closed.from < position && position < closed.to;
+        let inside = |closed: &ClosedInterval| closed.from < position && until < closed.to;
         self.closed
             .iter()
             .any(|closed| inside(closed) && *closed.room == *room)
@@ -220,6 +225,9 @@ impl Session {
         newest: Option<Position>,
     ) {
         let Ok(index) = self.find(room) else { return };
+        if let Some(replays) = &mut self.replays {
+            replays.leave(room, to);
+        }
         let OpenInterval {
             room,
             from,

@@ -7,14 +7,16 @@
 //! transport.
 
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
 use roomcast_engine::CloseReason;
+use roomcast_proto::command::{self, TrimReplay, op::Kind};
 use roomcast_state::{Event, GroupState, ReplayPoint};
+use serde_json::json;
 
 use super::encoded::{Encoded, event_frames, replayed_offset};
 use super::fanout::Progress;
@@ -23,9 +25,14 @@ use super::meta::MetaView;
 use super::replica::Replica;
 use super::socket::{Advanced, Interrupted, LocalSocket};
 use super::source::Source;
+use crate::adapter::log::submissions::Submissions;
+use crate::adapter::socket_ref;
 
 /// The pause when the fan-out has seen an event but has not yet published its new position.
 const PROGRESS_PAUSE: Duration = Duration::from_micros(200);
+
+/// The pause for each event that a join replay skips. The transport does not slow those down.
+const SKIP_PAUSE: Duration = Duration::from_micros(50);
 
 /// The catch-up task of one socket.
 pub(crate) struct CatchUp {
@@ -33,6 +40,7 @@ pub(crate) struct CatchUp {
     pub(crate) replica: Arc<Replica>,
     pub(crate) history: History,
     pub(crate) progress: Arc<Progress>,
+    pub(crate) submissions: Weak<Submissions>,
     pub(crate) socket: Arc<LocalSocket>,
 }
 
@@ -58,11 +66,11 @@ impl CatchUp {
         if is_planted("replay-starts-late") {
             cursor.index += 1;
         }
-        let mut wanted = 0;
+        let (mut wanted, mut examined) = (0, ReplayPoint::default());
         loop {
             // A client that never reads waits here. It costs only a cursor and its full outbox.
             self.socket.space(wanted).await?;
-            wanted = match self.step(&mut cursor).await {
+            wanted = match self.step(&mut cursor, &mut examined).await {
                 Ok(Advanced::Live) => return Ok(()),
                 Ok(Advanced::Behind { .. }) => 0,
                 Err(Interrupted::Full(bytes)) => bytes,
@@ -72,7 +80,11 @@ impl CatchUp {
     }
 
     /// Replays one page, or as much of it as fits into the outbox.
-    async fn step(&self, cursor: &mut Position) -> Result<Advanced, Interrupted> {
+    async fn step(
+        &self,
+        cursor: &mut Position,
+        examined: &mut ReplayPoint,
+    ) -> Result<Advanced, Interrupted> {
         let advanced = self.socket.advance(*cursor)?;
         let Advanced::Behind { after, through } = advanced else {
             return Ok(advanced);
@@ -95,7 +107,7 @@ impl CatchUp {
             .next_join_replay(id, after)
             .filter(|join| *join <= through);
         if join == Some(after.next()) {
-            self.replay_join(&view, cursor).await?;
+            self.replay_join(&view, cursor, examined).await?;
             return Ok(advanced);
         }
         let through = join.map_or(through, Position::previous);
@@ -139,20 +151,29 @@ impl CatchUp {
     }
 
     /// Delivers one page of what the join directly after the cursor replays. The cursor passes the
-    /// join after the last page.
+    /// join after the last page. `examined` is the end of the previous page.
     async fn replay_join(
         &self,
         view: &GroupState,
         cursor: &mut Position,
+        examined: &mut ReplayPoint,
     ) -> Result<(), Interrupted> {
         let (socket, join) = (&self.socket, cursor.next());
         let point = |event| ReplayPoint { join, event };
-        let from = socket.within_replay().unwrap_or(point(Position::ZERO));
-        let page = view.join_replay_page(&socket.id, from, limits::REPLAY_PAGE_EVENTS);
+        let sent = || socket.within_replay().unwrap_or(point(Position::ZERO));
+        if sent().event < ReplayPoint::GAP_NOTICE {
+            self.report_gap(view, point(ReplayPoint::GAP_NOTICE))?;
+        }
+        let page = view.join_replay_page(
+            &socket.id,
+            sent().max(*examined),
+            limits::REPLAY_PAGE_EVENTS,
+        );
         let page = page.ok_or(Interrupted::Stopped)?;
         if page.lost {
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }
+        let mut skipped = limits::REPLAY_PAGE_EVENTS as u32;
         for due in reads(&page.positions) {
             for (event, source) in self.read(due).await? {
                 let Some(rooms) = view.replayed_rooms(&socket.id, join, &event) else {
@@ -166,16 +187,43 @@ impl CatchUp {
                 let stamp = socket.recoverable.then_some(at);
                 let frames = event_frames(&event, &data, stamp, None, socket.parser);
                 socket.deliver_for_join(point(event.position), &frames)?;
+                skipped -= 1;
                 roomcast_base::metrics::replayed().increment(1);
             }
         }
-        match page.through == join {
-            true => *cursor = join,
-            false => socket.set_replayed(point(page.through)),
+        *examined = point(page.through);
+        if page.through == join {
+            *cursor = join;
+            if !view.ends_join_replay(&socket.id, sent()) {
+                self.trim(sent());
+            }
+        } else if skipped > 0 {
+            tokio::time::sleep(SKIP_PAUSE * skipped).await;
         }
-        // A page of events that the socket already has needs no read, and would never yield.
-        tokio::task::yield_now().await;
         Ok(())
+    }
+
+    fn report_gap(&self, view: &GroupState, point: ReplayPoint) -> Result<(), Interrupted> {
+        let rooms = view.rooms_with_gap(&self.socket.id, point.join);
+        if rooms.is_empty() {
+            return Ok(());
+        }
+        let at = replayed_offset(self.replica.epoch(), point);
+        let notice = self
+            .socket
+            .notice("roomcast:gap", &json!({ "rooms": rooms }), at);
+        self.socket.deliver_for_join(point, &notice)
+    }
+
+    fn trim(&self, last: ReplayPoint) {
+        let wire = |Position { index, op }| Some(command::Position { index, op });
+        if let Some(submissions) = self.submissions.upgrade() {
+            submissions.submit_reliably(Kind::TrimReplay(TrimReplay {
+                socket: Some(socket_ref(&self.socket)),
+                join: wire(last.join),
+                last: wire(last.event),
+            }));
+        }
     }
 
     async fn read(&self, due: &[Position]) -> Result<Vec<(Event, Source)>, Interrupted> {

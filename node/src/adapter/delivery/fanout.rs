@@ -307,18 +307,8 @@ impl<S: SocketHooks> Fanout<S> {
     }
 
     fn start_join_replays(&self, position: Position, join: &JoinOutcome) {
-        for joined in &join.sockets {
-            let Some(socket) = self
-                .index
-                .get(joined.socket)
-                .filter(|it| it.owner == joined.owner)
-            else {
-                continue;
-            };
-            if !joined.gaps.is_empty() {
-                socket.announce_gap(position, &joined.gaps, self.replica.epoch());
-            }
-            if joined.replays {
+        for (id, owner) in &join.replaying {
+            if let Some(socket) = self.index.get(*id).filter(|it| it.owner == *owner) {
                 socket.start_join_replay(position);
             }
         }

@@ -4,7 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use roomcast_core::ids::{Position, SocketId};
 use roomcast_engine::EngineConfig;
+use roomcast_proto::offset::ResumeOffset;
+use roomcast_state::ReplayPoint;
 
 use super::authorizer::{Guarded, auth};
 use super::client::{Client, room_token};
@@ -114,13 +117,53 @@ async fn the_verdict_precedes_the_replay() {
     assert_eq!(next_json(&mut wire).await[1], 2);
     // A repeated join must not move the client's offset back.
     assert_ne!(wire.ask(&join).await["offset"], expected["offset"]);
-    let unknown = replay_request(Some("1.1.0")).unwrap();
-    io.sockets_join("b").replaying(unknown).await.unwrap();
-    let gap = next_json(&mut wire).await;
-    assert_eq!(
-        (&gap[0], &gap[1]),
-        (&json!("roomcast:gap"), &json!({ "rooms": ["b"] }))
-    );
+    node.end().await;
+}
+
+#[tokio::test]
+async fn the_gap_of_a_servers_join_is_reported_until_the_client_has_received_it() {
+    let node = node().await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let mut auth = connect(&node, json!({})).await.1;
+    io.sockets_join("b")
+        .replaying(replay_request(Some("1.1.0")).unwrap())
+        .await
+        .unwrap();
+    io.to("b").emit("later", 1).await.unwrap();
+    for expected in [
+        json!(["roomcast:gap", { "rooms": ["b"] }]),
+        json!(["later", 1]),
+    ] {
+        let mut event = next_json(&mut connect(&node, auth.clone()).await.0).await;
+        auth["offset"] = event.as_array_mut().unwrap().pop().unwrap();
+        assert_eq!(event, expected);
+    }
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_replay_ends_at_the_last_event_that_was_sent() {
+    let node = node().await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let after = io.to("a").emit("e", 1).await.unwrap().to_string();
+    io.to("a").emit("e", 2).await.unwrap();
+    io.to("a").except("a").emit("e", 3).await.unwrap();
+    let (mut wire, response) = connect(&node, json!({})).await;
+    wire.ask(&json!(["join", "a", { "after": after }]).to_string())
+        .await;
+    let at: ResumeOffset = next_json(&mut wire).await[2]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap();
+    let [join, event] = [at.offset, at.event()].map(|at| Position::new(at.index, at.op));
+    let id = SocketId::parse(response["sid"].as_str().unwrap()).unwrap();
+    let is_trimmed = |node: &Node| {
+        node.adapter.groups()[0]
+            .view()
+            .ends_join_replay(&id, ReplayPoint { join, event })
+    };
+    node.until("trimmed replay", is_trimmed).await;
     node.end().await;
 }
 
@@ -157,18 +200,15 @@ impl Reader {
     }
 }
 
-/// The model: a session gets each event once, when it is published or when a join asks for it.
+/// The model: a session gets an event when it is published or when a join asks for it, unless it
+/// has the event through a room that it has not left since.
 async fn search(node: &Node, seed: u64) {
     let (rng, io) = (
         &mut StdRng::seed_from_u64(seed),
         Io::new(Arc::clone(&node.adapter), "/".into()),
     );
-    let modes: [(_, &[&str]); 3] = [
-        (None, &["/3"]),
-        (Some(PLAIN), &["/2/resume", "/2/offset"]),
-        (Some(PLAIN), &["/2/offset"]),
-    ];
-    let (pid, fields) = modes[seed as usize % 3];
+    let modes: [(_, &[&str]); 2] = [(None, &["/3"]), (Some(PLAIN), &["/2/resume", "/2/offset"])];
+    let (pid, fields) = modes[seed as usize % 2];
     let auth = json!({ "meta": true, "seed": seed, "pid": pid });
     let (wire, _) = connect(node, auth.clone()).await;
     let mut reader = Reader {
@@ -212,7 +252,7 @@ async fn search(node: &Node, seed: u64) {
                     .await
                     .unwrap();
                 due.extend((after + 1..log.len()).filter(|n| !rooms.is_disjoint(&log[*n].1)));
-                member.extend(rooms);
+                member.extend(rooms.clone());
             }
             3 | 4 => {
                 socket().sockets_leave(names).await.unwrap();
@@ -226,9 +266,17 @@ async fn search(node: &Node, seed: u64) {
                 assert_eq!(reader.next().await[1]["recovered"], true, "{}", reader.auth);
             }
         }
-        reader
-            .expected
-            .extend(due.into_iter().filter(|n| sent.insert(*n)));
+        for n in due {
+            if !log[n]
+                .1
+                .iter()
+                .any(|room| sent.contains(&(n, room.clone())))
+            {
+                reader.expected.push_back(n);
+            }
+            sent.extend(rooms.intersection(&log[n].1).map(|room| (n, room.clone())));
+        }
+        sent.retain(|(_, room)| member.contains(room));
     }
     reader.read(usize::MAX).await;
     socket().emit("end", ()).await.unwrap();

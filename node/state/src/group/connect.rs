@@ -435,7 +435,7 @@ impl GroupState {
                 if known > position {
                     return Err(ResumeRefusal::Invalid);
                 }
-                let point = self.resume_point(session, resume, *offset);
+                let point = self.replay_point(*offset, resume.replayed);
                 let known = point.map_or(known, |point| session.completed_at(point));
                 // The offset belongs to an earlier subscriber with this name. An unmodified client
                 // sends such an offset together with the new pid.

@@ -7,11 +7,12 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
 use super::replay::{Owed, Run, merge_runs};
+use super::retention::checked_position;
 use super::rooms::distinct;
-use super::{GroupState, LEVEL_OF_JOIN_REPLAYS};
-use crate::effect::{Event, JoinOutcome, JoinedSocket};
+use super::{GroupState, LEVEL_OF_JOIN_REPLAYS, OpContext};
+use crate::effect::{Event, JoinOutcome, OpResult, Refusal};
 use crate::join_replays::{ReplayPoint, ReplayedInterval};
-use crate::namespace::Namespace;
+use crate::namespace::{EventMeta, Namespace};
 use crate::session::{CLOSED_INTERVALS_MAX, Session};
 
 impl GroupState {
@@ -24,50 +25,50 @@ impl GroupState {
         request: command::ReplayRequest,
         by_server: bool,
     ) {
+        let is_enabled = self.feature_level >= LEVEL_OF_JOIN_REPLAYS;
         let after = request
             .after
-            .filter(|after| self.has_offset(after.epoch, after.index))
+            .filter(|after| is_enabled && self.has_offset(after.epoch, after.index))
             .map(|after| Position::new(after.index, after.op))
-            .filter(|after| *after < join && self.feature_level >= LEVEL_OF_JOIN_REPLAYS);
+            .filter(|after| *after < join);
         let rooms = distinct(rooms, |_| true);
         let mut outcome = JoinOutcome {
             start: join,
             complete: after.is_some(),
-            sockets: Vec::new(),
+            replaying: Vec::new(),
         };
-        for id in sessions {
+        for id in sessions.iter().filter(|_| is_enabled) {
             let session = &self.sessions[id];
             let namespace = &self.namespaces[&session.namespace];
-            let has_gap = |room: &&&str| {
+            let has_gap = |room: &str| {
                 after.is_none_or(|after| {
                     Some(after) < session.member_since(room) && after < namespace.last_dropped(room)
                 })
             };
-            let gaps: Vec<_> = rooms
-                .iter()
-                .filter(has_gap)
-                .map(|it| namespace.intern(it))
-                .collect();
+            let is_complete = !rooms.iter().any(|room| has_gap(room));
             let intervals = rooms.iter().filter_map(|room| {
+                let seen = session.seen_after(room, join)?;
+                let last = last_event(namespace, room, seen);
+                let events = after.zip(last).filter(|(after, last)| after < last);
+                // The client gets no acknowledgement of the server's join.
+                let gap = (by_server && has_gap(room)).then_some((seen, ReplayPoint::GAP_NOTICE));
+                outcome.start = events.map_or(outcome.start, |(after, _)| after);
+                let ((after, last), room) = (events.or(gap)?, namespace.intern(room));
                 Some(ReplayedInterval {
-                    last: last_unseen(session, namespace, room, after?)?,
-                    room: namespace.intern(room),
+                    room,
                     join,
-                    after: after?,
-                    is_complete: gaps.is_empty(),
+                    after,
+                    last,
+                    last_due: last,
+                    left: None,
+                    is_complete,
                     by_server,
                 })
             });
             let intervals: Vec<_> = intervals.collect();
-            outcome.complete &= gaps.is_empty();
-            outcome.sockets.push(JoinedSocket {
-                socket: *id,
-                owner: session.owner,
-                replays: !intervals.is_empty(),
-                gaps: if by_server { gaps } else { Vec::new() },
-            });
-            if let Some(first) = intervals.first() {
-                outcome.start = first.after;
+            outcome.complete &= is_complete;
+            if !intervals.is_empty() {
+                outcome.replaying.push((*id, session.owner));
                 let session = self.session_mut(id);
                 let max = CLOSED_INTERVALS_MAX + session.open.len();
                 let discarded = session.replays.get_or_insert_default().add(intervals, max);
@@ -75,6 +76,52 @@ impl GroupState {
             }
         }
         self.details.joins.insert(join, outcome);
+    }
+
+    /// Ends a replay at the last event that was sent, so that the later ones never count as lost.
+    pub(super) fn trim_replay(
+        &mut self,
+        ctx: OpContext,
+        trim: &command::TrimReplay,
+    ) -> Result<OpResult, Refusal> {
+        let id = self.owned_session(ctx, trim.socket.as_ref())?.id;
+        let (join, last) = (
+            checked_position(ctx, trim.join)?,
+            checked_position(ctx, trim.last)?,
+        );
+        let replays = self
+            .session_mut(&id)
+            .replays
+            .as_mut()
+            .ok_or(Refusal::Invalid)?;
+        for interval in replays.intervals.iter_mut().filter(|it| it.join == join) {
+            interval.last_due = interval.last_due.min(last);
+        }
+        Ok(OpResult::Done)
+    }
+
+    /// Whether a client that has reached a point counts as having the whole replay.
+    #[must_use]
+    pub fn ends_join_replay(&self, socket: &SocketId, point: ReplayPoint) -> bool {
+        self.sessions
+            .get(socket)
+            .is_some_and(|session| session.completed_at(point) == point.join)
+    }
+
+    /// Returns the rooms for the gap notice of a join, if it has one.
+    #[must_use]
+    pub fn rooms_with_gap(&self, socket: &SocketId, join: Position) -> Vec<&str> {
+        let replays = self
+            .sessions
+            .get(socket)
+            .and_then(|session| session.replays.as_ref());
+        let intervals = replays
+            .into_iter()
+            .flat_map(|replays| replays.of_join(join));
+        intervals
+            .filter(|it| it.by_server && !it.is_complete)
+            .map(|it| &*it.room)
+            .collect()
     }
 
     /// Returns the first join after a position that replays events to a session.
@@ -114,13 +161,17 @@ impl GroupState {
             Some(Run::new(
                 track,
                 interval.after.max(from.event),
-                Some(interval.last.next()),
+                Some(interval.last_due.next()),
             ))
         });
         let mut positions = merge_runs(runs.collect(), limit);
         let last = positions.last().filter(|_| positions.len() == limit);
         let through = last.copied().unwrap_or(from.join);
-        positions.retain(|event| replaying_join(session, namespace, *event) == Some(from.join));
+        positions.retain(|at| {
+            namespace
+                .event(*at)
+                .is_some_and(|it| !session.has_seen(it, from.join))
+        });
         let lost = replays
             .of_join(from.join)
             .any(|it| is_lost(it, namespace, from));
@@ -147,7 +198,11 @@ impl GroupState {
             .replays
             .as_ref()
             .filter(|_| !event.except.iter().any(excludes))?;
-        let is_replayed = |room: &&Arc<str>| replays.join_of(room, event.position) == Some(join);
+        let is_replayed = |room: &&Arc<str>| {
+            replays
+                .of_membership(room, join)
+                .any(|it| it.contains(event.position))
+        };
         Some(event.rooms.iter().filter(is_replayed).cloned().collect())
     }
 
@@ -163,38 +218,30 @@ impl GroupState {
             event: Position::new(event.index, event.op),
         })
     }
-
-    /// Returns the point within a replay that the offset of a resume names, if any.
-    pub(super) fn resume_point(
-        &self,
-        session: &Session,
-        resume: &command::Resume,
-        offset: command::Offset,
-    ) -> Option<ReplayPoint> {
-        self.replay_point(offset, resume.replayed).or_else(|| {
-            let replays = session
-                .replays
-                .as_ref()
-                .filter(|_| resume.is_event_offset)?;
-            let event = Position::new(offset.index, offset.op);
-            let namespace = self.namespaces.get(&session.namespace)?;
-            let join = match namespace.event(event) {
-                Some(_) => replaying_join(session, namespace, event),
-                // The last event of a quiet room is often dropped before the client resumes.
-                None => {
-                    let ending = replays.intervals.iter().filter(|it| it.last == event);
-                    ending
-                        .map(|it| it.join)
-                        .min()
-                        .filter(|_| event < session.connected_at)
-                }
-            };
-            Some(ReplayPoint { join: join?, event })
-        })
-    }
 }
 
 impl Session {
+    /// Returns the position after which the current membership has covered a room's events.
+    fn seen_after(&self, room: &str, now: Position) -> Option<Position> {
+        let latest = self
+            .replays
+            .as_ref()
+            .and_then(|it| it.of_membership(room, now).next());
+        latest.map(|it| it.after).or(self.member_since(room))
+    }
+
+    /// Whether an event was sent before a join, through a room that the session had not left then.
+    fn has_seen(&self, event: &EventMeta, join: Position) -> bool {
+        event.rooms.iter().any(|room| {
+            let mut replayed = self
+                .replays
+                .iter()
+                .flat_map(|it| it.of_membership(room, join));
+            self.stayed_in(room, event.position, join)
+                || replayed.any(|it| it.join < join && it.contains(event.position))
+        })
+    }
+
     /// Returns the position up to which a client at a point has all of the session's events.
     pub(super) fn completed_at(&self, point: ReplayPoint) -> Position {
         let mut intervals = self
@@ -202,7 +249,7 @@ impl Session {
             .iter()
             .flat_map(|it| it.of_join(point.join))
             .peekable();
-        match intervals.peek().is_some() && intervals.all(|it| it.last <= point.event) {
+        match intervals.peek().is_some() && intervals.all(|it| it.last_due <= point.event) {
             true => point.join,
             false => point.join.previous(),
         }
@@ -222,45 +269,15 @@ impl Session {
 
 fn is_lost(interval: &ReplayedInterval, namespace: &Namespace, point: ReplayPoint) -> bool {
     let reached = interval.after.max(point.progress_of(interval.join));
-    interval.is_complete && reached < interval.last.min(namespace.last_dropped(&interval.room))
+    interval.is_complete
+        && reached
+            < interval
+                .last_due
+                .min(namespace.last_dropped(&interval.room))
 }
 
-/// Returns a room's last event after `after` that precedes both the session's membership and what
-/// that membership has already replayed.
-fn last_unseen(
-    session: &Session,
-    namespace: &Namespace,
-    room: &str,
-    after: Position,
-) -> Option<Position> {
-    let since = session.member_since(room)?;
-    let latest = session
-        .replays
-        .as_ref()
-        .and_then(|it| it.of_room(room).last());
-    let until = latest
-        .filter(|it| it.join >= since)
-        .map_or(since, |it| it.after);
+/// Returns a room's last retained event at or before a position.
+fn last_event(namespace: &Namespace, room: &str, through: Position) -> Option<Position> {
     let track = &namespace.rooms.get(room)?.track;
-    track
-        .get(track.index_after(until).checked_sub(1)?)
-        .filter(|last| *last > after)
-}
-
-/// Returns the join that replays an event. A session receives each event once: at the event's own
-/// position if it was a member then, and otherwise with the first join that asks for the event.
-fn replaying_join(
-    session: &Session,
-    namespace: &Namespace,
-    position: Position,
-) -> Option<Position> {
-    let event = namespace
-        .event(position)
-        .filter(|event| !session.is_recipient(event))?;
-    let replays = session.replays.as_ref()?;
-    event
-        .rooms
-        .iter()
-        .filter_map(|room| replays.join_of(room, position))
-        .min()
+    track.get(track.index_after(through).checked_sub(1)?)
 }

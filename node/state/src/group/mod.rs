@@ -595,6 +595,7 @@ impl GroupState {
             Kind::Resume(resume) => self.resume(ctx, &resume, effects),
             Kind::Renew(renew) => self.renew(ctx, &renew),
             Kind::Join(join) => self.join(ctx, join, effects),
+            Kind::TrimReplay(trim) => self.trim_replay(ctx, &trim),
             Kind::Leave(leave) => self.leave(ctx, leave, effects),
             Kind::Publish(publish) => self.publish(ctx, publish, effects),
             Kind::Away(away) => self.away(ctx, away, effects),

@@ -641,7 +641,7 @@ impl GroupState {
 }
 
 /// Converts a position, rejecting one that is missing or later than the operation.
-fn checked_position(
+pub(super) fn checked_position(
     ctx: OpContext,
     position: Option<command::Position>,
 ) -> Result<Position, Refusal> {

@@ -182,3 +182,17 @@ fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
         );
     }
 }
+
+#[test]
+fn an_event_that_was_not_for_the_session_is_not_lost() {
+    let mut log = Log::new("level=7 retention_count=2");
+    let [sent, _excluded] = ["a", "a"].map(|room| log.publish(room));
+    log.run("connect s1 pid=p1 / name=mail manual=yes");
+    let (join, _) = log.run("join s1#1 a after=7:1.0");
+    log.run(&format!("ack s1#1 7:{join} replayed={sent}"));
+    log.publish("b");
+    log.publish("b");
+    assert_eq!(log.resume("- / name=mail"), None);
+    log.run(&format!("trim s1#1 join={join} last={sent}"));
+    assert_eq!(log.resume("- / name=mail"), Some(Vec::new()));
+}

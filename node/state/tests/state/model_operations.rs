@@ -55,6 +55,7 @@ impl Model {
                 }
                 Ok(OpResult::Done)
             }
+            Kind::TrimReplay(_) => unreachable!("`join_replays` covers this operation"),
             Kind::SetStatus(set) => self.owned(incarnation, &set.socket).map(|id| {
                 self.sessions.get_mut(&id).expect("owned").status = set.status.to_vec();
                 OpResult::Done

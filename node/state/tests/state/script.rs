@@ -109,8 +109,8 @@ fn replay(words: &mut Words<'_>) -> Option<command::ReplayRequest> {
     Some(command::ReplayRequest { after })
 }
 
-fn replayed(words: &mut Words<'_>) -> Option<command::Position> {
-    let Position { index, op } = position(words.value("replayed")?);
+fn named_position(words: &mut Words<'_>, key: &str) -> Option<command::Position> {
+    let Position { index, op } = position(words.value(key)?);
     Some(command::Position { index, op })
 }
 
@@ -224,7 +224,7 @@ pub(crate) fn operation(line: &str) -> command::Op {
         "ack" => Kind::Acknowledge(command::Acknowledge {
             socket: reference(words.word()),
             offset: Some(offset(words.word())),
-            replayed: replayed(&mut words),
+            replayed: named_position(&mut words, "replayed"),
         }),
         "ack-all" => Kind::AcknowledgeAll(acknowledge_all(&mut words)),
         other => server_operation(other, &mut words),
@@ -252,6 +252,11 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
         "disconnect-sockets" => Kind::DisconnectSockets(command::DisconnectSockets {
             sockets: Some(selector(words)),
             close: words.value("close") == Some("yes"),
+        }),
+        "trim" => Kind::TrimReplay(command::TrimReplay {
+            socket: reference(words.word()),
+            join: named_position(words, "join"),
+            last: named_position(words, "last"),
         }),
         "set-status" => Kind::SetStatus(command::SetStatus {
             socket: reference(words.word()),
@@ -358,8 +363,7 @@ fn resume(words: &mut Words<'_>) -> command::Resume {
         seen_index: words.number("seen"),
         allowed: words.value("allowed").map(allowed),
         token: words.value("token").map(token),
-        is_event_offset: false,
-        replayed: replayed(words),
+        replayed: named_position(words, "replayed"),
     }
 }
 

@@ -347,7 +347,6 @@ impl World {
                     .map(|&n| ROOMS[n % 4].to_owned())
                     .collect(),
             }),
-            is_event_offset: false,
             replayed: None,
         })
     }

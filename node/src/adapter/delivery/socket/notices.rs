@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::Outgoing;
@@ -10,7 +9,6 @@ use roomcast_state::ResumeRefusal;
 use serde_json::{Value, json};
 
 use super::local::LocalSocket;
-use crate::adapter::delivery::encoded::offset;
 
 /// Begins every `pid` that a client without offsets receives. A client that presents such a `pid`
 /// gets no offsets, whatever its handshake looks like.
@@ -68,16 +66,6 @@ impl LocalSocket {
         self.notify("roomcast:session", &session, epoch);
     }
 
-    /// Reports, before the replay of a join, that these rooms have dropped requested events.
-    pub(crate) fn announce_gap(self: &Arc<Self>, join: Position, rooms: &[Arc<str>], epoch: u64) {
-        let rooms: Vec<&str> = rooms.iter().map(|room| &**room).collect();
-        let stamp = offset(epoch, join.previous()).into();
-        self.ack_at(
-            join,
-            self.notice("roomcast:gap", &json!({ "rooms": rooms }), stamp),
-        );
-    }
-
     /// Disconnects a durable subscriber whose name another client has taken.
     pub(crate) fn end_taken_over(self: &Arc<Self>, epoch: u64) {
         self.open_gate();
@@ -104,9 +92,11 @@ impl LocalSocket {
 
     /// A notice has the arguments of any other event. Its metadata has no offset: a client that
     /// stored one before its join would skip the events that it is about to request.
-    fn notice(&self, name: &str, value: &Value, stamp: ResumeOffset) -> Arc<Frames> {
+    pub(crate) fn notice(&self, name: &str, value: &Value, stamp: ResumeOffset) -> Arc<Frames> {
         let data = match self.meta {
-            Some(_) => json!([name, value, { "offset": null, "rooms": [], "origin": "server" }]),
+            Some(_) => {
+                json!([name, value, { "offset": null, "rooms": [], "origin": "server", "resume": stamp.to_string() }])
+            }
             None => json!([name, value]),
         };
         Frames::of(self.parser.event(&Outgoing {

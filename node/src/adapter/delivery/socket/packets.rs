@@ -75,6 +75,11 @@ impl LocalSocket {
         channel.acks_due = channel
             .acks_due
             .saturating_sub(usize::from(kind == Kind::Ack));
+        // A buffered packet follows the events that the catch-up has yet to deliver.
+        let stamp = match delivery.is_live() {
+            true => delivery.delivered,
+            false => delivery.delivered.max(position.previous()),
+        };
         match kind {
             Kind::Close => match &mut delivery.mode {
                 Mode::CatchingUp(backlog) => {
@@ -87,7 +92,7 @@ impl LocalSocket {
             Kind::VolatileEvent if !delivery.is_live() || !self.session.is_writable() => {
                 metrics::volatile_dropped().increment(1);
             }
-            _ => match self.encode(packet, offset(epoch, delivery.delivered)) {
+            _ => match self.encode(packet, offset(epoch, stamp)) {
                 Some(frames) => self.push_or_hold(delivery, position, frames),
                 None => {
                     tracing::warn!(socket = %self.id,

@@ -101,7 +101,7 @@ impl LocalSocket {
         self.delivery.lock().within_replay()
     }
 
-    /// Records that a join replay has passed a point.
+    /// Makes a resumed socket continue within a join replay.
     pub(crate) fn set_replayed(&self, point: ReplayPoint) {
         self.delivery.lock().replayed = point;
     }
