@@ -15,7 +15,7 @@ export const nodes = list("ROOMCAST_NODES"), ports = list("ROOMCAST_CLIENTS");
 export async function application(test, set, options = {}, server = {}) {
   const io = new Server(server);
   const roomcast = useRoomcast(io, { nodes, ...options });
-  await set(io);
+  await set(io, roomcast);
   await roomcast.ready();
   test.after(() => io.close());
   return io;

@@ -1,9 +1,10 @@
 import type { EventEmitter } from "node:events";
-import type { Namespace, Server } from "socket.io";
+import type { Namespace, Server, Socket } from "socket.io";
 import { AdapterEmitter, bridged } from "../bridge.js";
 import { warn } from "../nodes.js";
 import { BackendAdapter } from "./adapter.js";
 import { Application } from "./application.js";
+import { Connection } from "./connection.js";
 import { Engine } from "./engine.js";
 import { Passage, type ListeningEngine } from "./forward.js";
 import type { GuardedEngine } from "./guards.js";
@@ -20,6 +21,8 @@ export interface Roomcast {
 export interface RoomcastBackend extends Roomcast {
   /** Resolves after the joins, leaves and broadcasts so far are committed, so that other services see them. */
   flush: () => Promise<void>;
+  /** Like `socket.join`, but the client first receives the rooms' retained events after the offset `after`. */
+  joinAfter: (socket: Socket, rooms: string | string[], after: unknown) => Promise<{ complete: boolean }>;
 }
 
 /** Lets the clients of a Socket.IO server connect to Roomcast, while its handlers run in this process. */
@@ -32,7 +35,13 @@ export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastBacke
   replaceEngine(application, options.clients);
   servePatterns(application);
   replaceAdapter(application, options);
-  return { ready: () => application.uplink.ready(), flush: () => application.uplink.committed() };
+  return { ready: () => application.uplink.ready(), flush: () => application.uplink.committed(), joinAfter };
+}
+
+async function joinAfter(socket: Socket, rooms: string | string[], after: unknown): Promise<{ complete: boolean }> {
+  const connection: unknown = socket.conn;
+  if (!(connection instanceof Connection) || !connection.placedAt) throw new Error("joinAfter: the socket has not connected through Roomcast yet");
+  return { complete: socket.connected && await connection.membership.joinAfter([rooms].flat(), after) };
 }
 
 function servePatterns({ io, uplink: { namespaces } }: Application): void {

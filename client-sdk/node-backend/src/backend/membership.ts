@@ -12,6 +12,8 @@ import type { Uplink } from "./uplink.js";
 /** The most room names in one join, leave or request. */
 export const NAMES_MAX = 1000;
 
+const OFFSET = /^[0-9a-z]{1,13}(\.[0-9a-z]{1,13}\.[0-9a-z]{1,7}){1,2}$/;
+
 /** Converts a room to its name in the log. A client can send an object that has no text, which gets the invalid empty name. */
 export function nameOf(room: unknown): string {
   try {
@@ -43,15 +45,26 @@ interface Change {
   offset?: string;
 }
 
+/** The starting point of a join. */
+interface Replay {
+  after: string;
+  /** Gains one entry for each submitted operation: whether its replay is complete. */
+  results: Promise<boolean>[];
+}
+
 /** Joins or leaves rooms in the log, and at once for the matching sockets of this process. */
 export function changeRooms(
   uplink: Uplink, namespace: string, target: Target, own: Membership[], isJoin: boolean, all: readonly unknown[], fail = uplink.report,
+  replay?: Replay,
 ): void {
   for (const some of chunks(all, NAMES_MAX)) {
-    const change: Change = {}, request = { target, rooms: some.map(nameOf) };
+    const change: Change = {}, request = { target, rooms: some.map(nameOf), ...replay && { after: replay.after } };
     if (!isDropped(false)) {
+      let settle: ((isComplete: boolean) => void) | undefined;
+      replay?.results.push(new Promise((resolve) => { settle = resolve; }));
       uplink.operations.submit({ namespace, [isJoin ? "socketsJoin" : "socketsLeave"]: request }, "ordered", ({ done, error }) => {
         change.offset = done?.offset;
+        settle?.(done?.complete === true);
         if (!error) return;
         for (const membership of own) membership.undo(change, isJoin);
         const rooms = JSON.stringify(request.rooms).slice(0, 80);
@@ -76,11 +89,19 @@ export class Membership {
     return this.connection.socket?.rooms ?? new Set();
   }
 
-  join(wanted: unknown[]): void {
+  /** Joins rooms with a starting point, and resolves to whether the replay is complete. */
+  async joinAfter(rooms: unknown[], after: unknown): Promise<boolean> {
+    // The value usually comes from a client, which must get its rooms in any case.
+    const replay: Replay = { after: typeof after === "string" && OFFSET.test(after) ? after : "", results: [] };
+    this.join(rooms, replay);
+    return replay.results.length > 0 && (await Promise.all(replay.results)).every(Boolean);
+  }
+
+  join(wanted: unknown[], replay?: Replay): void {
     const { fail, sid } = this.connection, { roomsPerSocketMax } = this.uplink.limits, current = this.rooms;
     const rooms = joinable(wanted, this.uplink, fail), added = rooms.filter((room) => room !== sid && !current.has(room)).length;
     // The private room counts towards the limit, and the room of the socket's ID does not.
-    if (!added || current.size + Number(!current.has(sid)) + added <= roomsPerSocketMax) this.change(rooms, true);
+    if (!added || current.size + Number(!current.has(sid)) + added <= roomsPerSocketMax) this.change(rooms, true, replay);
     else fail(new RoomcastError("invalid", `${String(added)} rooms were not joined: rooms_per_socket_max is ${String(roomsPerSocketMax)}`));
   }
 
@@ -88,11 +109,11 @@ export class Membership {
     this.change(rooms.filter((room) => !invalidity(nameOf(room), this.uplink)), false);
   }
 
-  private change(rooms: unknown[], isJoin: boolean): void {
+  private change(rooms: unknown[], isJoin: boolean, replay?: Replay): void {
     const { sid, namespace, target, fail, placedAt, isConnected } = this.connection;
     const others = rooms.filter((room) => room !== sid);
     if (!placedAt) for (const room of others) this.early.set(room, isJoin);
-    if (isConnected) changeRooms(this.uplink, namespace, target, [this], isJoin, others, fail);
+    if (isConnected) changeRooms(this.uplink, namespace, target, [this], isJoin, others, fail, replay);
     this.apply(isConnected ? rooms.filter((room) => room === sid) : rooms, isJoin);
   }
 
