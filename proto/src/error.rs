@@ -121,7 +121,7 @@ pub enum DecodeError {
     #[error("msgpack value without a json form")]
     MsgpackValue,
     /// Socket.IO over msgpack: a field of the packet's map is missing, duplicated or of the wrong
-    /// type.
+    /// type. Engine.IO 3: the length before a packet is malformed.
     #[error("packet field {0} is missing or malformed")]
     PacketField(&'static str),
 

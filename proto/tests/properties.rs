@@ -202,6 +202,26 @@ proptest! {
     }
 
     #[test]
+    fn engine_io_3_payloads_survive_the_wire(
+        text in any::<String>(), bytes in vec(any::<u8>(), 0..300), binary in any::<bool>(),
+        place in any::<prop::sample::Index>(), damage in any::<u8>(),
+    ) {
+        use engineio::{Packet, v3};
+        let expected = format!("{}:4{text}", 1 + text.encode_utf16().count());
+        let packets = [Packet::Message(text.into()), Packet::Binary(bytes.into()), Packet::Close];
+        prop_assert_eq!(v3::encode_payload(&packets[..1], binary), expected);
+        checks::legacy::round_trip(&packets);
+        let mut payload = v3::encode_payload(&packets, binary).to_vec();
+        *place.get_mut(&mut payload) = damage;
+        checks::legacy::payload(&payload);
+    }
+
+    #[test]
+    fn any_query_of_a_namespace_becomes_an_object(text in r#"0/a?\?(meta|[&=%,?"\\01fé+]){0,20}"#) {
+        checks::legacy::packet(text.as_bytes());
+    }
+
+    #[test]
     fn base64_has_one_text_per_value(text in "[A-Da-d+/=]{0,8}") {
         if let Ok(bytes) = base64::decode(text.as_bytes()) {
             prop_assert_eq!(base64::encode(&bytes), text);

@@ -247,7 +247,7 @@ impl HandshakeError {
 }
 
 /// Form decoding: `+` is a space, `%41` an `A`.
-fn unescape(text: &str) -> String {
+pub(crate) fn unescape(text: &str) -> String {
     if !text.contains(['%', '+']) {
         return text.to_owned();
     }

@@ -8,6 +8,7 @@
 //! - [`args`]: the JSON array of an event or ack.
 //! - [`binary`]: attachments and their placeholders.
 //! - [`plain`]: reads values from a client's JSON.
+//! - [`v2`]: the packets in which Socket.IO 2 differs.
 //! - `json`: validation and tokens.
 //! - `mark`: JavaScript types that JSON lacks.
 //!
@@ -24,6 +25,7 @@ mod msgpack;
 pub mod packet;
 pub mod parser;
 pub mod plain;
+pub mod v2;
 
 pub use binary::{Assembled, Assembler};
 pub use decode::{Limits, decode};

@@ -3,6 +3,9 @@
 
 use bytes::{Bytes, BytesMut};
 
+/// RSV1, which marks the first frame of a compressed message (RFC 7692, 6).
+const COMPRESSED: u8 = 0x40;
+
 /// A complete message or control frame from the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
@@ -63,6 +66,7 @@ struct Header {
     /// Last fragment of its message.
     fin: bool,
     opcode: Opcode,
+    is_compressed: bool,
     mask: [u8; 4],
     /// Bytes of the header itself.
     len: usize,
@@ -96,6 +100,10 @@ pub struct Decoder {
     fragments: u32,
     /// The unmasked payload of the message in progress.
     message: BytesMut,
+    /// Whether permessage-deflate was negotiated.
+    allows_compression: bool,
+    /// Whether the latest message is compressed.
+    is_compressed: bool,
 }
 
 impl Decoder {
@@ -110,7 +118,30 @@ impl Decoder {
             kind: None,
             fragments: 0,
             message: BytesMut::new(),
+            allows_compression: false,
+            is_compressed: false,
         }
+    }
+
+    /// Sets whether messages may be compressed. The caller inflates them.
+    #[must_use]
+    pub fn with_compression(self, allows_compression: bool) -> Self {
+        Self {
+            allows_compression,
+            ..self
+        }
+    }
+
+    /// Whether the message that [`Decoder::next`] has just returned is compressed.
+    #[must_use]
+    pub fn is_compressed(&self) -> bool {
+        self.is_compressed
+    }
+
+    /// The limits of this decoder.
+    #[must_use]
+    pub fn limits(&self) -> &Limits {
+        &self.limits
     }
 
     /// Appends received bytes.
@@ -168,7 +199,8 @@ impl Decoder {
                     Some(true) => return Ok(Some(self.complete())),
                 }
             }
-            let Some(header) = parse_header(self.input.get(self.at..).unwrap_or_default())? else {
+            let input = self.input.get(self.at..).unwrap_or_default();
+            let Some(header) = parse_header(input, self.allows_compression)? else {
                 self.release();
                 return Ok(None);
             };
@@ -190,6 +222,7 @@ impl Decoder {
             (Some(kind), None) => {
                 self.kind = Some(kind);
                 self.fragments = 0;
+                self.is_compressed = header.is_compressed;
             }
             (None, Some(_)) => {}
             (Some(_), Some(_)) => {
@@ -306,11 +339,12 @@ fn is_valid_close_code(code: u16) -> bool {
 }
 
 /// Reads a header; `None` when more bytes are needed.
-fn parse_header(input: &[u8]) -> Result<Option<Header>, FrameError> {
+fn parse_header(input: &[u8], allows_compression: bool) -> Result<Option<Header>, FrameError> {
     let &[first, second, ..] = input else {
         return Ok(None);
     };
-    if first & 0x70 != 0 {
+    let is_compressed = first & 0x70 == COMPRESSED && matches!(first & 0x0f, 0x1 | 0x2);
+    if first & 0x70 != 0 && !(is_compressed && allows_compression) {
         return Err(FrameError::Violation("reserved bits without an extension"));
     }
     let fin = first & 0x80 != 0;
@@ -350,6 +384,7 @@ fn parse_header(input: &[u8]) -> Result<Option<Header>, FrameError> {
     Ok(Some(Header {
         fin,
         opcode,
+        is_compressed,
         mask: [a, b, c, d],
         len: length_end + 4,
         payload_len,

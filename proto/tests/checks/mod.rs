@@ -3,10 +3,11 @@
 //! that replays their corpus, and the property tests.
 //!
 //! Reading order: [`table`] (which there are), [`websocket`], [`engineio`], [`socketio`], [`args`],
-//! [`msgpack`], [`offset`].
+//! [`msgpack`], [`offset`], [`legacy`].
 
 mod args;
 mod engineio;
+pub(crate) mod legacy;
 mod msgpack;
 mod offset;
 pub(crate) mod socketio;
