@@ -29,6 +29,7 @@ use roomcast::socketio::{
     Socket,
 };
 use roomcast::state::Settings;
+use roomcast_engine::wire::WireOptions;
 
 /// The limit for both sessions and HTTP connections.
 const CONNECTIONS_MAX: usize = 1000;
@@ -54,6 +55,9 @@ pub(crate) struct Flags {
     /// Largest message of a client, in bytes.
     #[arg(long, default_value_t = 1_000_000)]
     max_payload: usize,
+    /// Compress WebSocket messages of at least this many bytes.
+    #[arg(long)]
+    websocket_compression: Option<u32>,
     /// Serve plain Engine.IO without Socket.IO, and echo every message.
     #[arg(long)]
     echo: bool,
@@ -98,7 +102,11 @@ pub(crate) async fn start(flags: &Flags) -> Result<Server, Box<dyn Error>> {
         door.unlock(Clients::new(adapter, namespaces, event_bytes_max));
         Arc::new(door)
     };
-    let engine = Engine::new(1, flags.engine(), Entropy::from_os(), acceptor);
+    let engine =
+        Engine::new(1, flags.engine(), Entropy::from_os(), acceptor).with_wire(WireOptions {
+            compression_bytes_min: flags.websocket_compression,
+            ..WireOptions::default()
+        });
     let parts = ClientPortParts {
         engine: Arc::new(engine),
         readiness: Arc::new(AlwaysReady),

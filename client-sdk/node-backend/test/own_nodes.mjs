@@ -34,11 +34,12 @@ export async function ownNodes(count, flags = [], tokens = undefined) {
     writeFileSync(join(root, "tokens"), tokens, { mode: 0o600 });
     flags = [...flags, "--api-token-file", join(root, "tokens")];
   }
+  if (!flags.includes("--backend-policies")) flags = [...flags, "--backend-policies", "/*=wait"];
   const identity = (i) => ["--node-id", `${i + 1}`, "--data-dir", join(root, `${name}-${i}`), "--peer-addr", peers[i],
     "--initial-cluster", peers.map((peer, j) => `${j + 1}=${peer}`).join()];
   const start = (i) => {
     children.push(processes[i] = spawn(binary, ["serve", ...identity(i), "--mode", "development", "--api-addr", nodes[i],
-      "--client-addr", clients[i], "--backend-policies", "/*=wait", ...flags], { stdio: "ignore" }));
+      "--client-addr", clients[i], ...flags], { stdio: "ignore" }));
     return until(() => globalThis.fetch(`http://${clients[i]}/readyz`).then(({ ok }) => ok, () => false));
   };
   const kill = (i) => processes[i].kill("SIGKILL") && once(processes[i], "exit");

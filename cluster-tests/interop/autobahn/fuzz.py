@@ -28,7 +28,6 @@ PASSES = ("OK", "INFORMATIONAL")
 LAST_PONG = ("FAILED/OK", "a pong not yet written gives way to a newer one (RFC 6455, 5.5.3)")
 WHOLE_TEXT = ("NON-STRICT/OK", "text is judged as UTF-8 when the message is whole, not before")
 FRAGMENTS = ("FAILED/FAILED", "more than 16,384 frames of one message (limits.rs, FRAGMENTS_MAX)")
-NO_DEFLATE = ("UNIMPLEMENTED/OK", "per-message deflate is not offered: tungstenite carries none")
 EXPLAINED = {
     "2.10": LAST_PONG,
     "2.11": LAST_PONG,
@@ -37,8 +36,6 @@ EXPLAINED = {
     "9.3.2": FRAGMENTS,
     "9.4.1": FRAGMENTS,
     "9.4.2": FRAGMENTS,
-    "12": NO_DEFLATE,
-    "13": NO_DEFLATE,
 }
 
 
@@ -55,8 +52,14 @@ class Session(fuzzing.FuzzingClientProtocol):
         assert message.startswith(PACKET_TYPE), repr(message[:20])
         return fuzzing.FuzzingClientProtocol.onMessage(self, message[1:], binary)
 
+    def sendMessage(self, payload, isBinary=False, *args, **rest):
+        # The packet type is compressed with the rest of the message.
+        if self._perMessageCompress is not None and not isBinary:
+            payload = PACKET_TYPE + payload
+        fuzzing.FuzzingClientProtocol.sendMessage(self, payload, isBinary, *args, **rest)
+
     def sendFrame(self, opcode, payload=b"", payload_len=None, **rest):
-        if opcode == TEXT:
+        if opcode == TEXT and self._perMessageCompress is None:
             payload = PACKET_TYPE + payload
             if payload_len is not None:
                 payload_len += 1
@@ -102,9 +105,8 @@ def report(results):
             continue
         why = explanation(case, verdict)
         unexplained += why is None
-        if why is None or not case.startswith(("12.", "13.")):
-            why = why or "NOT EXPLAINED, " + result["result"] + " " + result["resultClose"]
-            print("%-7s %s, close code %s: %s" % (case, verdict, result["remoteCloseCode"], why))
+        why = why or "NOT EXPLAINED, " + result["result"] + " " + result["resultClose"]
+        print("%-7s %s, close code %s: %s" % (case, verdict, result["remoteCloseCode"], why))
     for family in sorted(families):
         verdicts = ", ".join("%s %d" % item for item in sorted(families[family].items()))
         print("family %d: %s" % (family, verdicts))

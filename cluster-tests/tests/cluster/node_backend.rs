@@ -74,6 +74,32 @@ async fn channels_survive_broken_streams_and_dead_nodes() {
 }
 
 #[tokio::test]
+async fn socket_io_2_clients_behave_as_on_socket_io() {
+    succeed(&mut node(None, "socketio2.test.mjs")).await;
+}
+
+#[tokio::test]
+async fn websockets_are_compressed_on_every_path() {
+    succeed(&mut node(None, "compression.test.mjs")).await;
+}
+
+#[tokio::test]
+async fn released_nodes_never_get_a_wire_format_that_they_lack() {
+    let released = ClusterSpec {
+        binary: Some(released_binary().unwrap()),
+        ..ClusterSpec::new(1)
+    };
+    let current = ClusterSpec::new(1)
+        .gateways(1)
+        .flag("--allow-eio3", "on")
+        .flag("--websocket-compression", "1KiB");
+    let mut cluster = Cluster::prepare(&current).unwrap();
+    cluster.run(&released).await.unwrap();
+    cluster.join(&current).await.unwrap();
+    succeed(&mut node(Some(&cluster), "wire_versions.test.mjs")).await;
+}
+
+#[tokio::test]
 async fn deploys_and_crashes_lose_no_client_event() {
     pass_on(&spec(), &["deploys.test.mjs", "closing.test.mjs"]).await;
 }

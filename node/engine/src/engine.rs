@@ -22,6 +22,7 @@ use super::session::{EngineConfig, SessionHandle};
 use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
+use super::wire::{Framing, Negotiated, WireOptions};
 
 /// A node's Engine.IO server: opens sessions and owns the state that they share.
 pub struct Engine {
@@ -30,6 +31,7 @@ pub struct Engine {
     /// Source of the random part of sids.
     entropy: Entropy,
     config: EngineConfig,
+    wire: WireOptions,
     registry: Arc<Registry>,
     counters: Arc<Counters>,
     /// The upper layer.
@@ -62,11 +64,26 @@ impl Engine {
             node: AtomicU64::new(node),
             entropy,
             config,
+            wire: WireOptions::default(),
             registry: Arc::new(Registry::new()),
             counters: Arc::new(Counters::default()),
             acceptor,
             heartbeat_origin: Instant::now(),
         }
+    }
+
+    /// Enables optional wire formats.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_wire(self, wire: WireOptions) -> Self {
+        Self { wire, ..self }
+    }
+
+    /// The optional wire formats that handshakes may select.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wire(&self) -> WireOptions {
+        self.wire
     }
 
     /// The node's sessions by id.
@@ -97,8 +114,7 @@ impl Engine {
         W: AsyncWrite + Unpin + Send,
     {
         // `W` need not be `'static` here, so the sink cannot be shared with batch writer tasks.
-        let sink = WebSocketSink::new(connection.write);
-        self.open_with((connection.read, connection.received), sink, client.into())
+        self.open_with(connection.into(), client.into(), |sink| sink)
             .await;
     }
 
@@ -106,22 +122,24 @@ impl Engine {
     #[doc(hidden)]
     pub fn open_websocket<R, W>(
         &self,
-        connection: WebSocketConnection<R, W>,
+        connection: Negotiated<R, W>,
         client: Newcomer,
     ) -> impl Future<Output = ()> + use<R, W>
     where
         R: AsyncRead + Unpin + Send,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        let sink = WebSocketSink::new(connection.write).shared();
-        self.open_with((connection.read, connection.received), sink, client)
+        self.open_with(connection, client, WebSocketSink::shared)
     }
 
     fn open_with<R, W>(
         &self,
-        (read, received): (R, bytes::Bytes),
-        sink: WebSocketSink<W>,
+        Negotiated {
+            connection,
+            deflate,
+        }: Negotiated<R, W>,
         client: Newcomer,
+        share: fn(WebSocketSink<W>) -> WebSocketSink<W>,
     ) -> impl Future<Output = ()> + use<R, W>
     where
         R: AsyncRead + Unpin + Send,
@@ -129,15 +147,22 @@ impl Engine {
     {
         let (handle, handler) = self.open(Transport::WebSocket, client);
         let max_payload = self.max_payload();
+        let framing = Framing::new(handle.sid(), deflate);
+        let heartbeat = self.heartbeat(handle.sid());
         let task = SessionTask {
             handle,
-            source: WebSocketSource::new(read, max_payload, &received),
-            sink,
+            source: WebSocketSource::new(
+                connection.read,
+                max_payload,
+                &connection.received,
+                framing,
+            ),
+            sink: share(WebSocketSink::new(connection.write, framing)),
             handler,
             rate_limiter: RateLimiter::with_limits(self.config.intake),
             registry: Arc::clone(&self.registry),
         };
-        task.run(self.heartbeat())
+        task.run(heartbeat)
     }
 
     /// Opens a polling session and returns it with the future that runs it. The first GET returns
@@ -148,6 +173,7 @@ impl Engine {
     ) -> (Polling, impl Future<Output = ()> + Send + use<C>) {
         let (handle, handler) = self.open(Transport::Polling, client.into());
         let polling = Polling::of(handle.clone()).expect("a session opened on polling has a link");
+        let heartbeat = self.heartbeat(handle.sid());
         let task = SessionTask {
             source: PollingSource::new(handle.clone()),
             sink: PollingSink::new(handle.clone(), self.max_payload()),
@@ -156,7 +182,7 @@ impl Engine {
             rate_limiter: RateLimiter::with_limits(self.config.intake),
             registry: Arc::clone(&self.registry),
         };
-        (polling, task.run(self.heartbeat()))
+        (polling, task.run(heartbeat))
     }
 
     /// Looks up a session that is still on polling.
@@ -176,13 +202,15 @@ impl Engine {
     pub async fn upgrade_polling<R, W>(
         &self,
         polling: &Polling,
-        connection: WebSocketConnection<R, W>,
+        connection: impl Into<Negotiated<R, W>>,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let (max_payload, outbox) = (self.max_payload(), self.config.outbox);
-        polling.upgrade(connection, max_payload, outbox).await;
+        polling
+            .upgrade(connection.into(), max_payload, outbox)
+            .await;
     }
 
     /// The node ID that is encoded in this engine's sids.
@@ -204,8 +232,11 @@ impl Engine {
     }
 
     /// Creates the heartbeat for a session that opens now.
-    pub(super) fn heartbeat(&self) -> Heartbeat {
-        Heartbeat::new(self.heartbeat_origin, Instant::now(), &self.config)
+    pub(super) fn heartbeat(&self, sid: Sid) -> Heartbeat {
+        match sid.is_eio3() {
+            false => Heartbeat::new(self.heartbeat_origin, Instant::now(), &self.config),
+            true => Heartbeat::reversed(self.heartbeat_origin, Instant::now(), &self.config),
+        }
     }
 
     pub(crate) fn config(&self) -> &EngineConfig {
@@ -214,16 +245,17 @@ impl Engine {
 
     fn open(&self, transport: Transport, client: Newcomer) -> (SessionHandle, Box<dyn Handler>) {
         let Newcomer { handshake, kind } = client;
-        let sid = Sid::generate(self.node(), &self.entropy);
+        let sid = Sid::generate(self.node(), &self.entropy).with_eio3(handshake.is_eio3());
         let link = match transport {
-            Transport::Polling => Some(PollingLink::default()),
+            Transport::Polling => Some(PollingLink::new(handshake.query("b64").is_none())),
             Transport::WebSocket => None,
         };
         let counters = Arc::clone(&self.counters);
         let handle = SessionHandle::new(sid, self.config.outbox, counters, link);
         handle.set_client(kind);
-        metrics::clients(kind.label()).increment(1);
-        let (remote, client) = (handshake.remote, kind.label());
+        let client = if sid.is_eio3() { "eio3" } else { kind.label() };
+        metrics::clients(client).increment(1);
+        let remote = handshake.remote;
         debug!(?sid, %remote, transport = transport.name(), client, "session opened");
         handle
             .try_push(&Frames::text(self.open_packet(sid, transport)))

@@ -1,16 +1,20 @@
 //! Outgoing data: the Engine.IO packets of one Socket.IO packet, encoded once and shared by all
 //! recipients.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use roomcast_proto::engineio::Messages;
+use roomcast_proto::engineio::{Messages, v3};
+
+use super::wire::{Deflate, Framing};
 
 /// WebSocket opcodes with the FIN bit set; server frames are single and unmasked (RFC 6455, 5.1).
 const TEXT: u8 = 0x81;
 const BINARY: u8 = 0x82;
 const CLOSE: u8 = 0x88;
 const PONG: u8 = 0x8a;
+/// RSV1, which marks a compressed message (RFC 7692, 6).
+const COMPRESSED: u8 = 0x40;
 /// Maximum payload of a control frame (RFC 6455, 5.5).
 const CONTROL_PAYLOAD_MAX: usize = 125;
 
@@ -29,7 +33,13 @@ pub struct Frames {
     attachments: Box<[Bytes]>,
     /// Set for heartbeats and WebSocket control frames, which bypass outbox limits and counters.
     control: bool,
+    /// The frames in other framings. The first connection that needs one builds it for all.
+    variants: OnceLock<Box<Variants>>,
 }
+
+/// Indexed by whether binary messages have a type byte, and then by compression: none, the full
+/// window or the small window.
+type Variants = [[OnceLock<Bytes>; 3]; 2];
 
 impl Frames {
     /// Builds the frames for an encoded Socket.IO packet.
@@ -90,6 +100,46 @@ impl Frames {
         &self.websocket
     }
 
+    /// The complete WebSocket frames for a connection with this framing.
+    #[inline]
+    pub(crate) fn framed(&self, framing: Framing) -> &Bytes {
+        let has_type_bytes = framing.is_eio3 && !self.attachments.is_empty();
+        match framing.deflate {
+            Some(deflate) if !self.control && self.len() > deflate.bytes_min as usize => {
+                self.variant(has_type_bytes, Some(deflate))
+            }
+            _ if has_type_bytes => self.variant(true, None),
+            _ => &self.websocket,
+        }
+    }
+
+    fn variant(&self, has_type_bytes: bool, deflate: Option<Deflate>) -> &Bytes {
+        let variants = &self.variants.get_or_init(Box::default)[usize::from(has_type_bytes)];
+        let compression = deflate.map_or(0, |deflate| 1 + usize::from(deflate.small_window));
+        variants[compression].get_or_init(|| {
+            let mut buffer = BytesMut::new();
+            let mut put = |opcode, message: &[u8]| match deflate.and_then(|it| it.compress(message))
+            {
+                Some(compressed) => put_frame(&mut buffer, opcode | COMPRESSED, &compressed),
+                None => put_frame(&mut buffer, opcode, message),
+            };
+            if !self.text.is_empty() {
+                put(TEXT, &self.text);
+            }
+            for attachment in &self.attachments {
+                match has_type_bytes {
+                    true => put(BINARY, &[&[v3::MESSAGE], &attachment[..]].concat()),
+                    false => put(BINARY, attachment),
+                }
+            }
+            // Keep no second copy of incompressible data.
+            match buffer == self.websocket {
+                true => self.websocket.clone(),
+                false => buffer.freeze(),
+            }
+        })
+    }
+
     /// The Engine.IO text packet and its binary messages, without WebSocket framing.
     #[must_use]
     pub fn packets(&self) -> (&Bytes, &[Bytes]) {
@@ -114,7 +164,7 @@ impl Frames {
         )
     }
 
-    /// Size on the wire in bytes, which counts against the outbox limit.
+    /// Size of the uncompressed frames in bytes, which counts against the outbox limit.
     #[must_use]
     pub fn len(&self) -> usize {
         self.websocket.len()
@@ -163,6 +213,7 @@ impl Frames {
             text,
             attachments,
             control: matches!(class, Class::Control),
+            variants: OnceLock::new(),
         }
     }
 
@@ -177,6 +228,7 @@ impl Frames {
             text: Bytes::new(),
             attachments: Box::default(),
             control: true,
+            variants: OnceLock::new(),
         }
     }
 }

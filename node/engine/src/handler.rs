@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
+use roomcast_proto::engineio::v3;
 
 use super::close::CloseReason;
 pub use super::headers::HEADERS_KEPT;
@@ -166,7 +167,8 @@ pub enum Denied {
 /// needs, and `Debug` omits all values.
 #[derive(Clone)]
 pub struct Handshake {
-    /// Query parameters in their order, decoded, without `EIO`, `transport` and `sid`.
+    /// Query parameters in their order, decoded, without `transport` and `sid`. `EIO` is present
+    /// only for a Socket.IO 2 client, with the value `3`.
     pub query: Vec<(String, String)>,
     /// Request headers without the connection-level ones, limited to
     /// `HANDSHAKE_HEADER_BYTES_MAX`. [`HEADERS_KEPT`] come first, then the others
@@ -197,6 +199,13 @@ impl Handshake {
             .iter()
             .find(|(key, _)| key == name)
             .map(|(_, value)| value.as_str())
+    }
+
+    /// Whether the client uses Engine.IO 3, and therefore Socket.IO 2.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_eio3(&self) -> bool {
+        self.query("EIO") == Some(v3::VERSION)
     }
 
     /// The first value of this header, if it is valid UTF-8.

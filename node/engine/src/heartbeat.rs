@@ -3,6 +3,9 @@
 //!
 //! While the node pauses reading, a PONG waits after the client's other packets. The heartbeat then
 //! repeats the PING instead of timing out, which also keeps the client's own timer from expiring.
+//!
+//! Engine.IO 3 reverses the heartbeat: the client sends the PINGs. Some libraries send them on a
+//! timer, whatever they have received, so a reversed heartbeat never proves a delivery.
 
 use std::time::Duration;
 
@@ -24,6 +27,8 @@ pub(crate) enum Action {
     Sleep(Instant),
     /// A PING is due now.
     Ping,
+    /// An unsolicited PONG is due now, because the client's PING may be waiting unread.
+    Pong,
     /// A deadline has passed: the session ends for this reason.
     Close(CloseReason),
 }
@@ -55,6 +60,8 @@ pub(crate) struct Heartbeat {
     /// Time allowed between a PING and its PONG.
     ping_timeout: Duration,
     phase: Phase,
+    /// Whether the client sends the PINGs. Both phases then wait for its next PING.
+    is_reversed: bool,
     /// Deadline for connecting to a namespace. `None` after the client has connected to one.
     connect_deadline: Option<Instant>,
     /// Whether a rate limit or a busy handler pauses reading.
@@ -78,12 +85,27 @@ impl Heartbeat {
             ping_interval: config.ping_interval,
             ping_timeout: config.ping_timeout,
             phase: Phase::idle(origin, now, config.ping_interval),
+            is_reversed: false,
             connect_deadline: Some(now + config.connect_timeout),
             is_reading_paused: false,
             was_reading_paused: false,
             unanswered: 0,
             deadline_changed: false,
             written_before_ping: None,
+        }
+    }
+
+    /// Creates the heartbeat of an Engine.IO 3 session. Its first phase ends halfway through the
+    /// client's wait for a PONG, which leaves time for an unsolicited one.
+    pub(crate) fn reversed(origin: Instant, now: Instant, config: &EngineConfig) -> Self {
+        let config = EngineConfig {
+            ping_interval: config.ping_interval + config.ping_timeout / 2,
+            ping_timeout: config.ping_timeout / 2,
+            ..config.clone()
+        };
+        Self {
+            is_reversed: true,
+            ..Self::new(origin, now, &config)
         }
     }
 
@@ -128,6 +150,14 @@ impl Heartbeat {
             Phase::AwaitingPong(at) if now >= at && !self.was_reading_paused => {
                 return Action::Close(CloseReason::PingTimeout);
             }
+            Phase::Idle(at) | Phase::AwaitingPong(at) if now >= at && self.is_reversed => {
+                if self.was_reading_paused {
+                    self.on_pong_sent(now);
+                    return Action::Pong;
+                }
+                self.phase = Phase::AwaitingPong(now + self.ping_timeout);
+                now + self.ping_timeout
+            }
             Phase::Idle(at) | Phase::AwaitingPong(at) if now >= at => {
                 self.was_reading_paused = self.is_reading_paused;
                 // Count from when the PING was due, so that timer lateness does not accumulate. If
@@ -165,6 +195,13 @@ impl Heartbeat {
         self.phase = Phase::idle(self.origin, now, next);
         self.deadline_changed = true;
         self.written_before_ping.take()
+    }
+
+    /// Restarts a reversed heartbeat, because a PONG restarts the client's interval.
+    pub(crate) fn on_pong_sent(&mut self, now: Instant) {
+        self.was_reading_paused = self.is_reading_paused;
+        self.phase = Phase::idle(self.origin, now, self.ping_interval);
+        self.deadline_changed = true;
     }
 
     /// Records that reading is paused.

@@ -1,4 +1,4 @@
-//! The Engine.IO v4 server: sessions that carry messages over WebSocket or HTTP long-polling.
+//! The Engine.IO server: sessions that carry messages over WebSocket or HTTP long-polling.
 //!
 //! - `engine`: opens sessions and owns their shared state.
 //! - `handler`: the traits that the upper layer implements.
@@ -13,6 +13,7 @@
 //! - `close`: close reasons and their codes.
 //! - `heartbeat`: ping and connect deadlines.
 //! - `transport`: the traits that both transports implement.
+//! - `wire`: the optional wire formats, Engine.IO 3 and WebSocket compression.
 //! - `websocket`: the WebSocket transport.
 //! - `polling`: the long-polling transport and the upgrade to WebSocket.
 //! - `moving`: moves a session to the node that received its upgrade.
@@ -44,6 +45,8 @@ mod heartbeat;
 
 pub mod transport;
 mod websocket;
+#[doc(hidden)]
+pub mod wire;
 
 mod polling;
 

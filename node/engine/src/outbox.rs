@@ -435,7 +435,7 @@ impl State {
 pub struct Written {
     /// Messages.
     pub frames: usize,
-    /// Their bytes on the wire.
+    /// Their bytes before compression.
     pub bytes: usize,
 }
 

@@ -29,6 +29,7 @@ use super::session::SessionHandle;
 use super::transport::{FrameSink, PacketSource, TransportError};
 
 static PING: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"2"));
+static PONG: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"3"));
 
 /// The state that a session's task owns.
 pub(crate) struct SessionTask<S, K> {
@@ -161,6 +162,7 @@ async fn run_heartbeat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> 
                     heartbeat.lock().on_ping_sent(written);
                 }
             }
+            Action::Pong => send_pong(handle),
             Action::Sleep(until) => {
                 timer.as_mut().reset(until);
                 poll_fn(|cx| {
@@ -328,12 +330,18 @@ impl<S> Reader<'_, S> {
             Packet::Binary(bytes) => {
                 deliver(handle, &mut **handler, heartbeat, Message::Binary(bytes)).await?;
             }
-            Packet::Pong(_) => handle_pong(handle, &mut **handler, heartbeat).await?,
+            Packet::Ping(_) if handle.sid().is_eio3() => {
+                heartbeat.lock().on_pong_sent(Instant::now());
+                send_pong(handle);
+            }
+            Packet::Pong(_) if !handle.sid().is_eio3() => {
+                handle_pong(handle, &mut **handler, heartbeat).await?
+            }
             // OPEN and UPGRADE have no meaning here. The Node.js server also ignores them.
             Packet::Noop | Packet::Open(_) | Packet::Upgrade => {}
             Packet::Close => return Err(CloseReason::ClientClosed),
-            // In version 4 only the server pings.
-            Packet::Ping(_) => {
+            // In version 4 only the server pings, and in version 3 only the client.
+            Packet::Ping(_) | Packet::Pong(_) => {
                 metrics::protocol_errors("engineio").increment(1);
                 return Err(CloseReason::ParseError);
             }
@@ -365,6 +373,12 @@ async fn deliver(
     let handled = handling.await;
     heartbeat.lock().resume_reading();
     handled
+}
+
+/// Sends the PONG of a reversed heartbeat. Like a PING, it overtakes queued messages.
+fn send_pong(handle: &SessionHandle) {
+    handle.outbox().push_ping(Arc::clone(&PONG));
+    handle.outbox().wake_task();
 }
 
 async fn handle_pong(

@@ -6,6 +6,10 @@ use std::fmt;
 use roomcast_core::ids::{Entropy, NodeId, SocketId};
 use roomcast_proto::base36::Base36;
 
+/// Ends the ID of an Engine.IO 3 session. Every node thereby knows the session's protocol. A node
+/// of version 0.1.0 cannot parse such an ID, so it never takes over a session that it cannot serve.
+const EIO3_SUFFIX: &str = ".3";
+
 /// The ID of an Engine.IO session, formatted as `<node, base 36>.<22 characters of base64>`.
 ///
 /// The ID is enough to act as the client, so `Debug` shows only the node.
@@ -15,6 +19,7 @@ pub struct Sid {
     node: NodeId,
     /// 128 random bits.
     random: [u8; 16],
+    is_eio3: bool,
 }
 
 impl Sid {
@@ -24,7 +29,19 @@ impl Sid {
         Self {
             node,
             random: entropy.bits128(),
+            is_eio3: false,
         }
+    }
+
+    pub(crate) const fn with_eio3(self, is_eio3: bool) -> Self {
+        Self { is_eio3, ..self }
+    }
+
+    /// Whether the session uses Engine.IO 3.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_eio3(&self) -> bool {
+        self.is_eio3
     }
 
     /// The node that owns the session.
@@ -36,16 +53,19 @@ impl Sid {
     /// Formats the secret ID. Send it only to the session's own client.
     #[must_use]
     pub fn reveal(&self) -> String {
-        format!("{}.{}", Base36(self.node), SocketId(self.random))
+        let suffix = if self.is_eio3 { EIO3_SUFFIX } else { "" };
+        format!("{}.{}{suffix}", Base36(self.node), SocketId(self.random))
     }
 
     /// Parses an ID sent by a client. Returns `None` if it is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (node, random) = text.split_once('.')?;
+        let eio3 = random.strip_suffix(EIO3_SUFFIX);
         Some(Self {
             node: Base36::parse(node)?.0,
-            random: SocketId::parse(random)?.0,
+            random: SocketId::parse(eio3.unwrap_or(random))?.0,
+            is_eio3: eio3.is_some(),
         })
     }
 
@@ -69,7 +89,7 @@ mod tests {
     fn the_owner_is_readable_and_only_canonical_text_is_an_id() {
         let entropy = Entropy::from_seed(3);
         for node in [0, 1, 35, 36, 1_000_000, u64::MAX] {
-            let sid = Sid::generate(node, &entropy);
+            let sid = Sid::generate(node, &entropy).with_eio3(node % 2 == 1);
             let text = sid.reveal();
             assert!(text.len() >= 20, "{text}");
             assert_eq!(Sid::parse(&text), Some(sid));

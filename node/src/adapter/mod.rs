@@ -25,7 +25,7 @@ mod maintenance;
 pub(crate) mod testing;
 
 pub use adapter::{Adapter, Start};
-pub(crate) use delivery::encoded::offset;
+pub(crate) use delivery::encoded::{connect_response, offset};
 pub(crate) use delivery::meta::MetaView;
 pub use delivery::socket::LocalSocket;
 pub(crate) use delivery::socket::{

@@ -156,7 +156,8 @@ impl ClientSide {
             intake: (&config.rates).into(),
             ..(&config.engine).into()
         };
-        let engine = Engine::new(config.node_id, sessions, entropy, acceptor);
+        let engine =
+            Engine::new(config.node_id, sessions, entropy, acceptor).with_wire(config.wire());
         let development = config.mode == Mode::Development;
         let files_max = usize::try_from(process::client_files_max()).unwrap_or(usize::MAX);
         let sessions_max = config.engine.sessions_max.min(files_max);

@@ -9,7 +9,10 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::header::{HeaderValue, ORIGIN, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
+use http::header::{
+    HeaderValue, ORIGIN, SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION,
+    UPGRADE,
+};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -19,8 +22,11 @@ use roomcast_base::write_timeout::WriteTimeout;
 use roomcast_core::limits;
 use roomcast_engine::WebSocketConnection;
 use roomcast_engine::moving::RemoteSession;
+use roomcast_engine::wire::{Deflate, Negotiated};
 use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
-use roomcast_proto::engineio::{HandshakeError, Query, RequestKind, Target, Transport};
+use roomcast_proto::engineio::{
+    HandshakeError, Query, RequestKind, Target, Transport, handshake, v3,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::sleep;
 use tokio_rustls::TlsStream;
@@ -118,15 +124,19 @@ async fn dispatch(
     remote: SocketAddr,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
-    let query = Query::parse(request.uri().query().unwrap_or(""))?;
+    let query = parse_query(shared, request.uri())?;
     if is_jsonp(&query) {
         return Err(HandshakeError::BadRequest.into());
     }
     let kind = request_kind(&request);
     match query.verify(kind, &ENABLED)? {
         Target::New { transport } => {
-            let kind = client_kind(shared, &request, transport);
             let handshake = Handshake::new(query.rest, request.headers(), remote);
+            let kind = match handshake.is_eio3() {
+                // No Socket.IO 2 library uses offsets or close codes.
+                true => ClientKind::Other,
+                false => client_kind(shared, &request, transport),
+            };
             let (permit, headers) = admit(shared, &handshake).await?;
             let client = Newcomer { handshake, kind };
             let mut response = match transport {
@@ -171,6 +181,17 @@ async fn dispatch(
             }
         }
     }
+}
+
+/// Parses a request's query. If `EIO=3` is allowed, it passes the version check and becomes part of
+/// the [`Handshake`].
+fn parse_query(shared: &Shared, uri: &Uri) -> Result<Query, HandshakeError> {
+    let mut query = Query::parse(uri.query().unwrap_or_default())?;
+    if shared.engine.wire().allow_eio3 && query.eio.as_deref() == Some(v3::VERSION) {
+        query.eio = Some(handshake::VERSION.to_owned());
+        query.rest.push(("EIO".to_owned(), v3::VERSION.to_owned()));
+    }
+    Ok(query)
 }
 
 /// Detects the client library from a handshake request.
@@ -243,7 +264,7 @@ enum Purpose {
 fn upgrade(
     shared: &Arc<Shared>,
     mut request: Request<Incoming>,
-    purpose: Purpose,
+    mut purpose: Purpose,
 ) -> Result<Response<Body>, RequestRejection> {
     let mut response =
         create_response_with_body(&request, Body::empty).map_err(|_| HandshakeError::BadRequest)?;
@@ -252,10 +273,31 @@ fn upgrade(
             .headers_mut()
             .insert(SEC_WEBSOCKET_PROTOCOL, protocol);
     }
+    let (deflate, extension) = negotiate(shared, request.headers(), &mut purpose).unzip();
+    if let Some(extension) = extension {
+        response
+            .headers_mut()
+            .insert(SEC_WEBSOCKET_EXTENSIONS, extension);
+    }
     let on_upgrade = hyper::upgrade::on(&mut request);
     let owner = Arc::clone(shared);
-    shared.tasks.spawn(serve(owner, on_upgrade, purpose));
+    shared
+        .tasks
+        .spawn(serve(owner, on_upgrade, deflate, purpose));
     Ok(response)
+}
+
+/// Negotiates compression, if this node, the client and the session's owner all support it.
+fn negotiate(
+    shared: &Shared,
+    request: &HeaderMap,
+    purpose: &mut Purpose,
+) -> Option<(Deflate, HeaderValue)> {
+    let bytes_min = shared.engine.wire().compression_bytes_min?;
+    Deflate::negotiate(request, bytes_min).filter(|(deflate, _)| match purpose {
+        Purpose::UpgradeElsewhere(_, owner, _) => owner.use_compression(*deflate),
+        Purpose::New(..) | Purpose::Upgrade(_) => true,
+    })
 }
 
 fn request_kind<B>(request: &Request<B>) -> RequestKind {
@@ -283,7 +325,12 @@ fn first_protocol(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Waits for the HTTP upgrade to complete and passes the connection to the engine.
-async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, purpose: Purpose) {
+async fn serve(
+    shared: Arc<Shared>,
+    on_upgrade: OnUpgrade,
+    deflate: Option<Deflate>,
+    purpose: Purpose,
+) {
     let upgraded = match tokio::time::timeout(limits::UPGRADE_DEADLINE, on_upgrade).await {
         Ok(Ok(upgraded)) => upgraded,
         Ok(Err(error)) => return debug!(%error, "client left during the upgrade"),
@@ -297,7 +344,14 @@ async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, purpose: Purpose) {
                 write,
                 received,
             };
-            run(&shared, connection, purpose);
+            run(
+                &shared,
+                Negotiated {
+                    connection,
+                    deflate,
+                },
+                purpose,
+            );
         }
         Err(upgraded) => {
             let secured = take_stream::<Box<TlsStream<TcpStream>>>(upgraded);
@@ -308,13 +362,20 @@ async fn serve(shared: Arc<Shared>, on_upgrade: OnUpgrade, purpose: Purpose) {
                 write,
                 received,
             };
-            run(&shared, connection, purpose);
+            run(
+                &shared,
+                Negotiated {
+                    connection,
+                    deflate,
+                },
+                purpose,
+            );
         }
     }
 }
 
 /// Spawns a separate task, so that it is only as large as this kind of connection needs.
-fn run<R, W>(shared: &Shared, connection: WebSocketConnection<R, W>, purpose: Purpose)
+fn run<R, W>(shared: &Shared, connection: Negotiated<R, W>, purpose: Purpose)
 where
     R: AsyncRead + Unpin + Send + 'static,
     W: AsyncWrite + Unpin + Send + 'static,

@@ -13,12 +13,15 @@ use hyper::body::{Body as _, Incoming};
 use roomcast_base::metrics;
 use roomcast_core::limits;
 use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
-use roomcast_proto::engineio::HandshakeError;
+use roomcast_proto::engineio::{HandshakeError, v3};
 use tokio::time::timeout;
 
 use super::compression::{Coding, compress};
 use super::handshake::RequestRejection;
 use super::port::{SessionPermit, Shared};
+
+/// The content type of a binary payload of Engine.IO 3.
+const BINARY: &str = "application/octet-stream";
 
 /// Opens a polling session and responds with its first payload.
 pub(super) async fn open(
@@ -76,11 +79,14 @@ async fn get(
 }
 
 async fn get_response(shared: &Shared, payload: Bytes, accepted: Option<Coding>) -> Response<Body> {
-    const KIND: &str = "text/plain; charset=UTF-8";
-    let Some(coding) = shared.http.compression.coding(accepted, payload.len()) else {
-        return ok_response(payload, KIND);
+    let kind = match v3::is_binary_payload(&payload) {
+        true => BINARY,
+        false => "text/plain; charset=UTF-8",
     };
-    let mut response = ok_response(compress(coding, &payload).await, KIND);
+    let Some(coding) = shared.http.compression.coding(accepted, payload.len()) else {
+        return ok_response(payload, kind);
+    };
+    let mut response = ok_response(compress(coding, &payload).await, kind);
     let headers = response.headers_mut();
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
     response
@@ -99,7 +105,7 @@ async fn post(
         Ok(upload) => upload,
         Err(error) => return reject(error),
     };
-    if is_binary(&request) {
+    if is_binary(&request) && !polling.session().sid().is_eio3() {
         // Binary payloads belong to Engine.IO v3. Dropping the upload closes the session.
         metrics::protocol_errors("content_type").increment(1);
         return Ok(empty(StatusCode::BAD_REQUEST));
@@ -128,7 +134,7 @@ async fn forward(
     sid: Sid,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
-    let received = if is_binary(&request) {
+    let received = if is_binary(&request) && !sid.is_eio3() {
         metrics::protocol_errors("content_type").increment(1);
         Err(ReceiveError::Aborted)
     } else {
@@ -154,7 +160,7 @@ async fn forward(
 
 fn is_binary<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(CONTENT_TYPE);
-    content_type.is_some_and(|value| value == "application/octet-stream")
+    content_type.is_some_and(|value| value == BINARY)
 }
 
 fn handled(outcome: Result<(), RequestError>) -> Result<Response<Body>, RequestRejection> {

@@ -3,6 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use roomcast_engine::wire::WireOptions;
+use roomcast_proto::socketio::Parser;
+
 use super::reader::{Invalid, Reader, duration};
 use super::{pairs, parse};
 
@@ -71,6 +74,33 @@ impl HttpConfig {
             idle_timeout: reader.duration("http-idle-timeout", IDLE_TIMEOUT_MIN..=DAY),
             offsets_to_all: reader.value("offsets", offsets_to_all),
         }
+    }
+}
+
+/// Reads the optional wire formats.
+pub(super) fn wire_options(reader: &mut Reader, parser: Parser) -> WireOptions {
+    let allow_eio3 = reader.value("allow-eio3", switch);
+    if allow_eio3 && parser != Parser::Json {
+        let problem = "requires the JSON parser".to_owned();
+        let expected = "off, or --parser json".to_owned();
+        reader.reject_conflict("allow-eio3", &["parser"], (problem, expected));
+    }
+    let bytes_min = reader.value("websocket-compression", compression);
+    WireOptions {
+        allow_eio3,
+        compression_bytes_min: bytes_min.map(|bytes| bytes as u32),
+    }
+}
+
+/// Also accepts booleans, which YAML makes of an unquoted `on` or `off`.
+fn switch(text: &str) -> Result<bool, Invalid> {
+    match text {
+        "on" | "true" => Ok(true),
+        "off" | "false" => Ok(false),
+        _ => Err((
+            format!("`{text}` is not a valid value"),
+            "on or off".to_owned(),
+        )),
     }
 }
 

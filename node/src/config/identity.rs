@@ -36,6 +36,8 @@ pub struct InitialCluster {
     pub(super) providers: super::ProviderConfig,
     /// `--feature-level-max`, which is stored here for the same reason.
     pub(super) feature_level_max: Option<u32>,
+    /// The optional wire formats, which are stored here for the same reason.
+    pub(super) wire: roomcast_engine::wire::WireOptions,
 }
 
 impl InitialCluster {
@@ -88,6 +90,7 @@ impl InitialCluster {
             round_trip: None,
             providers: super::ProviderConfig::default(),
             feature_level_max: None,
+            wire: Default::default(),
         })
     }
 }

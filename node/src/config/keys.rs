@@ -251,6 +251,12 @@ keys_table! {
         "Directory with socket.io.js and the other browser bundles, to serve them under --path";
     Engine "http-compression" "BYTES|off" = "1KiB"
         "Minimum size at which long-polling responses are compressed; off disables compression";
+    Engine "websocket-compression" "BYTES|off" = "off"
+        "Minimum size at which WebSocket messages are compressed (permessage-deflate), for example \
+         1KiB; off disables compression in both directions";
+    Engine "allow-eio3" "on|off" = "off"
+        "Whether Socket.IO 2 clients (Engine.IO 3) may connect, like Socket.IO's allowEIO3. These \
+         clients may send their token in the URL";
     Engine "offsets" "known|all" = "known"
         "Which clients receive offsets for session recovery: known (client libraries that are \
          known to support it) or all";

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
+use roomcast_engine::wire::WireOptions;
 
 use super::api_open::ApiOpen;
 use super::backends::BackendConfig;
@@ -124,6 +125,11 @@ impl ServeConfig {
     /// The settings for identity providers that `jwt` does not have.
     pub(crate) fn providers(&self) -> &ProviderConfig {
         &self.initial_cluster.providers
+    }
+
+    /// The optional wire formats of the client port.
+    pub(crate) fn wire(&self) -> WireOptions {
+        self.initial_cluster.wire
     }
 
     /// The highest feature level that this node agrees to.
@@ -262,6 +268,7 @@ impl ServeConfig {
             super::reader::number(text, &levels)
         });
         self.initial_cluster.feature_level_max = level.map(|level| level as u32);
+        self.initial_cluster.wire = super::http::wire_options(reader, self.engine.parser);
     }
 
     /// The lease must outlast a failover, which takes about ten round trips longer between distant

@@ -16,11 +16,11 @@ use roomcast_base::rates::{Bucket, Rate};
 use roomcast_core::limits;
 use roomcast_engine::moving::{Adopted, Departed};
 use roomcast_engine::{
-    Acceptor, CloseReason, Denied, Frames, Handler, Handshake, Message, Refused, SessionHandle,
+    Acceptor, CloseReason, Denied, Handler, Handshake, Message, Refused, SessionHandle,
 };
 use roomcast_proto::DecodeError;
-use roomcast_proto::socketio::{Assembled, Decoder, Limits, Packet, args};
-use tokio::sync::Semaphore;
+use roomcast_proto::socketio::{Assembled, Decoder, Limits, Packet, args, v2};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::ack::Ack;
@@ -33,7 +33,7 @@ use super::namespaces::Namespaces;
 use super::refusal::{Code, Refusal};
 use super::slot::{Incoming, Slot, Slots};
 use super::socket::Socket;
-use crate::adapter::{Adapter, Answer, Application, Disconnection};
+use crate::adapter::{Adapter, Answer, Application, Disconnection, connect_response};
 
 static NOT_SERVED: LogThrottle = LogThrottle::new();
 
@@ -164,7 +164,14 @@ impl Acceptor for Door {
             .clients
             .get()
             .expect("`admit` accepts no client before `unlock`");
-        Box::new(Client::new(clients, handshake, session))
+        let mut client = Client::new(clients, handshake, session);
+        // A Socket.IO 2 client joins the main namespace without a CONNECT packet.
+        if client.session.sid().is_eio3()
+            && let Err(reason) = client.start_connect("/", None, None)
+        {
+            client.session.close(reason);
+        }
+        Box::new(client)
     }
 
     fn adopt(&self, state: Bytes, session: SessionHandle) -> Option<Adopted> {
@@ -191,6 +198,9 @@ pub(super) struct Client {
 impl Handler for Client {
     async fn on_message(&mut self, message: Message) -> Result<(), CloseReason> {
         let assembled = match message {
+            Message::Text(text) if self.session.sid().is_eio3() => {
+                v2::request(text).and_then(|text| self.decoder.text(text))
+            }
             Message::Text(text) => self.decoder.text(text),
             Message::Binary(data) => self.decoder.binary(data),
         };
@@ -377,6 +387,19 @@ impl Client {
             metrics::connects("connection_full").increment(1);
             return self.reject(namespace, &connection_full());
         }
+        // A connect keeps running even if the client leaves the namespace, so their number is
+        // bounded here. No packets are read while this waits.
+        let permit = Arc::clone(&self.connects_in_progress).acquire_owned().await;
+        self.start_connect(namespace, auth, permit.ok())
+    }
+
+    /// Spawns a connect that holds `permit`, or rejects it if nothing serves the namespace.
+    fn start_connect(
+        &mut self,
+        namespace: &str,
+        auth: Option<Bytes>,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), CloseReason> {
         let Some(handler) = self.clients.namespaces.find(namespace) else {
             NOT_SERVED.count(namespace, |namespace, count| {
                 tracing::warn!(
@@ -389,9 +412,6 @@ impl Client {
             metrics::connects("no_namespace").increment(1);
             return self.reject(namespace, &Rejection::new("Invalid namespace"));
         };
-        // A connect keeps running even if the client leaves the namespace, so their number is
-        // bounded here. No packets are read while this waits.
-        let permit = Arc::clone(&self.connects_in_progress).acquire_owned().await;
         let connecting = self.connecting(namespace, handler);
         tokio::spawn(async move {
             connecting.run(auth).await;
@@ -416,7 +436,9 @@ impl Client {
     fn reject(&self, namespace: &str, rejection: &Rejection) -> Result<(), CloseReason> {
         rejection.note(namespace, None);
         let messages = rejection.messages(self.clients.adapter.parser(), namespace);
-        let pushed = self.session.try_push(&Frames::of(messages));
+        let pushed = self
+            .session
+            .try_push(&connect_response(&self.session, messages));
         pushed.map_err(|_| CloseReason::SlowConsumer)
     }
 

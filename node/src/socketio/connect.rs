@@ -17,7 +17,7 @@ use roomcast_base::edge::is_planted;
 use roomcast_base::metrics;
 use roomcast_core::ids::{Pid, SocketId};
 use roomcast_core::limits;
-use roomcast_engine::{CloseReason, Frames, Handshake, SessionHandle};
+use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::engineio::Messages;
@@ -338,6 +338,11 @@ impl Connecting {
     fn is_recoverable(&self, payload: &ConnectPayload, recovery: Recovery) -> bool {
         let client = self.session.client();
         let uses_offsets = payload.had_offsets.unwrap_or(client.uses_offsets());
+        let recovery = match recovery {
+            // No Socket.IO 2 library uses offsets, so such a client must ask for them.
+            Recovery::Always if self.handshake.is_eio3() => Recovery::Offered,
+            recovery => recovery,
+        };
         let granted = payload.preference.is_granted(recovery, uses_offsets);
         let (sid, client) = (self.session.sid(), client.label());
         tracing::debug!(?sid, client, wish = ?payload.preference, ?recovery, granted, "recovery");
@@ -688,7 +693,8 @@ impl Connecting {
         rejection.note(&self.namespace, identity);
         let messages = rejection.messages(self.adapter.parser(), &self.namespace);
         self.slot.fail();
-        if self.session.try_push(&Frames::of(messages)).is_err() {
+        let frames = crate::adapter::connect_response(&self.session, messages);
+        if self.session.try_push(&frames).is_err() {
             tracing::debug!("a rejected client disconnected before the error was sent");
         }
     }

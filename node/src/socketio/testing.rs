@@ -134,7 +134,11 @@ impl Node {
             received: Bytes::new(),
         };
         let engine = Arc::clone(&self.engine);
-        tokio::spawn(async move { engine.open_websocket(connection, handshake.into()).await });
+        tokio::spawn(async move {
+            engine
+                .open_websocket(connection.into(), handshake.into())
+                .await
+        });
         let stream = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
         let mut wire = Wire(stream);
         assert!(wire.next().await.starts_with("0{"), "OPEN comes first");

@@ -101,7 +101,8 @@ metrics_table! {
     Counter session_opens() "roomcast_session_opens_total"
         "Engine.IO sessions opened";
     Counter clients(client) "roomcast_clients_total"
-        "Engine.IO sessions opened, by the client library detected from the handshake";
+        "Engine.IO sessions opened, by the client library detected from the handshake; eio3 is \
+         any Socket.IO 2 client";
     Counter session_closes(reason) "roomcast_session_closes_total"
         "Engine.IO sessions closed, by reason";
     Counter handshakes_refused(reason) "roomcast_handshakes_refused_total"
@@ -127,7 +128,12 @@ metrics_table! {
     Counter frames_out() "roomcast_frames_out_total"
         "Frames written to clients";
     Counter bytes_out() "roomcast_out_bytes_total"
-        "Bytes of frames written to clients";
+        "Bytes of frames written to clients, before compression";
+    Counter websocket_saved_bytes() "roomcast_websocket_saved_bytes_total"
+        "Bytes by which WebSocket compression reduced the frames written to clients";
+    Counter websocket_compressions(result) "roomcast_websocket_compressions_total"
+        "WebSocket messages passed to the compressor, by result: compressed or incompressible. \
+         Recipients of the same bytes share one compression";
     Counter writes() "roomcast_writes_total"
         "Vectored writes to clients; frames per write shows how well writes are coalesced";
     Counter outbox_full() "roomcast_outbox_full_total"

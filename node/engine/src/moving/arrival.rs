@@ -15,8 +15,9 @@ use super::super::rate_limit::RateLimiter;
 use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Adopted, Carried, MovingSession, OwnerLost, RemoteSession, Taken};
-use crate::engine::{Engine, WebSocketConnection};
+use crate::engine::Engine;
 use crate::session_task::SessionTask;
+use crate::wire::{Framing, Negotiated};
 
 impl Engine {
     /// Handles a WebSocket upgrade for a session that another node owns.
@@ -26,14 +27,14 @@ impl Engine {
     pub async fn upgrade_elsewhere<R, W>(
         &self,
         sid: Sid,
-        connection: WebSocketConnection<R, W>,
+        connection: impl Into<Negotiated<R, W>>,
         owner: Box<dyn RemoteSession>,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
         // Both futures are boxed, so that an idle session does not keep the memory of the move.
-        if let Some(session) = Box::pin(self.take_over(sid, connection, owner)).await {
+        if let Some(session) = Box::pin(self.take_over(sid, connection.into(), owner)).await {
             session.await;
         }
     }
@@ -42,14 +43,23 @@ impl Engine {
     async fn take_over<R, W>(
         &self,
         sid: Sid,
-        connection: WebSocketConnection<R, W>,
+        Negotiated {
+            connection,
+            deflate,
+        }: Negotiated<R, W>,
         mut owner: Box<dyn RemoteSession>,
     ) -> Option<BoxFuture<'static, ()>>
     where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        let mut probe = Probe::new(connection, self.max_payload(), self.config().outbox);
+        let framing = Framing::new(sid, deflate);
+        let mut probe = Probe::new(
+            connection,
+            framing,
+            self.max_payload(),
+            self.config().outbox,
+        );
         let probing = timeout(limits::PROBE_DEADLINE, probed(&mut probe, &mut *owner));
         match probing.await.unwrap_or(Err(OwnerLost)) {
             Ok(Taken::Session(session)) => return self.arrive(sid, session, probe, owner).await,
@@ -94,7 +104,7 @@ impl Engine {
         if session.joined {
             handle.mark_in_namespace();
         }
-        let heartbeat = self.heartbeat().after_move(Instant::now(), session.due);
+        let heartbeat = self.heartbeat(sid).after_move(Instant::now(), session.due);
         let Some(Adopted { handler, in_place }) =
             self.acceptor().adopt(session.state, handle.clone())
         else {

@@ -21,6 +21,8 @@ use super::super::session::SessionHandle;
 use super::super::sid::Sid;
 use super::{Departed, Due, Left, MovingSession};
 use crate::engine::{Engine, WebSocketConnection};
+use crate::frames::Frames;
+use crate::wire::{Deflate, Negotiated};
 
 /// A session that its task has handed over.
 #[derive(Debug)]
@@ -34,6 +36,7 @@ pub(crate) struct Departure {
 pub struct RemoteProbe {
     engine: Arc<Engine>,
     upgrading: UpgradeGuard,
+    deflate: Option<Deflate>,
 }
 
 /// The outcome of an upgrade that the client confirmed on another node.
@@ -56,11 +59,18 @@ impl Engine {
         Ok(RemoteProbe {
             engine: Arc::clone(self),
             upgrading: upgrading.ok_or(RequestError::Overlap)?,
+            deflate: None,
         })
     }
 }
 
 impl RemoteProbe {
+    /// Records the compression that the other node has negotiated, for [`Self::carry`].
+    #[doc(hidden)]
+    pub fn set_compression(&mut self, deflate: Option<Deflate>) {
+        self.deflate = deflate;
+    }
+
     /// Repeatedly releases the pending GET. Run this after the probe has been answered.
     pub async fn release(&self) -> Infallible {
         keep_releasing_gets(self.polling()).await
@@ -98,6 +108,10 @@ impl RemoteProbe {
             received,
         };
         let max_payload = self.engine.max_payload();
+        let connection = Negotiated {
+            connection,
+            deflate: self.deflate,
+        };
         self.upgrading.tunnel(connection, max_payload).await;
     }
 
@@ -137,8 +151,13 @@ pub(crate) async fn depart(
         debug!(sid = ?session.sid(), "session cannot move to another node now");
         return false;
     };
-    let (unwritten, ping_unwritten) = session.outbox().take_unwritten(batch);
+    let (mut unwritten, ping_unwritten) = session.outbox().take_unwritten(batch);
     let due = match heartbeat.lock().due(Instant::now()) {
+        // An Engine.IO 3 client sends no further PING until it has this PONG.
+        due if ping_unwritten && session.sid().is_eio3() => {
+            unwritten.insert(0, Frames::text("3".into()));
+            due
+        }
         // The client never received the PING.
         Due::Pong(_) if ping_unwritten => Due::Ping(Duration::ZERO),
         due => due,

@@ -25,6 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::frames::Frames;
 use super::handler::Handler;
+use super::wire::Deflate;
 
 /// A session in transit between two nodes.
 #[derive(Debug)]
@@ -82,6 +83,14 @@ impl fmt::Debug for Adopted {
 /// the probe.
 #[async_trait]
 pub trait RemoteSession: Send {
+    /// Announces that the WebSocket will use compression. Returns false if the owner could not
+    /// serve that through a tunnel, in which case the handshake must not accept the extension.
+    #[doc(hidden)]
+    fn use_compression(&mut self, deflate: Deflate) -> bool {
+        let _: Deflate = deflate;
+        false
+    }
+
     /// Tells the owner that the client's probe was answered.
     ///
     /// # Errors

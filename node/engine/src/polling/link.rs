@@ -38,6 +38,8 @@ struct State {
     stamp: String,
     post: Post,
     transport: ActiveTransport,
+    /// Whether an Engine.IO 3 client accepts binary payloads.
+    accepts_binary: bool,
 }
 
 /// The state of the current POST.
@@ -86,6 +88,17 @@ pub(super) enum Writable {
 }
 
 impl PollingLink {
+    pub(crate) fn new(accepts_binary: bool) -> Self {
+        Self(Mutex::new(State {
+            accepts_binary,
+            ..State::default()
+        }))
+    }
+
+    pub(super) fn accepts_binary(&self) -> bool {
+        self.0.lock().accepts_binary
+    }
+
     // --- The HTTP side ---
 
     /// Registers a pending GET. A GET with the same `t` as the previous one is a retry: the

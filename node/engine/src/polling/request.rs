@@ -4,6 +4,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use roomcast_proto::engineio::{payload, v3};
 
 use super::link::PollingLink;
 use crate::close::CloseReason;
@@ -70,7 +71,16 @@ impl Polling {
         let mut guard = AbortGuard::armed(self);
         let response = answered.await;
         guard.armed = false;
-        response.unwrap_or(Err(RequestError::Unknown))
+        let body = response.unwrap_or(Err(RequestError::Unknown))?;
+        if !self.session.sid().is_eio3() {
+            return Ok(body);
+        }
+        let Ok(packets) = payload::decode(&body, usize::MAX) else {
+            // The upper layer pushed an invalid packet.
+            self.session.close(CloseReason::TransportError);
+            return Err(RequestError::Unknown);
+        };
+        Ok(v3::encode_payload(&packets, self.link().accepts_binary()))
     }
 
     /// Begins a POST.

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use bytes::Bytes;
-use roomcast_proto::engineio::{Packet, payload};
+use roomcast_proto::engineio::{Packet, payload, v3};
 
 use super::link::{PollingLink, Readable, UpgradedSource};
 use crate::outbox::Outbox;
@@ -38,7 +38,14 @@ impl PollingSource {
     /// Decodes the next packet of the current payload. As in the Node.js server, packets before a
     /// malformed one are handled.
     fn next_of_payload(&mut self) -> Option<Result<Packet, TransportError>> {
-        let rest = self.payload.as_mut()?;
+        let rest = &self.payload.take()?;
+        if self.session.sid().is_eio3() {
+            let packet = v3::decode_first(rest).map(|(packet, after)| {
+                self.payload = after;
+                packet
+            });
+            return Some(packet.map_err(TransportError::from));
+        }
         let (text, after) = payload::split_first(rest);
         self.payload = after;
         Some(Packet::decode_text(text).map_err(TransportError::from))

@@ -24,6 +24,7 @@ use crate::moving::Departure;
 use crate::outbox::{Batch, Outbox, OutboxLimits};
 use crate::transport::{FrameSink, PacketSource};
 use crate::websocket::{WebSocketSink, WebSocketSource};
+use crate::wire::{Framing, Negotiated};
 
 type AnyRead = Box<dyn AsyncRead + Send + Unpin>;
 type AnyWrite = Box<dyn AsyncWrite + Send + Unpin>;
@@ -33,15 +34,19 @@ impl Polling {
     /// WebSocket. Returns when that is decided, and the session task continues either way.
     pub(crate) async fn upgrade<R, W>(
         &self,
-        connection: WebSocketConnection<R, W>,
+        Negotiated {
+            connection,
+            deflate,
+        }: Negotiated<R, W>,
         max_payload: usize,
         outbox: OutboxLimits,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        let mut probe = Probe::new(boxed(connection), max_payload, outbox);
         let sid = self.session().sid();
+        let framing = Framing::new(sid, deflate);
+        let mut probe = Probe::new(boxed(connection), framing, max_payload, outbox);
         let Some(upgrading) = self.begin_upgrade() else {
             debug!(?sid, "rejected a second WebSocket upgrade for a session");
             return probe.close().await;
@@ -102,15 +107,20 @@ impl UpgradeGuard {
     /// Completes the upgrade with a tunnel to the node on which the client confirmed.
     pub(crate) async fn tunnel<R, W>(
         self,
-        connection: WebSocketConnection<R, W>,
+        Negotiated {
+            connection,
+            deflate,
+        }: Negotiated<R, W>,
         max_payload: usize,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let connection = boxed(connection);
-        let source = WebSocketSource::new(connection.read, max_payload, &connection.received);
-        let sink = WebSocketSink::new(connection.write);
+        let framing = Framing::new(self.polling.session().sid(), deflate);
+        let source =
+            WebSocketSource::new(connection.read, max_payload, &connection.received, framing);
+        let sink = WebSocketSink::new(connection.write, framing);
         self.complete(source, sink).await;
     }
 
@@ -152,12 +162,18 @@ pub(crate) struct Probe<R, W> {
 impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
     pub(crate) fn new(
         connection: WebSocketConnection<R, W>,
+        framing: Framing,
         max_payload: usize,
         outbox: OutboxLimits,
     ) -> Self {
         Self {
-            source: WebSocketSource::new(connection.read, max_payload, &connection.received),
-            sink: WebSocketSink::new(connection.write),
+            source: WebSocketSource::new(
+                connection.read,
+                max_payload,
+                &connection.received,
+                framing,
+            ),
+            sink: WebSocketSink::new(connection.write, framing),
             scratch: Outbox::new(outbox),
         }
     }

@@ -143,7 +143,7 @@ async fn a_long_queue_does_not_wait_for_the_end_of_its_gathering() {
 #[tokio::test(start_paused = true)]
 async fn bytes_that_stay_in_a_connections_buffer_are_left_to_the_task() {
     let (mut client, server) = tokio::io::duplex(4);
-    let mut sink = WebSocketSink::new(BufWriter::new(server)).shared();
+    let mut sink = WebSocketSink::new(BufWriter::new(server), Default::default()).shared();
     let (outbox, mut batch) = (Outbox::new(EngineConfig::standard().outbox), Batch::new());
     let frames = message_frame("buffered");
     let mut waits = Box::pin(outbox.take(&mut batch, sink.shared_writer()));

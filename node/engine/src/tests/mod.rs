@@ -2,6 +2,8 @@
 
 mod batch_writers;
 mod costs;
+mod deflate;
+mod eio3;
 #[path = "../../../../proto/tests/frames/mod.rs"]
 mod frames;
 mod hostile;
@@ -170,8 +172,11 @@ async fn rig_of(query: &str, config: EngineConfig, received: &'static [u8]) -> R
     let query = vec![(name.to_owned(), value.to_owned())];
     let handshake = Handshake::new(query, &http::HeaderMap::new(), remote);
     let owner = Arc::clone(&engine);
-    let task =
-        tokio::spawn(async move { owner.open_websocket(connection, handshake.into()).await });
+    let task = tokio::spawn(async move {
+        owner
+            .open_websocket(connection.into(), handshake.into())
+            .await
+    });
     let session = loop {
         if let Some(session) = opener.session.lock().clone() {
             break session;

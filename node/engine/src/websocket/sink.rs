@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use parking_lot::Mutex;
+use roomcast_base::metrics;
 use roomcast_core::limits;
 use tokio::io::AsyncWrite;
 
@@ -15,6 +16,7 @@ use crate::close::CloseReason;
 use crate::frames::Frames;
 use crate::outbox::{Batch, Leftover, SharedWriter, Written};
 use crate::transport::FrameSink;
+use crate::wire::Framing;
 
 pub(crate) struct WebSocketSink<W> {
     writer: Arc<Mutex<Writer<W>>>,
@@ -24,15 +26,20 @@ pub(crate) struct WebSocketSink<W> {
 
 struct Writer<W> {
     io: W,
+    framing: Framing,
+    /// The metric of saved bytes, if the connection uses compression.
+    saved_bytes: Option<::metrics::Counter>,
     /// Bytes of the first frame that are written already.
     front_written: usize,
 }
 
 impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
     /// Creates a sink that only the session task writes to.
-    pub(crate) fn new(io: W) -> Self {
+    pub(crate) fn new(io: W, framing: Framing) -> Self {
         let writer = Arc::new(Mutex::new(Writer {
             io,
+            framing,
+            saved_bytes: framing.deflate.map(|_| metrics::websocket_saved_bytes()),
             front_written: 0,
         }));
         Self {
@@ -56,7 +63,9 @@ impl<W: AsyncWrite + Unpin + Send> WebSocketSink<W> {
     /// Returns the stream. The sink must not be shared or in the middle of a frame.
     pub(crate) fn into_inner(self) -> W {
         let writer = Arc::into_inner(self.writer).expect("the sink is not shared");
-        let Writer { io, front_written } = writer.into_inner();
+        let Writer {
+            io, front_written, ..
+        } = writer.into_inner();
         debug_assert_eq!(front_written, 0, "a frame is half written");
         io
     }
@@ -71,13 +80,14 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         let io = Pin::new(&mut self.io);
         // A plain write takes a shorter path through the kernel than a vectored one.
         let len = if batch.len() == 1 {
-            ready!(io.poll_write(cx, &batch[0].websocket()[self.front_written..]))?
+            let bytes = batch[0].framed(self.framing);
+            ready!(io.poll_write(cx, &bytes[self.front_written..]))?
         } else {
             let mut slices = [IoSlice::new(&[]); limits::WRITE_BATCH_FRAMES_MAX];
             let mut skip = self.front_written;
             let mut count = 0;
             for (slice, frames) in slices.iter_mut().zip(batch.iter()) {
-                *slice = IoSlice::new(&frames.websocket()[skip..]);
+                *slice = IoSlice::new(&frames.framed(self.framing)[skip..]);
                 skip = 0;
                 count += 1;
             }
@@ -98,9 +108,15 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         let mut written = Written::default();
         self.front_written += len;
         while let Some(front) = batch.front()
-            && self.front_written >= front.len()
+            && let sent = front.framed(self.framing).len()
+            && self.front_written >= sent
         {
-            self.front_written -= front.len();
+            self.front_written -= sent;
+            if let Some(saved_bytes) = &self.saved_bytes
+                && sent < front.len()
+            {
+                saved_bytes.increment((front.len() - sent) as u64);
+            }
             if !front.is_control() {
                 written.frames += 1;
                 written.bytes += front.len();

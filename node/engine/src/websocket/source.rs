@@ -9,23 +9,30 @@ use std::task::ready;
 use bytes::{BufMut, Bytes};
 use roomcast_core::limits;
 use roomcast_proto::DecodeError;
-use roomcast_proto::engineio::Packet;
+use roomcast_proto::engineio::{Packet, v3};
 use roomcast_proto::websocket::{Decoder, Event, Limits};
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
+use super::deflate::inflate;
 use crate::frames::Frames;
 use crate::outbox::Outbox;
 use crate::transport::{PacketSource, TransportError};
+use crate::wire::Framing;
+
+/// The size above which an inflated packet must consist mostly of a message. Rate limits count only
+/// the bytes of messages, so padding would make the node inflate without limit.
+const PADDED_BYTES_MAX: usize = 128;
 
 #[derive(Debug)]
 pub(crate) struct WebSocketSource<R> {
     io: R,
     decoder: Decoder,
+    is_eio3: bool,
 }
 
 impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
     /// `received` holds the bytes that were read together with the handshake.
-    pub(crate) fn new(io: R, max_payload: usize, received: &[u8]) -> Self {
+    pub(crate) fn new(io: R, max_payload: usize, received: &[u8], framing: Framing) -> Self {
         let limits = Limits {
             message_bytes_max: max_payload,
             fragments_max: limits::FRAGMENTS_MAX,
@@ -33,13 +40,44 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
         };
         Self {
             io,
-            decoder: Decoder::new(limits, received),
+            decoder: Decoder::new(limits, received).with_compression(framing.deflate.is_some()),
+            is_eio3: framing.is_eio3,
         }
     }
 
     /// Returns the stream and the undecoded bytes. Call this between two messages.
     pub(crate) fn into_parts(self) -> (R, Bytes) {
         (self.io, self.decoder.rest())
+    }
+
+    /// Decodes the message that the decoder has just returned.
+    fn packet(&self, message: Bytes, is_text: bool) -> Result<Packet, TransportError> {
+        if !self.decoder.is_compressed() {
+            return self.decode(message, is_text);
+        }
+        let message = inflate(&message, self.decoder.limits().message_bytes_max)?;
+        let inflated = message.len();
+        let packet = self.decode(message, is_text)?;
+        match &packet {
+            Packet::Message(data) | Packet::Binary(data) if data.len() >= inflated / 2 => {
+                Ok(packet)
+            }
+            _ if inflated <= PADDED_BYTES_MAX => Ok(packet),
+            _ => Err(TransportError::Protocol("compressed packet is padded")),
+        }
+    }
+
+    fn decode(&self, message: Bytes, is_text: bool) -> Result<Packet, TransportError> {
+        let packet = match (is_text, self.is_eio3) {
+            (true, false) => Packet::decode_text(message),
+            (false, false) => Ok(Packet::Binary(message)),
+            (true, true) => v3::decode_text(message),
+            (false, true) => v3::decode_binary(&message),
+        };
+        packet.map_err(|error| match error {
+            DecodeError::NotUtf8 => TransportError::NotUtf8,
+            error => error.into(),
+        })
     }
 
     /// Reads the available bytes into the decoder.
@@ -66,8 +104,8 @@ impl<R: AsyncRead + Unpin + Send> PacketSource for WebSocketSource<R> {
         loop {
             match self.decoder.next()? {
                 None => {}
-                Some(Event::Text(text)) => return packet(text),
-                Some(Event::Binary(bytes)) => return Ok(Packet::Binary(bytes)),
+                Some(Event::Text(text)) => return self.packet(text, true),
+                Some(Event::Binary(bytes)) => return self.packet(bytes, false),
                 Some(Event::Ping(payload)) => {
                     outbox.push_pong(Frames::websocket_pong(&payload));
                     continue;
@@ -90,13 +128,6 @@ impl<R: AsyncRead + Unpin + Send> PacketSource for WebSocketSource<R> {
             }
         }
     }
-}
-
-fn packet(text: Bytes) -> Result<Packet, TransportError> {
-    Packet::decode_text(text).map_err(|error| match error {
-        DecodeError::NotUtf8 => TransportError::NotUtf8,
-        error => error.into(),
-    })
 }
 
 /// Reads once into a stack buffer, so that an idle connection holds no read buffer.

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roomcast_core::ids::Position;
-use roomcast_engine::Frames;
+use roomcast_engine::{Frames, SessionHandle};
+use roomcast_proto::engineio::Messages;
 use roomcast_proto::offset::{Offset, ResumeOffset};
-use roomcast_proto::socketio::{Outgoing, Parser};
+use roomcast_proto::socketio::{Outgoing, Parser, v2};
 use roomcast_state::{Event, ReplayPoint};
 
 use super::meta::MetaView;
@@ -126,6 +127,14 @@ pub(crate) fn event_frames(
         id: ack_id.map(u64::from),
         attachments: &event.attachments,
     }))
+}
+
+/// Builds the frames of a CONNECT or CONNECT_ERROR in the Socket.IO version of the client.
+pub(crate) fn connect_response(session: &SessionHandle, messages: Messages) -> Arc<Frames> {
+    match session.sid().is_eio3() {
+        true => Frames::text(v2::response(messages.text)),
+        false => Frames::of(messages),
+    }
 }
 
 #[cfg(test)]

@@ -269,7 +269,8 @@ const TOKEN_QUERY_PARAMETERS: [&str; 3] = ["token", "access_token", "jwt"];
 /// Returns the token of a connect request, if it has one.
 ///
 /// The first of `auth.token`, the `Authorization` header and the cookie wins. A token in the URL is
-/// rejected, because URLs end up in logs.
+/// rejected, because URLs end up in logs. Only Socket.IO 2 clients, which have no `auth`, may send
+/// it there.
 fn find_in_request(
     auth: &Value,
     handshake: &Handshake,
@@ -297,6 +298,10 @@ fn find_in_request(
     let is_in_url = |name: &&&str| handshake.query(name).is_some_and(|value| !value.is_empty());
     match TOKEN_QUERY_PARAMETERS.iter().find(is_in_url) {
         None => Ok(None),
+        Some(name) if handshake.is_eio3() => {
+            let token = handshake.query(name);
+            Ok(token.map(|token| bearer(token).unwrap_or(token).to_owned()))
+        }
         Some(name) => {
             let why = format!(
                 "it was sent in the URL (`{name}`), which ends up in logs; pass it in `auth` \

@@ -73,6 +73,8 @@ cors-max-age | 2d | `2d` is out of range => 0ms to 1d
 cookie | a b | `a b` is not a valid cookie name => a name of letters
 client-bundle-dir | nowhere | `nowhere` is not a directory => the directory `dist` of
 client-bundle-dir | src | `src` does not contain socket.io.js => the directory `dist` of
+websocket-compression | on | `on` is not a valid size => off, or a size
+allow-eio3 | maybe | `maybe` is not a valid value => on or off
 http-compression | on | `on` is not a valid size => off, or a size
 http-compression | 2GiB | `2GiB` is not a valid size => off, or a size
 offsets | some | `some` is not a valid value => known or all
@@ -137,3 +139,9 @@ trace-endpoint | collector | `collector` is not a valid URL => the address of a 
 trace-one-in | 0 | `0` is out of range => 1 to 1000000000
 admin-ui | admin | `admin` is not a valid namespace => a name that starts with a slash
 drain-timeout | 2h | `2h` is out of range => 1s to 1h";
+
+#[test]
+fn socket_io_2_requires_the_json_parser() {
+    let message = super::only_error(&[("allow-eio3", "on"), ("parser", "msgpack")], &[], "");
+    assert!(message.contains("requires the JSON parser"), "{message}");
+}

@@ -9,6 +9,7 @@ use roomcast_state::ResumeRefusal;
 use serde_json::{Value, json};
 
 use super::local::LocalSocket;
+use crate::adapter::delivery::encoded::connect_response;
 
 /// Begins every `pid` that a client without offsets receives. A client that presents such a `pid`
 /// gets no offsets, whatever its handshake looks like.
@@ -41,7 +42,8 @@ impl LocalSocket {
             false => has_marker.then(|| format!("{MARKER_PID_PREFIX}{}", self.id_text)),
         };
         let resume = resume.as_ref().map(String::as_bytes);
-        Frames::of(
+        connect_response(
+            &self.session,
             self.parser
                 .connect(&self.namespace, &self.id_text, pid.as_deref(), resume),
         )

@@ -6,8 +6,11 @@ use roomcast_base::metrics;
 use roomcast_base::write_timeout::WriteTimeout;
 use roomcast_core::limits;
 use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
+use roomcast_engine::wire::Deflate;
 use roomcast_engine::{RequestError, Sid};
-use roomcast_proto::peer::{UpgradeRequest, UpgradeResponse, upgrade_request, upgrade_response};
+use roomcast_proto::peer::{
+    UpgradeRequest, UpgradeResponse, WebSocketCompression, upgrade_request, upgrade_response,
+};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -22,6 +25,9 @@ use super::{from_wire, read_outcome, run_tunnel, send_bytes, write_bytes};
 struct Upgrade {
     steps: mpsc::Sender<UpgradeRequest>,
     responses: Streaming<UpgradeResponse>,
+    /// False for an owner of version 0.1.0.
+    supports_compression: bool,
+    compression: Option<WebSocketCompression>,
     /// Counts towards the limit of forwarded requests in flight.
     _permit: OwnedSemaphorePermit,
 }
@@ -39,7 +45,7 @@ pub(in crate::adapter) async fn begin(
     let first = UpgradeRequest {
         header: Some(consensus.peers().header(owner)),
         sid: sid.reveal(),
-        step: None,
+        ..UpgradeRequest::default()
     };
     steps
         .try_send(first)
@@ -58,6 +64,7 @@ pub(in crate::adapter) async fn begin(
         }
         Err(_) => return Err(RequestError::Unknown),
     };
+    let supports_compression = begun.as_ref().is_some_and(|it| it.supports_compression);
     match begun.and_then(|response| response.step) {
         Some(upgrade_response::Step::Begun(outcome)) => {
             read_outcome(outcome.try_into().unwrap_or_default())?;
@@ -67,6 +74,8 @@ pub(in crate::adapter) async fn begin(
     Ok(Box::new(Upgrade {
         steps,
         responses,
+        supports_compression,
+        compression: None,
         _permit: permit,
     }))
 }
@@ -85,8 +94,20 @@ impl Upgrade {
 
 #[async_trait]
 impl RemoteSession for Upgrade {
+    fn use_compression(&mut self, deflate: Deflate) -> bool {
+        self.compression = self.supports_compression.then_some(WebSocketCompression {
+            bytes_min: deflate.bytes_min,
+            small_window: deflate.small_window,
+        });
+        self.supports_compression
+    }
+
     async fn probed(&mut self) -> Result<(), OwnerLost> {
-        self.send(upgrade_request::Step::Probed(true)).await
+        let probed = UpgradeRequest {
+            compression: self.compression,
+            ..request(upgrade_request::Step::Probed(true))
+        };
+        self.steps.send(probed).await.map_err(|_| OwnerLost)
     }
 
     async fn confirmed(&mut self) -> Result<Taken, OwnerLost> {

@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use roomcast_core::limits;
 use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
+use roomcast_engine::wire::Deflate;
 use roomcast_engine::{Engine, Sid};
 use roomcast_proto::peer::{
     ForwardOutcome, UpgradeRequest, UpgradeResponse, upgrade_request, upgrade_response,
@@ -50,27 +51,35 @@ pub(in crate::adapter) fn serve(
     Ok(ReceiverStream::new(receiver).boxed())
 }
 
-async fn run(probe: RemoteProbe, mut steps: Steps, responses: Responses) {
+async fn run(mut probe: RemoteProbe, mut steps: Steps, responses: Responses) {
+    let mut deflate = None;
+    let probing = confirmed(&probe, &mut steps, &mut deflate);
     let confirmed = tokio::select! {
         biased;
         () = probe.session_over() => false,
-        confirmed = timeout(limits::PROBE_DEADLINE, confirmed(&probe, &mut steps)) => {
-            confirmed.unwrap_or(false)
-        }
+        confirmed = timeout(limits::PROBE_DEADLINE, probing) => confirmed.unwrap_or(false),
     };
     if !confirmed {
         return;
     }
+    probe.set_compression(deflate);
     match probe.confirmed().await {
         Confirmed::Leaves(session, left) => hand_over(session, left, &mut steps, &responses).await,
         Confirmed::Stays => carry(probe, steps, responses).await,
     }
 }
 
-/// Runs the probe. Returns whether the client confirmed the upgrade.
-async fn confirmed(probe: &RemoteProbe, steps: &mut Steps) -> bool {
-    let probed = next(steps).await;
-    if !matches!(probed, Some(upgrade_request::Step::Probed(_))) {
+/// Runs the probe, and stores the WebSocket's compression in `deflate`. Returns whether the client
+/// confirmed the upgrade.
+async fn confirmed(probe: &RemoteProbe, steps: &mut Steps, deflate: &mut Option<Deflate>) -> bool {
+    let Some(Ok(probed)) = steps.next().await else {
+        return false;
+    };
+    *deflate = probed.compression.map(|compression| Deflate {
+        bytes_min: compression.bytes_min,
+        small_window: compression.small_window,
+    });
+    if !matches!(probed.step, Some(upgrade_request::Step::Probed(_))) {
         return false;
     }
     tokio::select! {
@@ -129,5 +138,8 @@ async fn respond(responses: &Responses, step: upgrade_response::Step) -> bool {
 }
 
 fn response(step: upgrade_response::Step) -> UpgradeResponse {
-    UpgradeResponse { step: Some(step) }
+    UpgradeResponse {
+        supports_compression: matches!(step, upgrade_response::Step::Begun(_)),
+        step: Some(step),
+    }
 }

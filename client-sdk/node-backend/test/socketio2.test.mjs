@@ -1,0 +1,139 @@
+// Socket.IO 2 clients, without sticky sessions. Needs ROOMCAST_BIN.
+import assert from "node:assert/strict";
+import { createHmac } from "node:crypto";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import fc from "fast-check";
+import { server } from "./adapters.mjs";
+import { ownNodes } from "./own_nodes.mjs";
+import { call, exchange, next, oldClient, rawSession, scatter, total } from "./wire.mjs";
+import { application, heard, until } from "./world.mjs";
+
+const ALLOW = ["--allow-eio3", "on"], LIMIT = { timeout: 120_000 };
+const WAYS = {
+  "polling with base64": { transports: ["polling"] },
+  "polling with binary payloads": { transports: ["polling"], query: { xhr2: 1 } },
+  "WebSocket": { transports: ["websocket"], perMessageDeflate: false },
+  "WebSocket with base64": { transports: ["websocket"], forceBase64: true },
+  "WebSocket with compression": { transports: ["websocket"] },
+  "upgrade": {},
+};
+const bytes = fc.uint8Array({ maxLength: 300, size: "max" }).map((array) => Buffer.from(array));
+const value = fc.oneof(fc.string({ unit: "binary" }), fc.integer(), bytes, fc.record({ "ключ": bytes }, { noNullPrototype: true }));
+const SAMPLES = [["1:2é€😀".repeat(500), Buffer.alloc(5000, 4)], ...fc.sample(fc.array(value, { maxLength: 4 }), { seed: 1, numRuns: 30 })];
+
+function handlers(io) {
+  io.of("/guarded").use(({ handshake }, done) => done(Object.assign(new Error("no ✗"), { data: JSON.parse(handshake.auth.data) })));
+  for (const namespace of [io.of("/"), io.of("/chat")]) {
+    namespace.on("connection", (socket) => {
+      socket.emit("hello", socket.handshake.auth, socket.handshake.query.EIO);
+      socket.on("ask", (...args) => socket.emit("question", ...args));
+      socket.on("say", (...args) => namespace.to(socket.id).emit("said", args.length, ...args));
+      socket.on("bye", () => socket.disconnect());
+    });
+  }
+}
+
+/** Returns all that a client observes of `handlers`. */
+async function transcript(t, address, options) {
+  const main = oldClient(t, address, options), { engine } = main.io, seen = [], connects = [];
+  engine.on("message", (data) => typeof data === "string" && /^[014]/.test(data) && connects.push(data));
+  seen.push(await next(main, "hello"));
+  const chat = main.io.socket("/chat", { query: { token: "a b,c&é", empty: "" } });
+  seen.push(await next(chat, "hello"));
+  if (!options.transports) await until(() => engine.transport.name === "websocket");
+  for (const socket of [main, chat]) {
+    const said = heard(socket, "said");
+    socket.on("question", (...args) => args.pop()(...args));
+    for (const args of SAMPLES) socket.emit("say", ...args);
+    assert.deepEqual(await Promise.all(SAMPLES.map((args) => call(socket, "ask", ...args))), SAMPLES);
+    await until(() => said.length === SAMPLES.length);
+    seen.push(said);
+  }
+  for (const data of ["null", '{"code":7}', '"why"']) {
+    const guarded = main.io.socket("/guarded", { query: { data } });
+    seen.push(await next(guarded, "error"));
+    delete main.io.nsps["/guarded"];
+  }
+  seen.push(await next(chat.emit("bye"), "disconnect"), await next(main.emit("bye"), "disconnect"));
+  return { seen, connects, hadBinary: engine.transport.hadBinary };
+}
+
+test("an application behaves as on Socket.IO with allowEIO3", LIMIT, async (t) => {
+  const { nodes, clients } = await ownNodes(3, [...ALLOW, "--websocket-compression", "100"]);
+  const reference = await server(t, undefined, { allowEIO3: true }), address = await scatter(t, clients);
+  handlers(reference.io);
+  await application(t, handlers, { nodes }, { connectionStateRecovery: {} });
+  for (const [name, options] of Object.entries(WAYS)) {
+    assert.deepEqual(await transcript(t, address, options), await transcript(t, `127.0.0.1:${reference.port}`, options), name);
+  }
+  assert.equal(await total(nodes, 'clients_total{client="eio3"}'), Object.keys(WAYS).length);
+});
+
+test("heartbeats, moves and drains", LIMIT, async (t) => {
+  const { nodes, clients, processes } = await ownNodes(3, [...ALLOW, "--ping-interval-ms", "200", "--backend-policies", "/none=wait"]);
+  const session = await rawSession(t, clients[0], 3);
+  await exchange(session.at(clients[1]), "1:2");
+  await (await session.upgrade(clients[2])).receive("3");
+  assert.equal(await total(nodes, 'forwarded_upgrades_total{result="moved"}'), 1, "an unwritten PONG moves with its session");
+
+  const route = [...clients], address = await scatter(t, route);
+  const followers = await Promise.all(Object.values(WAYS).map(async (options) => {
+    const socket = oldClient(t, address, { ...options, query: { ...options.query, meta: 1 }, reconnection: true, reconnectionDelay: 50 });
+    const follower = { numbers: [], complete: [], after: null }, pongs = heard(socket, "pong");
+    socket.on("connect", () => socket.emit("join", "news", { after: follower.after }, ({ offset, complete }) => {
+      follower.after = offset;
+      follower.complete.push(complete);
+    }));
+    socket.on("number", (number, meta, ...rest) => {
+      follower.after = meta.offset;
+      follower.numbers.push(number, ...rest);
+    });
+    await until(() => follower.after && pongs.length >= 3);
+    return follower;
+  }));
+  const publisher = oldClient(t, clients[1], WAYS.WebSocket), published = [];
+  const publish = async () => {
+    assert.equal((await call(publisher, "publish", "news", "number", published.length))[0].ok, true);
+    published.push(published.length);
+  };
+  processes[0].kill("SIGTERM");
+  await until(() => publish().then(() => processes[0].exitCode !== null), 60_000);
+  await publish();
+  route[0] = clients[2];
+  await until(() => followers.every(({ numbers }) => numbers.at(-1) === published.at(-1)));
+  for (const { numbers } of followers) assert.deepEqual(numbers, published);
+  // The upgraded session has probably left the drained node.
+  for (const { complete } of followers.slice(0, -1)) assert.deepEqual(complete, [false, true]);
+});
+
+test("tokens and options in the query", LIMIT, async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "roomcast-test-")), secret = "s".repeat(40);
+  t.after(() => rmSync(folder, { recursive: true }));
+  writeFileSync(join(folder, "secret"), secret, { mode: 0o600 });
+  const flags = [...ALLOW, "--jwt-secret-file", join(folder, "secret"), "--offsets", "all", "--backend-policies", "/none=wait"];
+  const { clients: [address] } = await ownNodes(1, flags);
+  const claims = { sub: "ada", exp: Math.floor(Date.now() / 1000) + 3600 };
+  const body = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  const token = `${body}.${createHmac("sha256", secret).update(body).digest("base64url")}`;
+
+  const main = oldClient(t, address, { query: { token } });
+  const sockets = [main, main.io.socket("/offsets", { query: { recovery: 1 } }), main.io.socket("/meta", { query: { meta: 1 } })];
+  const session = next(sockets[2], "roomcast:session");
+  const [plain, stamped, described] = await Promise.all(sockets.map(async (socket) => {
+    await call(socket, "join", "room");
+    assert.equal((await call(socket, "members", "room"))[0].members[0].identity, "ada");
+    return next(socket.emit("publish", "room", "event", 1), "event");
+  }));
+  assert.deepEqual([plain, stamped, described].map((args) => args.map((arg) => typeof arg).join()), ["number", "number,string", "number,object"]);
+
+  const [{ id, pid }] = await session, query = { meta: 1, pid, offset: described[1].offset };
+  const [resumed] = await next(oldClient(t, address, { query: { token } }).io.socket("/meta", { query }), "roomcast:session");
+  assert.deepEqual([resumed.id, resumed.recovered], [id, true]);
+
+  const rejected = oldClient(t, address, { query: { token: "forged" } });
+  assert.deepEqual(await next(rejected, "error"), [{ code: "token_invalid" }]);
+  await next(rejected.io.socket("/chat", { query: { token } }), "connect");
+});

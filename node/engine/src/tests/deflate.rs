@@ -1,0 +1,170 @@
+//! Tests permessage-deflate.
+
+use futures_util::FutureExt;
+use roomcast_core::fuzz;
+use roomcast_proto::engineio::Packet;
+
+use super::*;
+use crate::outbox::{Batch, Outbox};
+use crate::transport::{FrameSink, PacketSource, TransportError};
+use crate::websocket::deflate::inflate;
+use crate::websocket::{WebSocketSink, WebSocketSource};
+use crate::wire::{Deflate, Framing};
+
+const DEFLATE: Deflate = Deflate {
+    bytes_min: 50,
+    small_window: false,
+};
+const FRAMING: Framing = Framing {
+    is_eio3: false,
+    deflate: Some(DEFLATE),
+};
+
+/// Returns the response's parameters after the fixed ones, or `None` if the offers are declined.
+fn negotiate(offers: &str) -> Option<String> {
+    let header = (http::header::SEC_WEBSOCKET_EXTENSIONS, offers.parse().ok()?);
+    let (_, response) = Deflate::negotiate(&[header].into_iter().collect(), 0)?;
+    let fixed = "permessage-deflate; server_no_context_takeover; client_no_context_takeover";
+    Some(
+        response
+            .to_str()
+            .unwrap()
+            .strip_prefix(fixed)
+            .unwrap()
+            .to_owned(),
+    )
+}
+
+fn read(bytes: &[u8]) -> Result<Packet, CloseReason> {
+    let mut source = WebSocketSource::new(bytes, 1000, &[], FRAMING);
+    let outbox = Outbox::new(small().outbox);
+    let packet = source.next(&outbox).now_or_never().unwrap();
+    packet.map_err(|error| error.close_reason())
+}
+
+#[test]
+fn the_first_valid_offer_is_accepted() {
+    for (parameters, expected) in [
+        ("", Some("")),
+        (
+            "; client_max_window_bits;server_no_context_takeover",
+            Some(""),
+        ),
+        (
+            "; server_max_window_bits=15",
+            Some("; server_max_window_bits=15"),
+        ),
+        (
+            "; server_max_window_bits=\"12\"",
+            Some("; server_max_window_bits=9"),
+        ),
+        (
+            "; server_max_window_bits=8, other, permessage-deflate",
+            Some(""),
+        ),
+        ("; server_max_window_bits", None),
+        ("; client_max_window_bits=16", None),
+        ("; client_max_window_bits; client_max_window_bits", None),
+        ("; server_no_context_takeover=1", None),
+        ("; unknown", None),
+        ("-frame", None),
+    ] {
+        let response = negotiate(&format!("permessage-deflate{parameters}"));
+        assert_eq!(response.as_deref(), expected, "{parameters}");
+    }
+}
+
+#[test]
+fn the_examples_of_the_rfc_inflate_and_no_context_is_shared() {
+    for hello in [
+        &b"\xf2\x48\xcd\xc9\xc9\x07\x00"[..],
+        b"\x00\x05\x00\xfa\xffHello\x00",
+        b"\xf3\x48\xcd\xc9\xc9\x07\x00\x00",
+        b"\xf2\x48\x05\x00\x00\x00\xff\xff\xca\xc9\xc9\x07\x00",
+    ] {
+        assert_eq!(inflate(hello, 5).unwrap(), "Hello");
+        // This refers to the previous message, which may be another client's.
+        assert!(inflate(b"\xf2\x00\x11\x00\x00", 5).is_err());
+    }
+    assert_eq!(inflate(b"\x00", 0).unwrap(), "");
+}
+
+#[test]
+fn compressed_frames_obey_the_rules_of_plain_ones() {
+    let compressed = |byte, len| DEFLATE.compress(&vec![byte; len]).unwrap();
+    let largest = compressed(b'4', 1000);
+    let (head, tail) = largest.split_at(3);
+    let fragments = |last| [masked(0x41, head), masked(0x89, b""), masked(last, tail)].concat();
+    assert_eq!(
+        read(&fragments(0x80)),
+        Ok(Packet::Message(vec![b'4'; 999].into()))
+    );
+    for (bytes, reason) in [
+        (fragments(0xc0), CloseReason::ParseError),
+        (masked(0xc9, b""), CloseReason::ParseError),
+        (masked(0xe1, &largest), CloseReason::ParseError),
+        (masked(0xc1, b"\xff\xff"), CloseReason::ParseError),
+        (
+            masked(0xc1, &compressed(b'3', 1000)),
+            CloseReason::ParseError,
+        ),
+        (masked(0xc1, &compressed(b'4', 1001)), CloseReason::TooLarge),
+        (masked(0xc1, &compressed(0xff, 100)), CloseReason::NotUtf8),
+    ] {
+        assert_eq!(read(&bytes), Err(reason), "{bytes:?}");
+    }
+}
+
+#[tokio::test]
+async fn partial_writes_account_for_the_uncompressed_size() {
+    let large = Bytes::from(vec![b'4'; 500]);
+    let frames = Frames::with_attachments(large.clone(), vec!["small".into(), large]);
+    let framing = Framing {
+        is_eio3: true,
+        ..FRAMING
+    };
+    let (mut client, server) = tokio::io::duplex(7);
+    let writing = async {
+        let mut sink = WebSocketSink::new(server, framing);
+        let (mut batch, mut bytes) = (Batch::from(vec![Arc::clone(&frames); 3]), 0);
+        while !batch.is_empty() {
+            bytes += sink.write(&mut batch).await.unwrap().bytes;
+        }
+        bytes
+    };
+    let mut received = Vec::new();
+    let (accounted, read) = tokio::join!(writing, client.read_to_end(&mut received));
+    assert!(read.unwrap() < frames.len());
+    assert_eq!(accounted, 3 * frames.len());
+    assert_eq!(received, frames.framed(framing).repeat(3));
+}
+
+#[test]
+fn fuzz_extension_offers() {
+    let valid = "permessage-deflate; server_max_window_bits=10, permessage-deflate";
+    fuzz::run(2000, |mutator| negotiate(&mutator.text(valid)).is_some());
+}
+
+#[test]
+fn fuzz_compressed_messages() {
+    fuzz::run(1000, |mutator| {
+        let piece: Vec<_> = (0..mutator.below(700))
+            .map(|_| mutator.below(256) as u8)
+            .collect();
+        let message = piece.repeat(mutator.below(100));
+        let small_window = mutator.one_in(2);
+        let Some(compressed) = (Deflate {
+            small_window,
+            ..DEFLATE
+        })
+        .compress(&message) else {
+            return false;
+        };
+        assert_eq!(inflate(&compressed, message.len()).unwrap(), message);
+        let too_large = inflate(&compressed, mutator.below(message.len()));
+        assert!(matches!(too_large, Err(TransportError::TooLarge)));
+        let damaged = inflate(&mutator.bytes(&compressed), message.len());
+        assert!(damaged.unwrap_or_default().len() <= message.len());
+        true
+    });
+}

@@ -1,0 +1,164 @@
+//! The WebSocket extension permessage-deflate (RFC 7692).
+//!
+//! Neither side takes its context over to the next message. All recipients can therefore share one
+//! compressed message, and zlib's state belongs to a thread and not to a connection.
+
+use std::cell::RefCell;
+
+use bytes::Bytes;
+use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
+use http::header::SEC_WEBSOCKET_EXTENSIONS;
+use http::{HeaderMap, HeaderValue};
+use roomcast_base::metrics;
+
+use crate::transport::TransportError;
+
+const NAME: &str = "permessage-deflate";
+/// Level 1 of zlib-rs builds no Huffman tables, on which JSON depends for much of its gain.
+const LEVEL: u32 = 3;
+const FULL_WINDOW_BITS: u8 = 15;
+/// zlib's smallest window. All clients that limit the window get this one, and share its frames.
+const SMALL_WINDOW_BITS: u8 = 9;
+/// The end of a sync flush, which the sender removes (RFC 7692, 7.2.1).
+const FLUSH_MARKER: [u8; 4] = [0, 0, 0xff, 0xff];
+/// The flush marker and an empty final block. With these, a complete message ends its stream.
+const STREAM_END: [u8; 9] = [0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff];
+/// The least by which the buffer of an inflated message grows.
+const GROWTH_BYTES_MIN: usize = 1024;
+const MALFORMED: TransportError = TransportError::Protocol("compressed message is malformed");
+
+thread_local! {
+    /// Indexed by [`Deflate::small_window`].
+    static COMPRESSORS: RefCell<[Option<Compress>; 2]> = const { RefCell::new([None, None]) };
+    static DECOMPRESSOR: RefCell<Decompress> = RefCell::new(Decompress::new(false));
+}
+
+/// The compression that was negotiated for a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Deflate {
+    /// The size from which a message to the client is compressed.
+    pub bytes_min: u32,
+    /// Whether the client has limited the server's window.
+    pub small_window: bool,
+}
+
+impl Deflate {
+    /// Accepts the first usable offer of a handshake. Also returns the response's
+    /// `Sec-WebSocket-Extensions`.
+    #[must_use]
+    pub fn negotiate(request: &HeaderMap, bytes_min: u32) -> Option<(Self, HeaderValue)> {
+        let headers = request.get_all(SEC_WEBSOCKET_EXTENSIONS).iter();
+        let offers = headers.filter_map(|header| header.to_str().ok());
+        let offer = offers
+            .flat_map(|text| text.split(','))
+            .find_map(Offer::parse)?;
+        let small_window = offer
+            .window_bits
+            .is_some_and(|bits| bits < FULL_WINDOW_BITS);
+        let deflate = Self {
+            bytes_min,
+            small_window,
+        };
+        let mut response =
+            format!("{NAME}; server_no_context_takeover; client_no_context_takeover");
+        if offer.window_bits.is_some() {
+            response += &format!("; server_max_window_bits={}", deflate.window_bits());
+        }
+        Some((deflate, response.try_into().ok()?))
+    }
+
+    const fn window_bits(self) -> u8 {
+        match self.small_window {
+            true => SMALL_WINDOW_BITS,
+            false => FULL_WINDOW_BITS,
+        }
+    }
+
+    /// Compresses a message, unless it is below the threshold or does not shrink.
+    pub(crate) fn compress(self, message: &[u8]) -> Option<Vec<u8>> {
+        if message.len() < self.bytes_min as usize {
+            return None;
+        }
+        let compressed = COMPRESSORS.with_borrow_mut(|compressors| {
+            let slot = &mut compressors[usize::from(self.small_window)];
+            let mut compressor = slot.take().unwrap_or_else(|| {
+                Compress::new_with_window_bits(Compression::new(LEVEL), false, self.window_bits())
+            });
+            // Above zlib's bound for any input, so that one call completes the flush.
+            let mut output = Vec::with_capacity(message.len() + message.len() / 4 + 64);
+            compressor
+                .compress_vec(message, &mut output, FlushCompress::Sync)
+                .ok()?;
+            slot.insert(compressor).reset();
+            output.truncate(output.strip_suffix(&FLUSH_MARKER)?.len());
+            (output.len() < message.len()).then_some(output)
+        });
+        let result = compressed
+            .as_ref()
+            .map_or("incompressible", |_| "compressed");
+        metrics::websocket_compressions(result).increment(1);
+        compressed
+    }
+}
+
+/// A client's offer that the server can accept.
+struct Offer {
+    /// `server_max_window_bits`.
+    window_bits: Option<u8>,
+}
+
+impl Offer {
+    /// Declines an offer with an unknown, repeated or invalid parameter (RFC 7692, 7).
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.split(';').map(str::trim);
+        parts.next().filter(|name| *name == NAME)?;
+        let (mut seen, mut window_bits) = (Vec::new(), None);
+        for part in parts {
+            let (name, bits) = match part.split_once('=') {
+                Some((name, value)) => (
+                    name.trim(),
+                    Some(value.trim().trim_matches('"').parse().ok()?),
+                ),
+                None => (part, None),
+            };
+            match (name, bits) {
+                _ if seen.contains(&name) => return None,
+                ("server_no_context_takeover" | "client_no_context_takeover", None)
+                | ("client_max_window_bits", None | Some(8..=FULL_WINDOW_BITS)) => {}
+                ("server_max_window_bits", Some(SMALL_WINDOW_BITS..=FULL_WINDOW_BITS)) => {
+                    window_bits = bits
+                }
+                _ => return None,
+            }
+            seen.push(name);
+        }
+        Some(Self { window_bits })
+    }
+}
+
+/// Inflates a client's message. It stops one byte after `bytes_max`.
+pub(crate) fn inflate(message: &[u8], bytes_max: usize) -> Result<Bytes, TransportError> {
+    if message.is_empty() {
+        return Ok(Bytes::new());
+    }
+    let input = [message, &STREAM_END].concat();
+    let mut output = Vec::new();
+    DECOMPRESSOR.with_borrow_mut(|decompressor| {
+        decompressor.reset(false);
+        loop {
+            let growth = output.len().max(4 * message.len()).max(GROWTH_BYTES_MIN);
+            output.reserve_exact(growth.min((bytes_max - output.len()).saturating_add(1)));
+            let rest = &input[decompressor.total_in() as usize..];
+            let status = decompressor.decompress_vec(rest, &mut output, FlushDecompress::None);
+            // One byte of padding follows a client's own final block (RFC 7692, 7.2.3.4).
+            let is_consumed = decompressor.total_in() as usize + 1 >= message.len();
+            match status {
+                _ if output.len() > bytes_max => return Err(TransportError::TooLarge),
+                Ok(Status::StreamEnd) if is_consumed => return Ok(()),
+                Ok(Status::Ok | Status::BufError) if output.len() == output.capacity() => {}
+                _ => return Err(MALFORMED),
+            }
+        }
+    })?;
+    Ok(output.into_boxed_slice().into())
+}
