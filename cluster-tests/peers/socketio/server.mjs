@@ -1,7 +1,7 @@
 // The socket.io server that `make bench PEERS=1` measures beside Roomcast. It answers what the
 // built-in handler answers: `join`, `publish`, and `members` for an echo.
 //
-// node server.mjs ADDRESS [pubsub|streams REDIS]: with Redis's address it is one of several nodes.
+// node server.mjs ADDRESS [deflate | pubsub|streams REDIS]: with Redis's address it is one of several nodes.
 import { createServer } from "node:http";
 import process from "node:process";
 import { createAdapter as createPubSub } from "@socket.io/redis-adapter";
@@ -25,7 +25,9 @@ async function adapterOf(kind, redis) {
 const [address = "", kind, redis] = process.argv.slice(2);
 const { hostname, port } = new URL(`http://${address}`);
 const http = createServer();
-const io = new Server(http, { serveClient: false });
+// With context takeover, `ws` ignores the threshold.
+const perMessageDeflate = kind === "deflate" && { threshold: 1024, serverNoContextTakeover: true };
+const io = new Server(http, { serveClient: false, perMessageDeflate });
 if (kind && redis) io.adapter(await adapterOf(kind, redis));
 
 io.on("connection", (socket) => {

@@ -35,6 +35,7 @@ enum Program {
     Bare,
     Socketioxide,
     SocketIo,
+    SocketIoCompressed,
 }
 
 /// All servers to compare with.
@@ -43,10 +44,15 @@ pub const PEERS: [Peer; 7] = [
     BARE_ON_DISK,
     Peer::single("socketioxide", Program::Socketioxide),
     Peer::cluster("socketioxide x 3, Redis", Program::Socketioxide, "pubsub"),
-    Peer::single("socket.io", Program::SocketIo),
+    SOCKET_IO,
     Peer::cluster("socket.io x 3, Redis", Program::SocketIo, "pubsub"),
     Peer::cluster("socket.io x 3, Redis Streams", Program::SocketIo, "streams"),
 ];
+/// One Node.js server.
+pub const SOCKET_IO: Peer = Peer::single("socket.io", Program::SocketIo);
+/// One Node.js server with `perMessageDeflate`.
+pub const SOCKET_IO_COMPRESSED: Peer =
+    Peer::single("socket.io, compressed", Program::SocketIoCompressed);
 /// The name of the baseline.
 pub const BARE: &str = "bare loop of writes";
 /// The baseline for three nodes that store events on disk. The first node leads.
@@ -120,6 +126,9 @@ impl Peer {
             if matches!(self.program, Program::Bare) && self.nodes > 1 {
                 args.extend([number.as_str(), &file, &shared]);
             }
+            if matches!(self.program, Program::SocketIoCompressed) {
+                args.push("deflate");
+            }
             let (program, script) = self.program.files()?;
             args.splice(..0, script.as_deref());
             let name = format!("{}, node {node}", self.name);
@@ -144,7 +153,7 @@ impl Program {
                 let built = "socketioxide/target/release/socketioxide-peer";
                 (peers.join(built), None)
             }
-            Self::SocketIo => {
+            Self::SocketIo | Self::SocketIoCompressed => {
                 let script = peers.join("socketio/server.mjs").display().to_string();
                 ("node".into(), Some(script))
             }

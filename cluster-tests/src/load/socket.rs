@@ -23,6 +23,8 @@ pub struct LeanSocket {
     filled: usize,
     /// The next frame to write.
     frame: Vec<u8>,
+    /// Further header lines of the handshake.
+    headers: &'static str,
 }
 
 impl LeanSocket {
@@ -44,6 +46,17 @@ impl LeanSocket {
         let mut socket = Self::open(addr).await?;
         let mut answer = socket.begin(addr, auth).await?;
         Ok((socket, answer.split_off(2)))
+    }
+
+    /// Connects with a browser's offer of compression. Messages are not inflated.
+    ///
+    /// # Errors
+    /// When the server rejects the handshake or the CONNECT.
+    pub async fn connect_offering_compression(addr: SocketAddr) -> io::Result<Self> {
+        let mut socket = Self::open(addr).await?;
+        socket.headers = "Sec-WebSocket-Extensions: permessage-deflate; client_max_window_bits\r\n";
+        socket.begin(addr, "").await?;
+        Ok(socket)
     }
 
     /// Connects with a small receive buffer.
@@ -123,13 +136,15 @@ impl LeanSocket {
             buffer,
             filled: 0,
             frame: Vec::new(),
+            headers: "",
         })
     }
 
     async fn upgrade(&mut self, addr: SocketAddr, query: &str) -> io::Result<()> {
+        let headers = self.headers;
         let request = format!(
             "GET /socket.io/?EIO=4&transport=websocket&roomcast=1{query} HTTP/1.1\r\n\
-             Host: {addr}\r\nConnection: Upgrade\r\n\
+             Host: {addr}\r\n{headers}Connection: Upgrade\r\n\
              Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
              Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
         );
@@ -240,7 +255,10 @@ impl LeanSocket {
     }
 
     /// The next message that is not a ping.
-    async fn next(&mut self) -> io::Result<Vec<u8>> {
+    ///
+    /// # Errors
+    /// When the connection ends.
+    pub async fn next(&mut self) -> io::Result<Vec<u8>> {
         loop {
             let Some((opcode, start, end)) = frame_at(&self.buffer[..self.filled]) else {
                 self.fill().await?;

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::peers::PEERS;
+use roomcast_cluster_tests::load::peers::{PEERS, Peer, RunningPeer};
 use roomcast_cluster_tests::load::room::{Way, connect};
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::process::NodeProcess;
@@ -36,6 +36,14 @@ impl Server {
         }
     }
 
+    pub(crate) fn of_peer(peer: &Peer, running: &RunningPeer) -> Self {
+        Self {
+            name: peer.name.to_owned(),
+            clients: running.clients.clone(),
+            pids: running.pids(),
+        }
+    }
+
     pub(crate) fn meter(&self) -> Meter {
         Meter::of(self.pids.clone())
     }
@@ -62,11 +70,7 @@ pub(crate) async fn run(settings: &Settings, sheet: &mut Sheet) -> io::Result<()
         }
         for peer in PEERS.iter().filter(|peer| settings.is_beside(peer.name)) {
             let running = peer.start().await?;
-            let server = Server {
-                name: peer.name.to_owned(),
-                clients: running.clients.clone(),
-                pids: running.pids(),
-            };
+            let server = Server::of_peer(peer, &running);
             measure(part, settings, &server, sheet).await?;
         }
     }

@@ -8,12 +8,13 @@
 //! - `SOCKETS` (1000) in the room, and `CONNECTS` (10000) idle connections.
 //! - `PEERS=1` measures other servers in the same runs. `BESIDE` selects some, separated by `;`.
 //! - `NATS_SERVER` is the program that `publishers` compares with. `ROOMCAST_BIN` is ours.
-//! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers`, and
-//!   from those that `PEERS=1` skips unless they are named:
+//! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers` and
+//!   `compression`, and from those that `PEERS=1` skips unless they are named:
 //!   `meta,doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`.
 //! - `TMPDIR` holds the data, and should be on a real disk.
 
 mod away;
+mod compression;
 mod contest;
 mod doors;
 mod durable;
@@ -123,6 +124,9 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
         contest::run(settings, sheet).await?;
         if settings.measures("meta") {
             fan_out::meta(settings, sheet).await?;
+        }
+        if settings.measures("compression") {
+            compression::compression(settings, sheet).await?;
         }
         if settings.measures("resume") {
             returns::resume(settings, sheet).await?;
