@@ -150,7 +150,7 @@ verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules
 	$(CARGO) clippy $(SIM_PACKAGE) -- -D warnings
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
-		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/server.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs
+		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
@@ -250,6 +250,9 @@ $(SITE_VENV)/ready: $(SITE)/requirements.txt
 	@touch $@
 
 interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(MANUAL)/node_modules $(MANUAL_VENV)/installed $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
+
+# The Rust client is also tested against npm socket.io.
+interop: $(PEER_NODE)/node_modules
 
 # The package @roomcast/backend, which its examples use as their dependency.
 $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts backend/*.ts cluster/*.ts) proto/proto/*.proto) \

@@ -1,4 +1,4 @@
-//! A terminal chat: sends typed lines to a room and prints the room's lines.
+//! A terminal chat: sends typed lines to a room and prints the room's lines and members.
 //!
 //! `cargo run -p roomcast-client --example chat -- <room> <name> ws://host:port [ws://host:port]`
 //!
@@ -7,8 +7,8 @@
 use std::env;
 use std::error::Error;
 
-use roomcast_client::{Client, ClientOptions, HistoryQuery, Notice, SocketOptions};
-use serde_json::{Value, json};
+use roomcast_client::{Client, SubscriptionError};
+use serde_json::json;
 use tokio::sync::mpsc;
 
 #[tokio::main]
@@ -17,34 +17,37 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (Some(room), Some(name)) = (arguments.next(), arguments.next()) else {
         return Err("usage: chat <room> <name> ws://host:port ...".into());
     };
-    let client = Client::new(arguments, ClientOptions::default())?;
-    let (socket, mut inbox) = client.socket("/", SocketOptions::default())?;
+    let client = Client::builder(arguments).build()?;
+    let chat = client.subscribe("/").auth(json!({ "identity": name }));
+    let (socket, mut events) = chat.rooms([&room]).open().await?;
+    events.ready().await?;
     let pubsub = socket.pubsub();
-
-    pubsub.join(&room).await?;
-    for line in pubsub.history(&room, HistoryQuery::last(10)).await?.events {
-        print_line("  ", &line.args);
-    }
+    let mut presence = pubsub.presence(&room).await?;
+    let mut state = socket.state();
     let mut typed = typed_lines();
     loop {
         tokio::select! {
             line = typed.recv() => {
                 let Some(line) = line else { break };
                 let args = [json!(name), json!(line)];
-                if let Err(error) = pubsub.publish(room.as_str(), "line", args).await {
-                    println!("* not sent: {error}");
+                if let Err(error) = pubsub.publish_with_retry(&room, "line", args).await {
+                    println!("* not confirmed: {error}");
                 }
             }
-            notice = inbox.recv() => match notice {
-                Some(Notice::Event(event)) if event.name == "line" => print_line("", &event.args),
-                Some(Notice::Connected(now)) => {
-                    println!("* on {}, recovered: {}", now.endpoint, now.recovered);
-                    if !now.recovered {
-                        pubsub.join(&room).await?;
+            Ok(()) = state.changed() => println!("* {}", *state.borrow()),
+            Ok(()) = presence.changed() => {
+                let members = presence.members().into_iter();
+                let names: Vec<_> = members.filter_map(|member| member.identity).collect();
+                println!("* members: {names:?}");
+            }
+            item = events.recv() => match item {
+                Some(Ok(message)) => {
+                    if let Ok((name, line)) = message.decode::<(&str, &str)>() {
+                        println!("{}: {}", name.escape_debug(), line.escape_debug());
                     }
                 }
-                Some(Notice::Disconnected { reason }) => println!("* lost: {reason}"),
-                Some(other) => println!("* {other:?}"),
+                Some(Err(SubscriptionError::Gap(gap))) => println!("* {gap}"),
+                Some(Err(error)) => return Err(error.into()),
                 None => break,
             },
         }
@@ -64,9 +67,4 @@ fn typed_lines() -> mpsc::Receiver<String> {
         }
     });
     typed
-}
-
-fn print_line(indent: &str, args: &[Value]) {
-    let text = |index: usize| args.get(index).and_then(Value::as_str).unwrap_or("?");
-    println!("{indent}{}: {}", text(0), text(1));
 }

@@ -136,7 +136,18 @@ impl FetchTask {
         socket: Weak<SocketCore>,
         retry_policy: RetryPolicy,
     ) -> Self {
-        Self(tokio::spawn(fetch_with_retries(provider, socket, retry_policy)).abort_handle())
+        let fetch = fetch_with_retries(provider, socket, retry_policy, SocketCore::on_auth);
+        Self(tokio::spawn(fetch).abort_handle())
+    }
+
+    /// Starts fetching a token for the open connection of `socket`.
+    pub(crate) fn renew(
+        provider: Provider,
+        socket: Weak<SocketCore>,
+        retry_policy: RetryPolicy,
+    ) -> Self {
+        let fetch = fetch_with_retries(provider, socket, retry_policy, SocketCore::on_renewal);
+        Self(tokio::spawn(fetch).abort_handle())
     }
 }
 
@@ -150,6 +161,7 @@ async fn fetch_with_retries(
     provider: Provider,
     socket: Weak<SocketCore>,
     retry_policy: RetryPolicy,
+    then: fn(&SocketCore, Map<String, Value>),
 ) {
     let mut backoff = Backoff::new(retry_policy.backoff);
     loop {
@@ -159,7 +171,7 @@ async fn fetch_with_retries(
             return;
         };
         match result {
-            Ok(auth) => return socket.on_auth(auth),
+            Ok(auth) => return then(&socket, auth),
             Err(error) => socket.on_auth_failure(error),
         }
         drop(socket);

@@ -16,7 +16,7 @@ use crate::options::{ClientOptions, SocketOptions};
 use crate::socket::{Inbox, Socket};
 use crate::socket_core::{SocketCore, SocketParts};
 use crate::tls::Tls;
-use crate::transport::websocket::WebSocketConnector;
+use crate::transport::{Connector, Dialer, Transport, Transports};
 
 /// Capacity of the command channel to the connection task.
 const COMMANDS_MAX: usize = 16;
@@ -40,6 +40,78 @@ pub(crate) struct ClientHandle {
     /// Shared with the task.
     shared: Arc<Shared>,
     retry_policy: RetryPolicy,
+}
+
+/// Configures a [`Client`]. [`Client::builder`] creates it.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct ClientBuilder {
+    endpoints: Vec<String>,
+    options: ClientOptions,
+    tls: Tls,
+    transports: Transports,
+}
+
+impl ClientBuilder {
+    /// Sets the timeouts, limits, query and headers.
+    pub fn options(mut self, options: ClientOptions) -> Self {
+        self.options = options;
+        self
+    }
+
+    /// Sets the trusted certificate authorities.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = tls;
+        self
+    }
+
+    /// Selects the transports. The default is WebSocket.
+    pub fn transports(mut self, transports: Transports) -> Self {
+        self.transports = transports;
+        self
+    }
+
+    /// Creates the client, without connecting yet. This must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// See [`Client::new`].
+    pub fn build(self) -> Result<Client, ClientError> {
+        let Self {
+            endpoints,
+            options,
+            tls,
+            transports,
+        } = self;
+        let endpoints = endpoints
+            .iter()
+            .map(|endpoint| endpoint.parse())
+            .collect::<Result<Vec<Endpoint>, ClientError>>()?;
+        let endpoints = EndpointList::new(endpoints, options.order)?;
+        let (commands, received) = mpsc::channel(COMMANDS_MAX);
+        let headers: HeaderMap = options.headers.iter().cloned().collect();
+        let shared = Arc::new(Shared {
+            headers: Arc::new(Mutex::new(headers)),
+            ..Shared::default()
+        });
+        let connector = Connector {
+            dialer: Arc::new(Dialer::new(&options, shared.headers.clone(), tls)),
+            transports,
+            negotiated: shared.negotiated.clone(),
+        };
+        let retry_policy = RetryPolicy {
+            timeout: options.connect_timeout,
+            backoff: options.backoff,
+        };
+        let connection = Connection::new(connector, options, endpoints, shared.clone(), received);
+        // The task ends when the last handle is dropped.
+        drop(tokio::spawn(connection.run()));
+        let handle = Arc::new(ClientHandle {
+            commands,
+            shared,
+            retry_policy,
+        });
+        Ok(Client { handle })
+    }
 }
 
 impl Client {
@@ -66,31 +138,18 @@ impl Client {
         options: ClientOptions,
         tls: Tls,
     ) -> Result<Self, ClientError> {
-        let endpoints = endpoints
-            .into_iter()
-            .map(|endpoint| endpoint.as_ref().parse())
-            .collect::<Result<Vec<Endpoint>, ClientError>>()?;
-        let endpoints = EndpointList::new(endpoints, options.order)?;
-        let (commands, received) = mpsc::channel(COMMANDS_MAX);
-        let headers: HeaderMap = options.headers.iter().cloned().collect();
-        let shared = Arc::new(Shared {
-            headers: Arc::new(Mutex::new(headers)),
-            ..Shared::default()
-        });
-        let connector = WebSocketConnector::new(&options, shared.headers.clone(), tls);
-        let retry_policy = RetryPolicy {
-            timeout: options.connect_timeout,
-            backoff: options.backoff,
-        };
-        let connection = Connection::new(connector, options, endpoints, shared.clone(), received);
-        // The task ends when the last handle is dropped.
-        drop(tokio::spawn(connection.run()));
-        let handle = Arc::new(ClientHandle {
-            commands,
-            shared,
-            retry_policy,
-        });
-        Ok(Self { handle })
+        Self::builder(endpoints).options(options).tls(tls).build()
+    }
+
+    /// Starts to configure a client. See [`Client::new`] for the endpoints.
+    pub fn builder<E: AsRef<str>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
+        let owned = |endpoint: E| endpoint.as_ref().to_owned();
+        ClientBuilder {
+            endpoints: endpoints.into_iter().map(owned).collect(),
+            options: ClientOptions::default(),
+            tls: Tls::new(),
+            transports: Transports::default(),
+        }
     }
 
     /// Creates the socket for a namespace and starts connecting it.
@@ -154,7 +213,7 @@ impl Client {
             retry_policy: self.handle.retry_policy,
             options,
             wake: shared.wake.clone(),
-            max_payload: shared.max_payload.clone(),
+            negotiated: shared.negotiated.clone(),
         }));
         sockets.push(core.clone());
         drop(sockets);
@@ -173,6 +232,16 @@ impl Client {
     /// 2 s. Each inbox ends after its remaining notices.
     pub async fn close(&self) {
         self.command(Action::Close).await;
+    }
+
+    /// Like [`Client::close`], but the sessions remain, so that the next process can resume them.
+    pub async fn suspend(&self) {
+        self.command(Action::Suspend).await;
+    }
+
+    /// The transport in use; `None` while there is no connection.
+    pub fn transport(&self) -> Option<Transport> {
+        self.handle.shared.negotiated.transport()
     }
 
     /// Uses `endpoint` for the next connection attempt only.

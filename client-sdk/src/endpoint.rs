@@ -35,18 +35,28 @@ impl Endpoint {
         self.is_secure.then_some(host)
     }
 
-    /// Builds the handshake URL with the extra `query`. `roomcast=1` opts in to offsets and to
-    /// Roomcast's close codes.
-    pub(crate) fn handshake_url(&self, query: &[(String, String)]) -> String {
-        let mut url = format!("{self}?EIO=4&transport=websocket&roomcast=1");
-        for (key, value) in query {
-            url.push('&');
-            percent_encode(key, &mut url);
-            url.push('=');
-            percent_encode(value, &mut url);
-        }
-        url
+    /// The URL of a WebSocket request.
+    pub(crate) fn websocket_url(&self, sid: Option<&str>, extra: &[(String, String)]) -> String {
+        format!("{self}?{}", query("websocket", sid, extra))
     }
+
+    /// The path and query of a long-polling request.
+    pub(crate) fn polling_target(&self, sid: Option<&str>, extra: &[(String, String)]) -> String {
+        format!("{}?{}", self.path, query("polling", sid, extra))
+    }
+}
+
+/// Builds the query of a request. `roomcast=1` opts in to offsets and to Roomcast's close codes.
+fn query(transport: &str, sid: Option<&str>, extra: &[(String, String)]) -> String {
+    let mut query = format!("EIO=4&transport={transport}&roomcast=1");
+    let extra = extra.iter().map(|(key, value)| (&**key, &**value));
+    for (key, value) in extra.chain(sid.map(|sid| ("sid", sid))) {
+        query.push('&');
+        percent_encode(key, &mut query);
+        query.push('=');
+        percent_encode(value, &mut query);
+    }
+    query
 }
 
 impl fmt::Display for Endpoint {
@@ -229,7 +239,7 @@ mod tests {
         let endpoint: Endpoint = "ws://a:1".parse().unwrap();
         let query = [("re covery".to_owned(), "0&1".to_owned())];
         assert_eq!(
-            endpoint.handshake_url(&query),
+            endpoint.websocket_url(None, &query),
             "ws://a:1/socket.io/?EIO=4&transport=websocket&roomcast=1&re%20covery=0%261"
         );
     }

@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
+use crate::event::DisconnectReason;
+use crate::state::rejection_message;
+
 /// A client or a socket could not be set up.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
@@ -28,6 +33,18 @@ pub enum ClientError {
     /// The client was closed.
     #[error("the client is closed")]
     Closed,
+}
+
+/// A socket is not connected, and does not reconnect automatically.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConnectError {
+    /// The server rejected the CONNECT with this payload.
+    #[error("the server rejected the connection: {}", rejection_message(.0))]
+    Rejected(Value),
+    /// The server or the application disconnected the socket.
+    #[error("the socket was disconnected: {0}")]
+    Disconnected(DisconnectReason),
 }
 
 /// An emit was rejected locally, and nothing was sent.

@@ -113,8 +113,9 @@ pub struct Event {
     pub args: Vec<Value>,
     /// The binary attachments, by the numbers of the placeholders.
     pub attachments: Vec<Bytes>,
-    /// The event's position in the log. `None` without recovery, and for events that request an
-    /// acknowledgement, which are not replayed.
+    /// The offset from which a resume continues after this event. `None` without recovery, and for
+    /// events that request an acknowledgement, which are not replayed. It is the event's position
+    /// in the log, unless a join replayed the event.
     pub offset: Option<String>,
     /// Present if the server expects an acknowledgement.
     pub ack: Option<Responder>,
@@ -124,7 +125,8 @@ pub struct Event {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Notice {
-    /// The namespace is connected. If `recovered` is true, the missed events follow.
+    /// The namespace is connected. If `recovered` is true, the missed events follow. (The Node.js
+    /// Socket.IO server sends them before this notice.)
     Connected(Connected),
     /// An event.
     Event(Event),
@@ -215,12 +217,18 @@ pub enum DisconnectReason {
     ClientDisconnect,
     /// The application broke the connection on purpose, for a test.
     Cut,
+    /// Another client connected with the name of this durable subscriber. This socket does not
+    /// reconnect automatically.
+    TakenOver,
 }
 
 impl DisconnectReason {
     /// Whether the socket stays disconnected until `Socket::connect` is called.
     pub fn is_final(&self) -> bool {
-        matches!(self, Self::ServerDisconnect | Self::ClientDisconnect)
+        matches!(
+            self,
+            Self::ServerDisconnect | Self::ClientDisconnect | Self::TakenOver
+        )
     }
 }
 
@@ -238,6 +246,7 @@ impl fmt::Display for DisconnectReason {
             Self::ServerDisconnect => f.write_str("io server disconnect"),
             Self::ClientDisconnect => f.write_str("io client disconnect"),
             Self::Cut => f.write_str("cut"),
+            Self::TakenOver => f.write_str("taken over by a client with the same subscriber name"),
         }
     }
 }

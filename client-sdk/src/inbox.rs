@@ -2,7 +2,8 @@
 //!
 //! At `events_max` events the connection stops reading. State changes are always accepted, so that
 //! the application always learns of a disconnection. Of a long run of consecutive state changes
-//! only the newest are kept, so an unread inbox stays small.
+//! only the newest are kept, so an unread inbox stays small. The notice of the newest session is
+//! always among them, because it reports a failed resume.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,15 +14,39 @@ use crate::resume::SessionNumber;
 /// Maximum consecutive state changes kept. Older ones in the run are dropped.
 const STATE_RUN_MAX: usize = 16;
 
-#[derive(Debug)]
+/// A notice with its context. It has no `Debug`, because the pid must not be logged.
 pub(crate) struct Entry {
     pub(crate) notice: Notice,
     /// The event's offset and the session in which it arrived.
     pub(crate) mark: Option<(SessionNumber, Arc<str>)>,
+    /// Whether the event's last argument is the node's metadata.
+    pub(crate) has_meta: bool,
+    /// The number and the pid of the session that has connected.
+    pub(crate) session: Option<(SessionNumber, Option<String>)>,
+}
+
+impl Entry {
+    pub(crate) fn is_event(&self) -> bool {
+        matches!(self.notice, Notice::Event(_))
+    }
+
+    fn starts_session(&self) -> bool {
+        matches!(&self.notice, Notice::Connected(now) if !now.recovered)
+    }
+}
+
+impl From<Notice> for Entry {
+    fn from(notice: Notice) -> Self {
+        Self {
+            notice,
+            mark: None,
+            has_meta: false,
+            session: None,
+        }
+    }
 }
 
 /// A socket's bounded queue of notices.
-#[derive(Debug)]
 pub(crate) struct InboxQueue {
     /// Oldest first.
     entries: VecDeque<Entry>,
@@ -60,7 +85,12 @@ impl InboxQueue {
     }
 
     /// Appends an event. The caller has checked that there is room.
-    pub(crate) fn push_event(&mut self, event: Event, mark: Option<(SessionNumber, Arc<str>)>) {
+    pub(crate) fn push_event(
+        &mut self,
+        event: Event,
+        mark: Option<(SessionNumber, Arc<str>)>,
+        has_meta: bool,
+    ) {
         if !self.is_open {
             return;
         }
@@ -69,27 +99,31 @@ impl InboxQueue {
         self.entries.push_back(Entry {
             notice: Notice::Event(event),
             mark,
+            has_meta,
+            session: None,
         });
     }
 
     /// Appends a change of state, dropping the oldest of a long run.
-    pub(crate) fn push_state(&mut self, notice: Notice) {
+    pub(crate) fn push_state(&mut self, entry: impl Into<Entry>) {
         if !self.is_open {
             return;
         }
         if self.state_run == STATE_RUN_MAX {
             let oldest = self.entries.len() - self.state_run;
-            self.entries.remove(oldest);
+            let newest_session = self.entries.iter().rposition(Entry::starts_session);
+            self.entries
+                .remove(oldest + usize::from(newest_session == Some(oldest)));
             self.state_run -= 1;
         }
         self.state_run += 1;
-        self.entries.push_back(Entry { notice, mark: None });
+        self.entries.push_back(entry.into());
     }
 
     /// Takes the oldest entry.
     pub(crate) fn pop(&mut self) -> Option<Entry> {
         let entry = self.entries.pop_front()?;
-        if matches!(entry.notice, Notice::Event(_)) {
+        if entry.is_event() {
             self.event_count -= 1;
         }
         self.state_run = self.state_run.min(self.entries.len());
@@ -132,7 +166,7 @@ impl InboxQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::DisconnectReason;
+    use crate::event::{Connected, DisconnectReason};
 
     fn event(name: &str) -> Event {
         Event {
@@ -153,15 +187,31 @@ mod tests {
     #[test]
     fn a_flapping_connection_does_not_grow_an_inbox_that_nobody_reads() {
         let mut queue = InboxQueue::new(2);
-        queue.push_event(event("first"), None);
+        queue.push_event(event("first"), None, false);
         for _ in 0..1000 {
             queue.push_state(disconnected());
         }
-        queue.push_event(event("second"), None);
+        queue.push_event(event("second"), None, false);
         assert_eq!(queue.entries.len(), 2 + STATE_RUN_MAX);
         assert!(queue.is_full());
         assert!(matches!(queue.pop().unwrap().notice, Notice::Event(e) if e.name == "first"));
         assert!(!queue.is_full());
+    }
+
+    #[test]
+    fn a_flapping_connection_does_not_hide_a_failed_resume() {
+        let mut queue = InboxQueue::new(2);
+        for round in 0..100 {
+            queue.push_state(disconnected());
+            queue.push_state(Notice::Connected(Connected {
+                id: round.to_string(),
+                recovered: round > 3,
+                resume: None,
+                endpoint: String::new(),
+            }));
+        }
+        assert_eq!(queue.entries.len(), STATE_RUN_MAX);
+        assert!(matches!(queue.pop().unwrap().notice, Notice::Connected(now) if now.id == "3"));
     }
 
     #[test]
@@ -179,7 +229,7 @@ mod tests {
     fn offsets_are_those_of_the_session_and_without_repetition() {
         let mut queue = InboxQueue::new(9);
         for (session, offset) in [(1, "a"), (2, "b"), (2, "b"), (2, "c")] {
-            queue.push_event(event("e"), Some((session, offset.into())));
+            queue.push_event(event("e"), Some((session, offset.into())), false);
         }
         let offsets: Vec<_> = queue.offsets(2).collect();
         assert_eq!(offsets, [Arc::from("b"), Arc::from("c")]);
@@ -188,9 +238,9 @@ mod tests {
     #[test]
     fn a_closed_inbox_swallows_everything() {
         let mut queue = InboxQueue::new(1);
-        queue.push_event(event("e"), None);
+        queue.push_event(event("e"), None, false);
         assert_eq!(queue.close().len(), 1);
-        queue.push_event(event("e"), None);
+        queue.push_event(event("e"), None, false);
         queue.push_state(disconnected());
         assert!(!queue.is_full() && queue.pop().is_none());
     }

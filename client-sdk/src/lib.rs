@@ -1,23 +1,18 @@
-//! Async Rust client for Roomcast: Socket.IO over WebSocket, to any node of the cluster.
+//! Async Rust client for Roomcast and other Socket.IO servers, over WebSocket or long-polling.
 //!
 //! ```no_run
-//! use std::time::Duration;
-//! use roomcast_client::{Client, ClientOptions, Notice, SocketOptions};
-//! use serde_json::json;
+//! use roomcast_client::{Client, SubscriptionError};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let nodes = ["ws://127.0.0.1:3001", "ws://127.0.0.1:3002", "ws://127.0.0.1:3003"];
-//! let client = Client::new(nodes, ClientOptions::default())?;
-//! let (socket, mut inbox) = client.socket("/chat", SocketOptions::default())?;
-//! let room = socket.pubsub();
-//! room.join("lobby").await?;
-//! room.publish("lobby", "line", "hello").await?;
-//! while let Some(notice) = inbox.recv().await {
-//!     match notice {
-//!         Notice::Event(event) => println!("{} {:?}", event.name, event.args),
-//!         Notice::Connected(now) => println!("on {}, recovered {}", now.endpoint, now.recovered),
-//!         Notice::Disconnected { reason } => println!("lost: {reason}"),
-//!         other => println!("{other:?}"),
+//! let client = Client::builder(["ws://127.0.0.1:3001", "ws://127.0.0.1:3002"]).build()?;
+//! let (socket, mut events) = client.subscribe("/").rooms(["lobby"]).open().await?;
+//! events.ready().await?;
+//! socket.pubsub().publish_with_retry("lobby", "chat", "hello").await?;
+//! while let Some(item) = events.recv().await {
+//!     match item {
+//!         Ok(message) => println!("{} {:?}", message.name, message.args),
+//!         Err(SubscriptionError::Gap(gap)) => println!("reload: {gap}"),
+//!         Err(error) => return Err(error.into()),
 //!     }
 //! }
 //! # Ok(())
@@ -25,20 +20,20 @@
 //! ```
 //!
 //! The client reconnects automatically, to the next endpoint in its list, and resumes its
-//! sessions. Missed events are delivered once and in order. HTTP long-polling and the msgpack
-//! parser are not supported.
+//! sessions. Missed events are delivered once and in order, or the application receives a [`Gap`].
 //!
 //! - [`Client`]: the connection to a cluster.
 //! - [`Auth`]: fixed or refreshed credentials.
-//! - [`Socket`] and [`Inbox`]: the sending and receiving sides of a namespace.
-//! - [`Notice`]: an event or a change of the connection state.
-//! - [`Pubsub`]: rooms, publishing and history on the server's built-in handler.
+//! - [`Socket`]: the sending side of a namespace, and its [`ConnectionState`].
+//! - [`Subscription`] and [`Handlers`]: the receiving side, as a stream or as typed functions.
+//! - [`OffsetStore`]: continues a subscription after a restart.
+//! - [`Inbox`]: the low-level receiving side, which yields every [`Notice`].
+//! - [`Pubsub`]: rooms, publishing, history and [`Presence`] on the server's built-in handler.
 
 mod auth;
 mod backoff;
 mod client;
 mod connection;
-
 mod endpoint;
 mod error;
 mod event;
@@ -49,20 +44,30 @@ mod pubsub;
 mod resume;
 mod socket;
 mod socket_core;
+mod state;
+mod subscription;
 mod tls;
 mod transport;
+mod typed;
 mod wire;
 
 pub use auth::Auth;
 pub use backoff::BackoffOptions;
-pub use client::Client;
+pub use client::{Client, ClientBuilder};
 pub use endpoint::{Endpoint, EndpointOrder};
-pub use error::{AckError, ClientError, EmitError, RenewError};
+pub use error::{AckError, ClientError, ConnectError, EmitError, RenewError};
 pub use event::{Args, Connected, DisconnectReason, Event, Notice, ResumeReport, ResumeToken};
 pub use options::{Acknowledgement, ClientOptions, SocketOptions};
 pub use pubsub::{
-    ErrorCode, History, HistoryQuery, LoggedEvent, Member, Members, MembersQuery, Publish,
-    Published, Pubsub, PubsubError,
+    ErrorCode, History, HistoryQuery, Joined, LoggedEvent, Member, Members, MembersQuery, Presence,
+    PresenceMember, Publish, Published, Pubsub, PubsubError,
 };
 pub use socket::{AckPending, Inbox, Responder, Socket};
+pub use state::ConnectionState;
+pub use subscription::{
+    Checkpoint, FileStore, Gap, HandlerResult, Handlers, Message, OffsetStore, Subscription,
+    SubscriptionBuilder, SubscriptionError,
+};
 pub use tls::{CertificateError, Tls};
+pub use transport::{Transport, Transports};
+pub use typed::{Attachment, Meta, Sender};

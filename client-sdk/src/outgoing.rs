@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::error::{AckError, EmitError};
 use crate::event::Args;
+use crate::resume::SessionNumber;
 
 /// The acknowledgement of an emit, or the reason why there is none.
 pub(crate) type AckResult = Result<Args, AckError>;
@@ -38,13 +39,6 @@ pub(crate) enum OutgoingKind {
 impl Outgoing {
     fn byte_count(&self) -> usize {
         self.text.len() + self.attachments.iter().map(Bytes::len).sum::<usize>()
-    }
-
-    /// The size of its largest message, without the Engine.IO type.
-    pub(crate) fn message_bytes_max(&self) -> usize {
-        let text = self.text.len().saturating_sub(1);
-        let attachments = self.attachments.iter().map(Bytes::len);
-        attachments.max().map_or(text, |bytes| bytes.max(text))
     }
 }
 
@@ -137,17 +131,23 @@ pub(crate) struct PendingAcks {
 struct Pending {
     /// Whether the emit was handed to a transport.
     is_sent: bool,
+    /// The only session in which the emit may be sent.
+    session: Option<SessionNumber>,
     reply: oneshot::Sender<AckResult>,
 }
 
 impl PendingAcks {
     /// Allocates an ack id and returns it with the receiver for the acknowledgement.
-    pub(crate) fn register(&mut self) -> (u64, oneshot::Receiver<AckResult>) {
+    pub(crate) fn register(
+        &mut self,
+        session: Option<SessionNumber>,
+    ) -> (u64, oneshot::Receiver<AckResult>) {
         let id = self.next_id;
         self.next_id += 1;
         let (reply, answer) = oneshot::channel();
         let pending = Pending {
             is_sent: false,
+            session,
             reply,
         };
         self.pending.insert(id, pending);
@@ -158,6 +158,26 @@ impl PendingAcks {
     pub(crate) fn sent(&mut self, id: u64) {
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.is_sent = true;
+        }
+    }
+
+    /// Whether the emit may be sent only in one session.
+    pub(crate) fn is_bound(&self, id: u64) -> bool {
+        self.pending
+            .get(&id)
+            .is_some_and(|pending| pending.session.is_some())
+    }
+
+    /// Fails the emits for a session other than `current`, and removes them from `queue`.
+    pub(crate) fn fail_other_sessions(&mut self, current: SessionNumber, queue: &mut SendQueue) {
+        let is_stale =
+            |_: &u64, pending: &mut Pending| pending.session.is_some_and(|of| of != current);
+        for (id, pending) in self.pending.extract_if(is_stale) {
+            let error = match queue.cancel_unsent(id) {
+                true => AckError::Closed,
+                false => AckError::UnknownOutcome,
+            };
+            drop(pending.reply.send(Err(error)));
         }
     }
 
@@ -250,8 +270,8 @@ mod tests {
     #[test]
     fn a_cut_settles_what_was_sent_and_leaves_the_rest() {
         let mut acks = PendingAcks::default();
-        let (sent, mut sent_answer) = acks.register();
-        let (unsent, mut unsent_answer) = acks.register();
+        let (sent, mut sent_answer) = acks.register(None);
+        let (unsent, mut unsent_answer) = acks.register(None);
         acks.sent(sent);
         acks.fail_sent();
         let answer = sent_answer.try_recv().unwrap();

@@ -8,12 +8,30 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use roomcast_proto::offset::ResumeOffset;
+
 use crate::event::ResumeToken;
 use crate::options::Acknowledgement;
 
 /// Numbers a socket's sessions, so that a late hand-over of an earlier session's event does not
 /// advance the current offset.
 pub(crate) type SessionNumber = u64;
+
+/// Whether both offsets are from the same Roomcast log, and `first` is the earlier one.
+pub(crate) fn is_before(first: &str, second: &str) -> bool {
+    match (
+        first.parse::<ResumeOffset>(),
+        second.parse::<ResumeOffset>(),
+    ) {
+        (Ok(first), Ok(second)) => first.offset.epoch == second.offset.epoch && first < second,
+        _ => false,
+    }
+}
+
+/// The position in the log of the event with this trailing offset.
+pub(crate) fn log_position(offset: &str) -> Option<String> {
+    Some(offset.parse::<ResumeOffset>().ok()?.event().to_string())
+}
 
 /// The resume state of one socket. It has no `Debug`, because the pid must not be logged.
 pub(crate) struct ResumeState {
@@ -27,7 +45,7 @@ pub(crate) struct ResumeState {
     replayed: VecDeque<Arc<str>>,
     /// What advances `offset`.
     acknowledgement: Acknowledgement,
-    /// A durable subscriber keeps its offset even when it gets a new session.
+    /// A durable subscriber keeps its offset when it disconnects.
     is_subscriber: bool,
 }
 
@@ -60,7 +78,9 @@ impl ResumeState {
     ) -> (Option<&str>, Option<&str>) {
         self.replayed.clear();
         if self.acknowledgement == Acknowledgement::OnHandOver {
-            self.replayed.extend(in_inbox);
+            // An event with the requested offset is not logged, so it is not replayed.
+            self.replayed
+                .extend(in_inbox.filter(|offset| Some(offset) != self.offset.as_ref()));
         }
         (self.pid.as_deref(), self.offset.as_deref())
     }
@@ -74,9 +94,8 @@ impl ResumeState {
         if !recovered {
             self.session += 1;
             self.replayed.clear();
-            if !self.is_subscriber {
-                self.offset = None;
-            }
+            // An offset that the server has rejected would also fail the next resume.
+            self.offset = None;
         }
         recovered
     }
@@ -86,23 +105,35 @@ impl ResumeState {
         self.pid.is_some()
     }
 
+    pub(crate) fn pid(&self) -> Option<&str> {
+        self.pid.as_deref()
+    }
+
+    /// Whether the replay has not yet passed the events in the inbox. A new event is then not a
+    /// logged one, and its offset would move the socket's offset back.
+    pub(crate) fn is_repeating(&self) -> bool {
+        !self.replayed.is_empty()
+    }
+
     pub(crate) fn session(&self) -> SessionNumber {
         self.session
     }
 
     /// Whether an incoming event is new, rather than a replay of one in the inbox.
     ///
-    /// Events arrive in log order, so the first new event follows all events in the inbox and ends
-    /// the comparison.
+    /// Events arrive in the order of their offsets, so the first later offset ends the comparison.
     pub(crate) fn is_new(&mut self, offset: &str) -> bool {
-        if self.replayed.is_empty() {
-            return true;
-        }
         if let Some(at) = self.replayed.iter().position(|known| **known == *offset) {
             self.replayed.drain(..=at);
             return false;
         }
-        self.replayed.clear();
+        if self
+            .replayed
+            .back()
+            .is_some_and(|last| !is_before(offset, last))
+        {
+            self.replayed.clear();
+        }
         true
     }
 
@@ -207,6 +238,27 @@ mod tests {
         resume.end();
         assert_eq!(resume.request(arcs(&[])), (None, Some("e.7.0")));
         assert!(resume.connected(Some("q"), Some(true)));
+    }
+
+    #[test]
+    fn an_unlogged_event_in_the_replay_of_a_join_does_not_end_the_comparison() {
+        let mut resume = connected(Acknowledgement::OnHandOver);
+        resume.request(arcs(&["e.z.0.2.0", "e.z.0.3.0", "e.10.0"]));
+        resume.connected(Some("p"), None);
+        assert!(resume.is_new("e.y.0") && resume.is_repeating());
+        assert!(!resume.is_new("e.z.0.2.0"));
+        assert!(resume.is_new("e.z.0.2.0") && resume.is_repeating());
+        assert!(!resume.is_new("e.z.0.3.0") && !resume.is_new("e.10.0"));
+        assert!(resume.is_new("e.11.0") && !resume.is_repeating());
+        assert_eq!(log_position("e.z.0.2.1").unwrap(), "e.2.1");
+    }
+
+    #[test]
+    fn a_subscriber_forgets_an_offset_that_the_server_has_rejected() {
+        let mut resume = ResumeState::new(None, Acknowledgement::Manual, true);
+        resume.acknowledge("e.7.0");
+        resume.connected(Some("q"), Some(false));
+        assert_eq!(resume.request(arcs(&[])), (Some("q"), None));
     }
 
     #[test]

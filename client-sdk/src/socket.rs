@@ -1,19 +1,25 @@
 //! The application's handles on one namespace: [`Socket`] to send, [`Inbox`] to receive,
 //! [`AckPending`] and [`Responder`] for acknowledgements in either direction.
 
+use std::pin::Pin;
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::{FutureExt, Stream, StreamExt};
 use serde_json::Value;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::ClientHandle;
-use crate::error::{AckError, ClientError, EmitError, RenewError};
-use crate::event::{Args, Event, Notice, ResumeToken};
+use crate::error::{AckError, ClientError, ConnectError, EmitError, RenewError};
+use crate::event::{Args, Connected, Event, Notice, ResumeToken};
+use crate::inbox::Entry;
 use crate::outgoing::AckResult;
 use crate::pubsub::Pubsub;
+use crate::resume::SessionNumber;
 use crate::socket_core::SocketCore;
+use crate::state::ConnectionState;
 
 /// How long the server may take to verify a token. It may have to fetch the issuer's keys.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,6 +38,37 @@ impl Socket {
         Self {
             core,
             _client: client,
+        }
+    }
+
+    pub(crate) fn core(&self) -> &SocketCore {
+        &self.core
+    }
+
+    /// A watch of the connection state, for example for a status indicator. A watch can skip
+    /// states, so use a [`Subscription`](crate::Subscription) to learn of a failed resume.
+    pub fn state(&self) -> watch::Receiver<ConnectionState> {
+        self.core.watch()
+    }
+
+    /// Waits until the socket is connected. The client keeps trying while no endpoint is reachable.
+    ///
+    /// # Errors
+    /// The socket has stopped trying; see [`ConnectError`].
+    pub async fn connected(&self) -> Result<Connected, ConnectError> {
+        let mut watch = self.state();
+        loop {
+            let state = watch.borrow_and_update().clone();
+            match state {
+                ConnectionState::Connected(now) => return Ok(now),
+                ConnectionState::Rejected(data) => return Err(ConnectError::Rejected(data)),
+                ConnectionState::Disconnected(reason) => {
+                    return Err(ConnectError::Disconnected(reason));
+                }
+                ConnectionState::Connecting { .. } => {
+                    watch.changed().await.expect("the socket owns the sender")
+                }
+            }
         }
     }
 
@@ -78,7 +115,18 @@ impl Socket {
         args: impl Into<Args>,
         timeout: Duration,
     ) -> Result<AckPending, EmitError> {
-        let (id, answer) = self.core.request(name, args.into())?;
+        self.request_in(None, name, args.into(), timeout)
+    }
+
+    /// Like [`Socket::request`]. With `session`, the event is sent in that session or not at all.
+    pub(crate) fn request_in(
+        &self,
+        session: Option<SessionNumber>,
+        name: &str,
+        args: Args,
+        timeout: Duration,
+    ) -> Result<AckPending, EmitError> {
+        let (id, answer) = self.core.request(session, name, args)?;
         Ok(AckPending {
             core: self.core.clone(),
             id,
@@ -157,7 +205,7 @@ impl Socket {
     }
 }
 
-/// The receiving side of a namespace, which yields events and state changes in order.
+/// The receiving side of a namespace: a [`Stream`] of events and state changes in order.
 ///
 /// Either read it or drop it: a full inbox stops the whole client from reading.
 #[derive(Debug)]
@@ -178,27 +226,36 @@ impl Inbox {
 
     /// The next notice; `None` after the client was closed and everything was taken. Cancel safe.
     pub async fn recv(&mut self) -> Option<Notice> {
-        loop {
-            match self.core.take_notice() {
-                Ok(Some(notice)) => return Some(notice),
-                Ok(None) => self.core.readable().await,
-                Err(_ended) => return None,
-            }
-        }
+        self.next().await
+    }
+
+    pub(crate) fn poll_entry(&mut self, cx: &Context<'_>) -> Poll<Option<Entry>> {
+        self.core.poll_entry(cx)
     }
 
     /// The next notice if there is one now.
     pub fn try_recv(&mut self) -> Option<Notice> {
-        self.core.take_notice().ok().flatten()
+        self.next().now_or_never().flatten()
     }
 
     /// The next event; state changes before it are skipped. Cancel safe.
+    ///
+    /// This also skips the notice of a failed resume. If missed events matter, use a
+    /// [`Subscription`](crate::Subscription).
     pub async fn event(&mut self) -> Option<Event> {
         loop {
             if let Notice::Event(event) = self.recv().await? {
                 return Some(event);
             }
         }
+    }
+}
+
+impl Stream for Inbox {
+    type Item = Notice;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Notice>> {
+        self.poll_entry(cx).map(|entry| Some(entry?.notice))
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_client::{
-    AckError, Args, BackoffOptions, Client, ClientOptions, Inbox, Notice, ResumeReport, Socket,
-    SocketOptions,
+    AckError, Args, BackoffOptions, Client, ClientOptions, DisconnectReason, Inbox, Notice,
+    ResumeReport, Socket, SocketOptions,
 };
 use serde_json::{Map, Value, json};
 
@@ -136,8 +136,11 @@ async fn listen(mut inbox: Inbox, monitor: Arc<Monitor>) {
                 })
             }
             Notice::Disconnected { reason } => {
+                let returns = !matches!(
+                    reason,
+                    DisconnectReason::ServerDisconnect | DisconnectReason::TakenOver
+                );
                 let reason = reason.to_string();
-                let returns = reason != "io server disconnect";
                 Signal::Disconnected { reason, returns }
             }
             Notice::ConnectError { data } => Signal::ConnectError {

@@ -3,13 +3,10 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use http::HeaderMap;
 use parking_lot::Mutex;
-use roomcast_proto::engineio;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
@@ -20,7 +17,7 @@ use crate::endpoint::{Endpoint, EndpointList};
 use crate::event::DisconnectReason;
 use crate::options::ClientOptions;
 use crate::socket_core::SocketCore;
-use crate::transport::{Connector, Message, Reader, TransportError, Writer};
+use crate::transport::{Connector, Negotiated, Opened, Reader, TransportError};
 
 /// How long a closing client keeps writing queued packets.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,8 +31,7 @@ pub(crate) struct Shared {
     pub(crate) sockets: Mutex<Vec<Arc<SocketCore>>>,
     /// Wakes the task when a socket has work to do.
     pub(crate) wake: Arc<Notify>,
-    /// The server's `maxPayload`, 0 before the first handshake.
-    pub(crate) max_payload: Arc<AtomicUsize>,
+    pub(crate) negotiated: Arc<Negotiated>,
     /// Extra headers for the handshake request.
     pub(crate) headers: Arc<Mutex<HeaderMap>>,
     /// The error of the most recent failed connection attempt.
@@ -62,6 +58,8 @@ pub(crate) enum Action {
     ConnectNext(Endpoint),
     /// Leave all namespaces and end.
     Close,
+    /// End without leaving the namespaces.
+    Suspend,
 }
 
 /// Why the task ends.
@@ -69,6 +67,8 @@ pub(crate) enum Action {
 enum Shutdown {
     /// `Client::close`: sessions were ended.
     Closed(oneshot::Sender<()>),
+    /// `Client::suspend`: sessions stay and can be resumed.
+    Suspended(oneshot::Sender<()>),
     /// All handles were dropped: sessions stay and can be resumed.
     Dropped,
 }
@@ -87,8 +87,8 @@ enum Ended {
 }
 
 /// The connection task's state, which outlives each transport.
-pub(crate) struct Connection<C> {
-    connector: C,
+pub(crate) struct Connection {
+    connector: Connector,
     options: ClientOptions,
     endpoints: EndpointList,
     shared: Arc<Shared>,
@@ -103,9 +103,9 @@ pub(crate) struct Connection<C> {
     abandoned: VecDeque<(Reader, WriteHalf)>,
 }
 
-impl<C: Connector> Connection<C> {
+impl Connection {
     pub(crate) fn new(
-        connector: C,
+        connector: Connector,
         options: ClientOptions,
         endpoints: EndpointList,
         shared: Arc<Shared>,
@@ -135,7 +135,9 @@ impl<C: Connector> Connection<C> {
                 Ok(None) => continue,
                 Err(shutdown) => break shutdown,
             };
-            match self.serve(&mut live).await {
+            let ended = self.serve(&mut live).await;
+            self.shared.negotiated.set_transport(None);
+            match ended {
                 Ended::Lost(reason) => self.on_lost(&reason),
                 Ended::Abandoned => {
                     self.on_lost(&DisconnectReason::Cut);
@@ -154,7 +156,7 @@ impl<C: Connector> Connection<C> {
             }
             socket.end();
         }
-        if let Shutdown::Closed(done) = shutdown {
+        if let Shutdown::Closed(done) | Shutdown::Suspended(done) = shutdown {
             // The caller may have stopped waiting.
             done.send(()).ok();
         }
@@ -189,10 +191,6 @@ impl<C: Connector> Connection<C> {
                 return Ok(None);
             }
         };
-        let max_payload = usize::try_from(open.max_payload).unwrap_or(usize::MAX);
-        self.shared
-            .max_payload
-            .store(max_payload, Ordering::Relaxed);
         tracing::debug!(%endpoint, "transport opened");
         let endpoint = endpoint.to_string();
         Ok(Some(OpenTransport::new(
@@ -205,10 +203,7 @@ impl<C: Connector> Connection<C> {
 
     /// Makes one connection attempt, which a command from the application can abort.
     async fn attempt(&mut self, endpoint: &Endpoint) -> Result<Opened, Shutdown> {
-        let opening = timeout(
-            self.options.connect_timeout,
-            open(&self.connector, endpoint),
-        );
+        let opening = timeout(self.options.connect_timeout, self.connector.open(endpoint));
         tokio::pin!(opening);
         loop {
             tokio::select! { biased;
@@ -230,7 +225,11 @@ impl<C: Connector> Connection<C> {
 
     fn note_failure(&mut self, endpoint: &Endpoint, error: &TransportError) {
         tracing::debug!(%endpoint, %error, "connection attempt failed");
-        *self.shared.last_error.lock() = Some(format!("{endpoint}: {error}"));
+        let text = format!("{endpoint}: {error}");
+        *self.shared.last_error.lock() = Some(text.clone());
+        for socket in self.sockets() {
+            socket.on_attempt_failed(&text);
+        }
         if let TransportError::Refused { retry_after, .. } = error {
             self.retry_after = *retry_after;
         }
@@ -263,6 +262,10 @@ impl<C: Connector> Connection<C> {
             let sockets = self.sockets();
             if !is_wanted(&sockets) {
                 return Ended::Unused;
+            }
+            if sockets.iter().any(|socket| socket.needs_new_transport()) {
+                let reason = "replaced after an abandoned connect".to_owned();
+                return Ended::Lost(DisconnectReason::TransportError(reason));
             }
             live.connect_wanted(&sockets);
             let incoming = tokio::select! { biased;
@@ -374,32 +377,9 @@ fn apply_command(
             None
         }
         Action::Close => return Err(Shutdown::Closed(done)),
+        Action::Suspend => return Err(Shutdown::Suspended(done)),
     };
     // The caller may have stopped waiting.
     done.send(()).ok();
     Ok(step)
-}
-
-/// A transport with its open packet, or the error from opening it.
-type Opened = Result<((Reader, Writer), engineio::OpenPacket), TransportError>;
-
-async fn open(connector: &impl Connector, endpoint: &Endpoint) -> Opened {
-    let (mut reader, writer) = connector.connect(endpoint).await?;
-    let failed = |reason: &str| TransportError::Failed(reason.to_owned());
-    let text = match reader.next().await {
-        Some(Ok(Message::Text(text))) => text,
-        Some(Ok(Message::Binary(_))) => {
-            return Err(failed("received a binary message before the open packet"));
-        }
-        Some(Err(error)) => return Err(error),
-        None => return Err(failed("connection closed before the open packet")),
-    };
-    match engineio::Packet::decode_text(text) {
-        Ok(engineio::Packet::Open(data)) => match engineio::OpenPacket::decode(&data) {
-            Ok(open) => Ok(((reader, writer), open)),
-            Err(error) => Err(failed(&error.to_string())),
-        },
-        Ok(_) => Err(failed("the first packet is not an open packet")),
-        Err(error) => Err(failed(&error.to_string())),
-    }
 }

@@ -1,13 +1,22 @@
 //! The client for the server's built-in `pubsub` handler, which provides rooms without a backend.
 //!
 //! - [`operations`]: the requests.
+//! - [`retry`]: publishes that are retried.
+//! - [`presence`]: live member lists.
+//! - [`roster`]: applies the changes of a member list.
 //! - [`response`]: the responses.
 //! - [`error`]: the errors and their codes.
 
 mod error;
 mod operations;
+mod presence;
 mod response;
+mod retry;
+mod roster;
 
 pub use error::{ErrorCode, PubsubError};
 pub use operations::{HistoryQuery, MembersQuery, Publish, Pubsub};
-pub use response::{History, LoggedEvent, Member, Members, Published};
+pub use presence::Presence;
+pub use response::{History, Joined, LoggedEvent, Member, Members, Published};
+pub(crate) use retry::RETRY_BACKOFF;
+pub use roster::PresenceMember;

@@ -4,19 +4,24 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
+use crate::error::AckError;
 use crate::event::Args;
-use crate::pubsub::error::PubsubError;
-use crate::pubsub::response::{History, Members, Published, Response};
+use crate::pubsub::error::{ErrorCode, PubsubError};
+use crate::pubsub::response::{History, Joined, Members, Published, Response};
+use crate::resume::SessionNumber;
 use crate::socket::{AckPending, Socket};
 
 /// Longer than the 5 s that a server waits for a leader before it rejects a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Shorter than the server's default `resume_window` and `key_window`.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The `pubsub` operations of one namespace.
 #[derive(Debug, Clone)]
 pub struct Pubsub {
-    socket: Socket,
+    pub(super) socket: Socket,
     timeout: Duration,
+    pub(super) retry_timeout: Duration,
 }
 
 impl Pubsub {
@@ -24,6 +29,7 @@ impl Pubsub {
         Self {
             socket,
             timeout: TIMEOUT,
+            retry_timeout: RETRY_TIMEOUT,
         }
     }
 
@@ -34,6 +40,14 @@ impl Pubsub {
         self
     }
 
+    /// Sets the total time for [`Pubsub::publish_with_retry`]. The default is 60 s. It must be
+    /// shorter than the time for which the server remembers keys (`key_window`, 5 minutes).
+    #[must_use]
+    pub fn with_retry_timeout(mut self, timeout: Duration) -> Self {
+        self.retry_timeout = timeout;
+        self
+    }
+
     /// Joins a room and returns the offset of the join. The socket receives all of the room's
     /// events after that offset.
     ///
@@ -41,6 +55,35 @@ impl Pubsub {
     /// [`PubsubError`], like all operations here.
     pub async fn join(&self, room: &str) -> Result<String, PubsubError> {
         self.request("join", Args::from(room)).await?.offset()
+    }
+
+    /// Joins rooms, and replays their retained events after the offset `after` before the live
+    /// ones. It needs the `history` permission.
+    ///
+    /// # Errors
+    /// See [`Pubsub::join`].
+    pub async fn join_after<R: Into<String>>(
+        &self,
+        rooms: impl IntoIterator<Item = R>,
+        after: &str,
+    ) -> Result<Joined, PubsubError> {
+        let rooms: Vec<String> = rooms.into_iter().map(Into::into).collect();
+        self.join_in(None, &rooms, Some(after)).await
+    }
+
+    pub(crate) async fn join_in(
+        &self,
+        session: Option<SessionNumber>,
+        rooms: &[String],
+        after: Option<&str>,
+    ) -> Result<Joined, PubsubError> {
+        // Older nodes accept only a single name.
+        let mut args = match rooms {
+            [room] => vec![json!(room)],
+            rooms => vec![json!(rooms)],
+        };
+        args.extend(after.map(|after| json!({"after": after})));
+        Response::read(self.send(session, "join", args.into()).await?)?.decode()
     }
 
     /// Leaves a room and returns the offset of the leave. The socket receives none of the room's
@@ -56,7 +99,7 @@ impl Pubsub {
     /// durable unless it is volatile.
     ///
     /// # Errors
-    /// See [`Pubsub::join`]. After `unknown_outcome`, retry with the same key.
+    /// See [`Pubsub::join`]. [`Pubsub::publish_with_retry`] also handles temporary errors.
     pub async fn publish(
         &self,
         target: impl Into<Publish>,
@@ -78,11 +121,9 @@ impl Pubsub {
         event: &str,
         args: impl Into<Args>,
     ) -> Result<AckPending, PubsubError> {
-        let (mut values, attachments) = args.into().into_parts();
-        values.splice(0..0, [target.into().into_json(), event.into()]);
-        let args = Args::from_parts(values, attachments);
+        let args = target.into().request(event, args.into());
         let pending = self.socket.request("publish", args, self.timeout);
-        pending.map_err(|error| crate::error::AckError::from(error).into())
+        pending.map_err(|error| AckError::from(error).into())
     }
 
     /// Waits for the result of [`Pubsub::start_publish`].
@@ -121,9 +162,19 @@ impl Pubsub {
         Ok(())
     }
 
-    async fn request(&self, event: &str, args: Args) -> Result<Response, PubsubError> {
-        let response = self.socket.emit_with_ack(event, args, self.timeout).await?;
-        Response::read(response)
+    pub(super) async fn request(&self, event: &str, args: Args) -> Result<Response, PubsubError> {
+        Response::read(self.send(None, event, args).await?)
+    }
+
+    /// Returns the acknowledgement. With `session`, the request is sent only in that session.
+    pub(super) async fn send(
+        &self,
+        session: Option<SessionNumber>,
+        event: &str,
+        args: Args,
+    ) -> Result<Args, PubsubError> {
+        let pending = self.socket.request_in(session, event, args, self.timeout);
+        Ok(pending.map_err(AckError::from)?.wait().await?)
     }
 }
 
@@ -176,6 +227,24 @@ impl Publish {
     pub fn volatile(mut self) -> Self {
         self.is_volatile = true;
         self
+    }
+
+    /// Adds a random idempotency key unless there is one.
+    pub(super) fn keyed(mut self) -> Result<Self, PubsubError> {
+        if self.is_volatile {
+            let message = "a volatile event is not logged, so it cannot be retried";
+            return Err(PubsubError::new(ErrorCode::Invalid, message));
+        }
+        self.key
+            .get_or_insert_with(|| format!("{:032x}", rand::random::<u128>()));
+        Ok(self)
+    }
+
+    /// The arguments of the `publish` request.
+    pub(super) fn request(self, event: &str, args: Args) -> Args {
+        let (mut values, attachments) = args.into_parts();
+        values.splice(0..0, [self.into_json(), event.into()]);
+        Args::from_parts(values, attachments)
     }
 
     fn into_json(mut self) -> Value {

@@ -1,10 +1,24 @@
 //! Parses the server's responses: `{"ok":true,…}` or `{"ok":false,"error":…}`.
 
 use bytes::Bytes;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::event::Args;
 use crate::pubsub::error::{ErrorCode, PubsubError};
+
+/// The result of a join with a starting point.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+#[must_use = "events are missing unless `complete` is true"]
+pub struct Joined {
+    /// The rooms' events after this offset follow, once and in order.
+    pub offset: String,
+    /// Whether every event after the starting point is replayed.
+    #[serde(default)]
+    pub complete: bool,
+}
 
 /// The result of a successful publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,6 +109,13 @@ impl Response {
             }
             None => Err(malformed("ok")),
         }
+    }
+
+    pub(crate) fn decode<T: DeserializeOwned>(self) -> Result<T, PubsubError> {
+        serde_json::from_value(self.fields).map_err(|error| {
+            let message = format!("the server's response is invalid: {error}");
+            PubsubError::new(ErrorCode::Invalid, message)
+        })
     }
 
     pub(crate) fn offset(&self) -> Result<String, PubsubError> {

@@ -1,13 +1,18 @@
-//! The socket operations that the application's handles call. Only `readable` waits.
+//! The socket operations that the application's handles call.
+
+use std::task::{Context, Poll};
 
 use roomcast_proto::socketio::Namespace;
 use serde_json::{Map, Value};
-use tokio::sync::oneshot;
+use tokio::sync::{broadcast, oneshot, watch};
 
 use crate::error::EmitError;
 use crate::event::{Args, DisconnectReason, Notice, ResumeToken};
+use crate::inbox::Entry;
 use crate::outgoing::{AckResult, Outgoing, OutgoingKind};
+use crate::resume::SessionNumber;
 use crate::socket_core::state::{Phase, SocketCore};
+use crate::state::ConnectionState;
 use crate::wire;
 
 /// The application's side.
@@ -18,6 +23,33 @@ impl SocketCore {
 
     pub(crate) fn id(&self) -> Option<String> {
         self.lock().id.clone()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<ConnectionState> {
+        self.lock().watch.subscribe()
+    }
+
+    pub(crate) fn session(&self) -> SessionNumber {
+        self.lock().resume.session()
+    }
+
+    /// Diverts a room's presence diffs from the inbox. Returns false if they are diverted already.
+    pub(crate) fn route_presence(&self, room: &str, diffs: broadcast::Sender<Value>) -> bool {
+        let routes = &mut self.lock().presence;
+        !routes.contains_key(room) && routes.insert(room.to_owned(), diffs).is_none()
+    }
+
+    pub(crate) fn unroute_presence(&self, room: &str) {
+        self.lock().presence.remove(room);
+    }
+
+    /// Schedules an `ack` event for an offset of `session`.
+    pub(crate) fn report_handled(&self, session: SessionNumber, offset: &str) {
+        let mut state = self.lock();
+        if state.resume.session() == session {
+            state.handled = Some(offset.to_owned());
+            self.wake.notify_one();
+        }
     }
 
     pub(crate) fn resume_token(&self) -> Option<ResumeToken> {
@@ -48,10 +80,14 @@ impl SocketCore {
         let mut state = self.lock();
         state.has_retried_token = false;
         match state.phase {
+            _ if state.inbox.is_ended() => return,
             Phase::Idle => state.phase = Phase::Wanted,
             Phase::Leaving { .. } => state.phase = Phase::Leaving { then_connect: true },
             Phase::Wanted | Phase::Connecting { .. } | Phase::Connected => return,
         }
+        state
+            .watch
+            .send_replace(ConnectionState::Connecting { error: None });
         drop(state);
         self.wake.notify_one();
     }
@@ -60,6 +96,7 @@ impl SocketCore {
     pub(crate) fn leave(&self) {
         let mut state = self.lock();
         state.resume.end();
+        state.show_stopped();
         match state.phase {
             Phase::Connected => {
                 state.phase = Phase::Leaving {
@@ -72,6 +109,8 @@ impl SocketCore {
             }
             Phase::Connecting { .. } => {
                 state.outgoing.clear();
+                state.handled = None;
+                state.has_abandoned_connect = true;
                 state.phase = Phase::Leaving {
                     then_connect: false,
                 };
@@ -84,25 +123,26 @@ impl SocketCore {
             Phase::Idle | Phase::Wanted => state.settle(Phase::Idle),
         }
         drop(state);
-        self.readable.notify_one();
+        self.readable.wake();
         self.wake.notify_one();
     }
 
     /// Queues an event without an ack.
     pub(crate) fn emit(&self, name: &str, args: Args) -> Result<(), EmitError> {
         let event = wire::event(&self.namespace, name, args, OutgoingKind::Emit)?;
-        self.queue(event)
+        self.queue(event, None)
     }
 
-    /// Queues an event with an ack.
+    /// Queues an event with an ack. With `session`, the event is sent only in that session.
     pub(crate) fn request(
         &self,
+        session: Option<SessionNumber>,
         name: &str,
         args: Args,
     ) -> Result<(u64, oneshot::Receiver<AckResult>), EmitError> {
-        let (id, answer) = self.lock().acks.register();
+        let (id, answer) = self.lock().acks.register(session);
         let queued = wire::event(&self.namespace, name, args, OutgoingKind::Request(id))
-            .and_then(|event| self.queue(event));
+            .and_then(|event| self.queue(event, session));
         if let Err(error) = queued {
             self.forget(id);
             return Err(error);
@@ -110,10 +150,11 @@ impl SocketCore {
         Ok((id, answer))
     }
 
-    fn queue(&self, packet: Outgoing) -> Result<(), EmitError> {
-        self.check_size(&packet)?;
+    fn queue(&self, packet: Outgoing, session: Option<SessionNumber>) -> Result<(), EmitError> {
+        self.negotiated.check_size(&packet)?;
         let mut state = self.lock();
-        if matches!(state.phase, Phase::Idle | Phase::Leaving { .. }) {
+        let is_stale = session.is_some_and(|session| session != state.resume.session());
+        if is_stale || matches!(state.phase, Phase::Idle | Phase::Leaving { .. }) {
             return Err(EmitError::Disconnected);
         }
         state.outgoing.push(packet)?;
@@ -125,7 +166,7 @@ impl SocketCore {
     /// Queues the acknowledgement of an event that arrived on connection number `connection`.
     pub(crate) fn send_ack(&self, connection: u64, id: u64, args: Args) -> Result<(), EmitError> {
         let packet = wire::ack(&self.namespace, id, args);
-        self.check_size(&packet)?;
+        self.negotiated.check_size(&packet)?;
         let mut state = self.lock();
         if state.connection != connection || state.phase != Phase::Connected {
             return Err(EmitError::StaleAck);
@@ -138,7 +179,12 @@ impl SocketCore {
 
     /// Stops waiting for the acknowledgement with this `id`.
     pub(crate) fn forget(&self, id: u64) {
-        self.lock().acks.forget(id);
+        let mut state = self.lock();
+        // Without its entry, a queued event could be sent in a later session.
+        if state.acks.is_bound(id) {
+            state.outgoing.cancel_unsent(id);
+        }
+        state.acks.forget(id);
     }
 
     /// Removes a timed-out emit from the queue. Returns false if it was already sent.
@@ -146,15 +192,16 @@ impl SocketCore {
         self.lock().outgoing.cancel_unsent(id)
     }
 
-    /// Takes the next notice. Returns `Ok(None)` if the inbox is empty and `Err` if it has ended.
-    pub(crate) fn take_notice(&self) -> Result<Option<Notice>, Ended> {
+    /// Takes the next entry of the inbox; `None` if the inbox has ended.
+    pub(crate) fn poll_entry(&self, cx: &Context<'_>) -> Poll<Option<Entry>> {
         let mut state = self.lock();
         let was_full = state.inbox.is_full();
         let Some(entry) = state.inbox.pop() else {
             return if state.inbox.is_ended() {
-                Err(Ended)
+                Poll::Ready(None)
             } else {
-                Ok(None)
+                self.readable.register(cx.waker());
+                Poll::Pending
             };
         };
         if let Some((session, offset)) = &entry.mark {
@@ -164,12 +211,7 @@ impl SocketCore {
         if was_full {
             self.wake.notify_one();
         }
-        Ok(Some(entry.notice))
-    }
-
-    /// Waits until the inbox may have something.
-    pub(crate) async fn readable(&self) {
-        self.readable.notified().await;
+        Poll::Ready(Some(entry))
     }
 
     /// Closes the dropped inbox. All current and future events count as handed over.
@@ -184,7 +226,3 @@ impl SocketCore {
         self.wake.notify_one();
     }
 }
-
-/// The inbox is empty and will receive no more notices.
-#[derive(Debug)]
-pub(crate) struct Ended;

@@ -3,10 +3,12 @@
 //! - [`state`]: the state, protected by one briefly held lock.
 //! - [`application`]: the operations that the handles call.
 //! - [`task`]: the operations that the connection task calls.
+//! - [`control`]: the node's own events.
 //!
 //! Every phase change is a method here. The task only decides when to call it.
 
 mod application;
+mod control;
 mod state;
 mod task;
 

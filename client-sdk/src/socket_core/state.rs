@@ -1,21 +1,23 @@
 //! The state of one socket: its phase, its queues, its resume state.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
 use roomcast_proto::socketio::Namespace;
 use serde_json::{Map, Value};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, broadcast, watch};
 
-use crate::auth::{Credentials, Provider, RetryPolicy};
-use crate::error::EmitError;
+use crate::auth::{Credentials, FetchTask, Provider, RetryPolicy};
 use crate::event::{DisconnectReason, Notice};
 use crate::inbox::InboxQueue;
 use crate::options::{Acknowledgement, SocketOptions};
-use crate::outgoing::{Outgoing, PendingAcks, SendQueue};
+use crate::outgoing::{PendingAcks, SendQueue};
 use crate::resume::ResumeState;
+use crate::state::ConnectionState;
+use crate::transport::Negotiated;
 
 /// A socket's connection phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,12 +39,11 @@ pub(super) enum Phase {
 pub(crate) struct SocketCore {
     pub(super) namespace: Namespace,
     pub(super) state: Mutex<State>,
-    /// Notified when the inbox receives a notice or ends.
-    pub(super) readable: Notify,
+    /// Woken when the inbox receives a notice or ends.
+    pub(super) readable: AtomicWaker,
     /// Wakes the connection task.
     pub(super) wake: Arc<Notify>,
-    /// The server's `maxPayload`, or 0 while it is unknown. Shared by all sockets of a client.
-    pub(super) max_payload: Arc<AtomicUsize>,
+    pub(super) negotiated: Arc<Negotiated>,
     pub(super) retry_policy: RetryPolicy,
 }
 
@@ -57,11 +58,11 @@ pub(crate) struct SocketParts {
     /// The application's options, whose `auth` has been moved to the field above.
     pub(crate) options: SocketOptions,
     pub(crate) wake: Arc<Notify>,
-    pub(crate) max_payload: Arc<AtomicUsize>,
+    pub(crate) negotiated: Arc<Negotiated>,
 }
 
 /// CONNECT payload fields that come from the options and survive a change of auth.
-const OPTION_FIELDS: [&str; 3] = ["recovery", "ack", "subscriber"];
+const OPTION_FIELDS: [&str; 4] = ["recovery", "meta", "ack", "subscriber"];
 
 /// The mutable state of a socket.
 pub(super) struct State {
@@ -80,6 +81,8 @@ pub(super) struct State {
     pub(super) connection: u64,
     /// Whether a DISCONNECT was sent on the current transport.
     pub(super) has_left: bool,
+    /// Whether the socket left before the response to its CONNECT, which may still arrive.
+    pub(super) has_abandoned_connect: bool,
     /// Packets to send.
     pub(super) outgoing: SendQueue,
     /// Acknowledgements awaited.
@@ -88,6 +91,18 @@ pub(super) struct State {
     pub(super) inbox: InboxQueue,
     /// Pid and offset.
     pub(super) resume: ResumeState,
+    /// The state that the application can watch.
+    pub(super) watch: watch::Sender<ConnectionState>,
+    /// Whether the server appends metadata to events on this connection.
+    pub(super) has_meta: bool,
+    /// The reason to report for the server's next DISCONNECT.
+    pub(super) server_reason: DisconnectReason,
+    /// Fetches the replacement for an expiring token.
+    pub(super) renewal: Option<FetchTask>,
+    /// The offset for the next `ack` event. A later offset replaces an unsent one.
+    pub(super) handled: Option<String>,
+    /// The receivers of presence diffs, by room.
+    pub(super) presence: HashMap<String, broadcast::Sender<Value>>,
 }
 
 impl SocketCore {
@@ -115,29 +130,26 @@ impl SocketCore {
             has_retried_token: false,
             connection: 0,
             has_left: false,
+            has_abandoned_connect: false,
             outgoing: SendQueue::new(options.emits_buffered_max, options.emit_bytes_buffered_max),
             acks: PendingAcks::default(),
             inbox: InboxQueue::new(options.inbox_events_max),
             resume: ResumeState::new(options.resume, options.acknowledgement, is_subscriber),
+            watch: watch::Sender::new(ConnectionState::Connecting { error: None }),
+            has_meta: false,
+            server_reason: DisconnectReason::ServerDisconnect,
+            renewal: None,
+            handled: None,
+            presence: HashMap::new(),
         };
         Self {
             namespace: parts.namespace,
             state: Mutex::new(state),
-            readable: Notify::new(),
+            readable: AtomicWaker::new(),
             wake: parts.wake,
-            max_payload: parts.max_payload,
+            negotiated: parts.negotiated,
             retry_policy: parts.retry_policy,
         }
-    }
-
-    /// Rejects a packet with a message larger than the server's `maxPayload`.
-    pub(super) fn check_size(&self, packet: &Outgoing) -> Result<(), EmitError> {
-        let bytes = packet.message_bytes_max();
-        let max = self.max_payload.load(Ordering::Relaxed);
-        if max > 0 && bytes > max {
-            return Err(EmitError::TooLarge { bytes, max });
-        }
-        Ok(())
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
@@ -170,7 +182,32 @@ impl State {
         self.id = None;
         self.acks.fail_sent();
         self.outgoing.drop_acks();
+        self.renewal = None;
+        self.watch.send_replace(match reason.is_final() {
+            true => ConnectionState::Disconnected(reason.clone()),
+            false => ConnectionState::Connecting {
+                error: Some(reason.to_string()),
+            },
+        });
         self.inbox.push_state(Notice::Disconnected { reason });
+    }
+
+    /// Shows in the watch why a socket that wants to connect is not connected yet.
+    pub(super) fn show_failure(&self, error: &str) {
+        if self.phase == Phase::Wanted {
+            let error = Some(error.to_owned());
+            self.watch
+                .send_replace(ConnectionState::Connecting { error });
+        }
+    }
+
+    /// Shows in the watch that the application has stopped an active socket.
+    pub(super) fn show_stopped(&self) {
+        if self.phase != Phase::Idle {
+            let reason = DisconnectReason::ClientDisconnect;
+            self.watch
+                .send_replace(ConnectionState::Disconnected(reason));
+        }
     }
 
     /// Finishes a leave: drops queued packets and fails pending acknowledgements.
@@ -178,6 +215,7 @@ impl State {
         self.phase = phase;
         self.credentials = Credentials::NotRequested;
         self.id = None;
+        self.renewal = None;
         self.outgoing.clear();
         self.acks.close();
     }

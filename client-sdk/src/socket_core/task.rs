@@ -9,9 +9,11 @@ use serde_json::{Map, Value};
 use crate::auth::{Credentials, FetchTask};
 use crate::error::AckError;
 use crate::event::{Args, Connected, DisconnectReason, Event, Notice};
+use crate::inbox::Entry;
 use crate::outgoing::{Outgoing, OutgoingKind};
 use crate::socket::Responder;
 use crate::socket_core::state::{Phase, SocketCore, after_leave};
+use crate::state::ConnectionState;
 use crate::wire;
 
 /// The connection task's side.
@@ -19,6 +21,13 @@ impl SocketCore {
     /// Whether the socket needs a transport.
     pub(crate) fn is_active(&self) -> bool {
         self.lock().phase != Phase::Idle
+    }
+
+    /// Whether the socket wants to connect, but could mistake the response to its previous CONNECT
+    /// for that to the new one.
+    pub(crate) fn needs_new_transport(&self) -> bool {
+        let state = self.lock();
+        state.phase == Phase::Wanted && state.has_abandoned_connect
     }
 
     pub(crate) fn is_inbox_full(&self) -> bool {
@@ -29,7 +38,7 @@ impl SocketCore {
     /// `None` until the provider has supplied credentials.
     pub(crate) fn take_connect(self: &Arc<Self>) -> Option<Bytes> {
         let state = &mut *self.lock();
-        if state.phase != Phase::Wanted {
+        if state.phase != Phase::Wanted || state.has_abandoned_connect {
             return None;
         }
         let mut auth = state.auth.clone();
@@ -66,11 +75,28 @@ impl SocketCore {
         self.wake.notify_one();
     }
 
+    /// Sends the provider's new token. If that fails, the old token expires and the socket resumes.
+    pub(crate) fn on_renewal(&self, mut auth: Map<String, Value>) {
+        if let Some(token) = auth.remove("token")
+            && let Err(error) = self.emit("token", token.into())
+        {
+            tracing::debug!(namespace = %self.namespace, %error, "token not renewed");
+        }
+    }
+
+    /// Reports that no transport could be opened.
+    pub(crate) fn on_attempt_failed(&self, error: &str) {
+        self.lock().show_failure(error);
+    }
+
     /// Reports a failure of the provider, which is then retried.
     pub(crate) fn on_auth_failure(&self, error: String) {
         tracing::debug!(namespace = %self.namespace, %error, "auth provider failed");
-        self.lock().inbox.push_state(Notice::AuthFailed { error });
-        self.readable.notify_one();
+        let mut state = self.lock();
+        state.show_failure(&error);
+        state.inbox.push_state(Notice::AuthFailed { error });
+        drop(state);
+        self.readable.wake();
     }
 
     /// The next packet for the transport, counted as sent from here on.
@@ -79,8 +105,12 @@ impl SocketCore {
         if !matches!(state.phase, Phase::Connected | Phase::Leaving { .. }) {
             return None;
         }
+        if let Some(offset) = state.handled.take() {
+            let args = Args::new().json(offset);
+            return wire::event(&self.namespace, "ack", args, OutgoingKind::Emit).ok();
+        }
         while let Some(packet) = state.outgoing.pop() {
-            let refused = self.check_size(&packet);
+            let refused = self.negotiated.check_size(&packet);
             match (packet.kind, refused) {
                 (OutgoingKind::Request(id), Ok(())) => state.acks.sent(id),
                 (_, Ok(())) => {}
@@ -111,7 +141,8 @@ impl SocketCore {
 
     /// Handles the server's CONNECT. An unsolicited one is ignored.
     pub(crate) fn on_connect(&self, payload: Option<&[u8]>, endpoint: &str) -> Result<(), String> {
-        let mut state = self.lock();
+        let state = &mut *self.lock();
+        state.has_abandoned_connect = false;
         if !matches!(state.phase, Phase::Connecting { .. }) {
             return Ok(());
         }
@@ -122,14 +153,25 @@ impl SocketCore {
         state.has_retried_token = false;
         state.id = Some(reply.sid.clone());
         state.connection += 1;
-        state.inbox.push_state(Notice::Connected(Connected {
+        state.has_meta = false;
+        state.server_reason = DisconnectReason::ServerDisconnect;
+        state.handled.take_if(|_| !recovered);
+        let session = state.resume.session();
+        state.acks.fail_other_sessions(session, &mut state.outgoing);
+        let now = Connected {
             id: reply.sid,
             recovered,
             resume: reply.resume,
             endpoint: endpoint.to_owned(),
-        }));
-        drop(state);
-        self.readable.notify_one();
+        };
+        state
+            .watch
+            .send_replace(ConnectionState::Connected(now.clone()));
+        state.inbox.push_state(Entry {
+            session: Some((session, reply.pid)),
+            ..Notice::Connected(now).into()
+        });
+        self.readable.wake();
         Ok(())
     }
 
@@ -144,23 +186,24 @@ impl SocketCore {
         let state = &mut *self.lock();
         match state.phase {
             Phase::Connected => {}
+            // The Node.js server replays the missed events before its CONNECT.
+            Phase::Connecting { after_leave: false } if state.resume.has_offsets() => {}
             Phase::Connecting { after_leave: false } => return Err("event before connect".into()),
             Phase::Connecting { after_leave: true }
             | Phase::Leaving { .. }
             | Phase::Wanted
             | Phase::Idle => return Ok(()),
         }
-        let mut mark = None;
-        if id.is_none()
-            && state.resume.has_offsets()
-            && let Some(offset) = args.pop_if(|last| last.is_string())
+        let has_offset = id.is_none() && state.resume.has_offsets();
+        let offset = args.pop_if(|last| has_offset && last.is_string());
+        let offset = offset.as_ref().and_then(Value::as_str);
+        if self.on_control_event(state, &name, &args)
+            || offset.is_some_and(|offset| !state.resume.is_new(offset))
         {
-            let offset: Arc<str> = offset.as_str().unwrap_or_default().into();
-            if !state.resume.is_new(&offset) {
-                return Ok(());
-            }
-            mark = Some((state.resume.session(), offset));
+            return Ok(());
         }
+        let mark = offset.filter(|_| !state.resume.is_repeating());
+        let mark = mark.map(|offset| (state.resume.session(), Arc::from(offset)));
         if let (false, Some((session, offset))) = (state.inbox.is_open(), &mark) {
             state.resume.handed_over(*session, offset);
         }
@@ -168,11 +211,11 @@ impl SocketCore {
             name,
             args,
             attachments,
-            offset: mark.as_ref().map(|(_, offset)| offset.to_string()),
+            offset: offset.map(str::to_owned),
             ack: id.map(|id| Responder::new(Arc::downgrade(self), state.connection, id)),
         };
-        state.inbox.push_event(event, mark);
-        self.readable.notify_one();
+        state.inbox.push_event(event, mark, state.has_meta);
+        self.readable.wake();
         Ok(())
     }
 
@@ -194,6 +237,7 @@ impl SocketCore {
     pub(crate) fn on_connect_error(&self, data: &[u8]) -> Result<(), String> {
         let data: Value = wire::read(data).map_err(|error| format!("error: {error}"))?;
         let mut state = self.lock();
+        state.has_abandoned_connect = false;
         if matches!(state.phase, Phase::Connecting { .. }) {
             let is_expired = data["data"]["code"] == "token_expired";
             if is_expired && state.provider.is_some() && !state.has_retried_token {
@@ -203,10 +247,13 @@ impl SocketCore {
                 return Ok(());
             }
             state.phase = Phase::Idle;
+            state
+                .watch
+                .send_replace(ConnectionState::Rejected(data.clone()));
             state.inbox.push_state(Notice::ConnectError { data });
         }
         drop(state);
-        self.readable.notify_one();
+        self.readable.wake();
         Ok(())
     }
 
@@ -218,26 +265,31 @@ impl SocketCore {
             Phase::Leaving { then_connect } => state.settle(after_leave(then_connect)),
             Phase::Connecting { .. } | Phase::Connected => {
                 state.resume.end();
-                state.on_lost(Phase::Idle, DisconnectReason::ServerDisconnect);
+                let reason = state.server_reason.clone();
+                state.on_lost(Phase::Idle, reason);
             }
         }
         drop(state);
-        self.readable.notify_one();
+        self.readable.wake();
     }
 
     /// Handles the loss of the transport.
     pub(crate) fn on_transport_lost(&self, reason: &DisconnectReason) {
         let mut state = self.lock();
         state.has_left = false;
+        state.has_abandoned_connect = false;
         state.credentials = Credentials::NotRequested;
         match state.phase {
             Phase::Idle | Phase::Wanted => {}
-            Phase::Connecting { .. } => state.phase = Phase::Wanted,
+            Phase::Connecting { .. } => {
+                state.phase = Phase::Wanted;
+                state.show_failure(&reason.to_string());
+            }
             Phase::Connected => state.on_lost(Phase::Wanted, reason.clone()),
             Phase::Leaving { then_connect } => state.settle(after_leave(then_connect)),
         }
         drop(state);
-        self.readable.notify_one();
+        self.readable.wake();
     }
 
     /// Shuts the socket down with its client. The session can still be resumed with its token.
@@ -246,9 +298,10 @@ impl SocketCore {
         if state.phase == Phase::Connected {
             state.on_lost(Phase::Idle, DisconnectReason::ClientDisconnect);
         }
+        state.show_stopped();
         state.settle(Phase::Idle);
         state.inbox.end();
         drop(state);
-        self.readable.notify_one();
+        self.readable.wake();
     }
 }

@@ -9,6 +9,7 @@ use http::HeaderMap;
 use roomcast_client::{
     BackoffOptions, Client, ClientOptions, Connected, DisconnectReason, Event, Inbox, Notice,
 };
+use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -194,6 +195,26 @@ impl Peer {
         let message = soon("a binary message", self.socket.next()).await;
         let expected = Message::Binary(Bytes::from_static(bytes));
         assert_eq!(message.unwrap().unwrap(), expected);
+    }
+
+    pub(crate) async fn exchange(&mut self, request: &str, response: &str) {
+        self.expect(request).await;
+        self.send(response).await;
+    }
+
+    /// The ack id and the payload of the next event.
+    pub(crate) async fn request(&mut self) -> (u64, Value) {
+        let message = soon("a request", self.socket.next()).await;
+        let text = message.unwrap().unwrap().into_text().unwrap();
+        let (head, payload) = text.split_at(text.find('[').unwrap());
+        (head[2..].parse().unwrap(), payload.parse().unwrap())
+    }
+
+    /// Acknowledges the next event, and returns its payload.
+    pub(crate) async fn acknowledge(&mut self, response: Value) -> Value {
+        let (id, payload) = self.request().await;
+        self.send(&format!("43{id}[{response}]")).await;
+        payload
     }
 
     /// Accepts any CONNECT and responds with `reply`.

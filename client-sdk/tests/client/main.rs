@@ -8,4 +8,5 @@ mod fake;
 mod pubsub;
 mod reconnect;
 mod resume;
+mod subscription;
 mod tls;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roomcast_client::{
-    Args, Client, ErrorCode, HistoryQuery, MembersQuery, Publish, Pubsub, SocketOptions,
+    Args, Client, ConnectionState, ErrorCode, HistoryQuery, MembersQuery, Publish, Pubsub,
+    SocketOptions,
 };
 use serde_json::json;
 
@@ -29,10 +30,7 @@ async fn exchange<T>(
     request: &str,
     answer: &str,
 ) -> T {
-    let script = async {
-        peer.expect(request).await;
-        peer.send(answer).await;
-    };
+    let script = peer.exchange(request, answer);
     tokio::join!(soon("the answer", operation), script).0
 }
 
@@ -150,4 +148,81 @@ async fn refusals_keep_the_code_and_unclear_ends_are_unknown_outcomes() {
     let unavailable = hasty.join("r").await.unwrap_err();
     assert_eq!(unavailable.code, ErrorCode::Unavailable);
     assert!(unavailable.is_temporary());
+}
+
+#[tokio::test]
+async fn a_publish_is_retried_with_its_key_but_never_in_another_session() {
+    let server = FakeServer::start().await;
+    let (socket, _) = client_of(&server)
+        .socket("/", SocketOptions::default())
+        .unwrap();
+    let (pubsub, state) = (socket.pubsub(), socket.state());
+    assert_eq!(*state.borrow(), ConnectionState::Connecting { error: None });
+    let (resume, reply) = (r#"40{"pid":"p"}"#, r#"40{"sid":"s","pid":"p"}"#);
+    let script = async {
+        let mut peer = server.accept_connect("40", reply).await;
+        let first = peer
+            .acknowledge(json!({"ok": false, "error": {"code": "unavailable"}}))
+            .await;
+        assert!(first[1]["key"].is_string());
+        assert_eq!(peer.request().await.1, first);
+        drop(peer);
+        let mut peer = server.accept_connect(resume, reply).await;
+        assert_eq!(peer.request().await.1, first);
+        drop(peer);
+        server
+            .accept_connect(resume, r#"40{"sid":"t","pid":"q"}"#)
+            .await
+    };
+    let (published, mut peer) = tokio::join!(pubsub.publish_with_retry("r", "e", "x"), script);
+    assert_eq!(published.unwrap_err().code, ErrorCode::UnknownOutcome);
+    assert!(matches!(&*state.borrow(), ConnectionState::Connected(now) if now.id == "t"));
+
+    let reject = peer.acknowledge(json!({"ok": false, "error": {"code": "forbidden"}}));
+    let (published, request) = tokio::join!(pubsub.publish_with_retry("r", "e", "y"), reject);
+    assert_eq!(
+        (published.unwrap_err().code, &request[3]),
+        (ErrorCode::Forbidden, &json!("y"))
+    );
+    let volatile = pubsub
+        .publish_with_retry(Publish::to("r").volatile(), "e", "z")
+        .await;
+    assert_eq!(volatile.unwrap_err().code, ErrorCode::Invalid);
+    let hasty = pubsub.with_retry_timeout(Duration::from_millis(20));
+    assert_eq!(
+        hasty
+            .publish_with_retry("r", "e", "z")
+            .await
+            .unwrap_err()
+            .code,
+        ErrorCode::UnknownOutcome
+    );
+}
+
+#[tokio::test]
+async fn presence_reads_all_pages_and_subscribes_again_after_a_missed_diff() {
+    let (_client, mut peer, pubsub) = start().await;
+    let member = |id| json!({"id": id, "state": "connected"});
+    let pages = async {
+        peer.acknowledge(
+            json!({"ok": true, "offset": "e.1.0", "members": [member("a")], "next": "a"}),
+        )
+        .await;
+        peer.acknowledge(json!({"ok": true, "offset": "e.1.0", "members": [member("b")]}))
+            .await
+    };
+    let (presence, request) = tokio::join!(pubsub.presence("r"), pages);
+    assert_eq!(request, json!(["presence", "r", {"page": "a"}]));
+    let mut presence = presence.unwrap();
+    assert_eq!(presence.members().len(), 2);
+
+    peer.send(r#"42["presence",{"room":"r","from":"e.2.0","offset":"e.3.0"},"e.0.0"]"#)
+        .await;
+    let missed =
+        json!({"ok": true, "from": "e.1.0", "offset": "e.3.0", "leave": ["a"], "away": ["b"]});
+    assert_eq!(peer.acknowledge(missed).await[2], json!({"after": "e.1.0"}));
+    soon("a change", presence.changed()).await.unwrap();
+    assert!(matches!(&presence.members()[..], [b] if b.id == "b" && b.state == "away"));
+    drop(presence);
+    peer.expect(r#"42["presence","r",{"end":true}]"#).await;
 }

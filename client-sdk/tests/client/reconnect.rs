@@ -290,3 +290,19 @@ async fn a_server_that_pings_and_does_not_read_gets_every_pong_when_it_does() {
     assert_eq!(peer.count_texts("3", 500).await, 200);
     assert_eq!(event(&mut inbox).await.offset.as_deref(), Some("e.1.0"));
 }
+
+#[tokio::test]
+async fn the_response_to_an_abandoned_connect_is_not_taken_for_the_next_one() {
+    let server = FakeServer::start().await;
+    let (socket, mut inbox) = client_of(&server)
+        .socket("/", SocketOptions::default())
+        .unwrap();
+    let mut old = server.accept().await;
+    old.expect("40").await;
+    socket.disconnect();
+    socket.connect();
+    old.expect("41").await;
+    old.expect_drop().await;
+    let _new = server.accept_connect("40", r#"40{"sid":"new"}"#).await;
+    assert_eq!(connected(&mut inbox).await.id, "new");
+}

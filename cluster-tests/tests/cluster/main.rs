@@ -50,6 +50,7 @@ mod refused_resume;
 mod released;
 mod restart;
 mod resume;
+mod rust_client;
 mod settings;
 mod slow_consumers;
 mod snapshots;

@@ -5,6 +5,7 @@
 //!
 //! - `serve`, `dev`: run a node, or a development cluster.
 //! - `status`, `explain`, `check`, `alerts`: diagnose a cluster.
+//! - `terminal`: `roomcast client`, which prints and publishes events.
 //! - `add_node`, `remove_node`: change the membership.
 //! - `drain`, `pre_stop`, `transfer_leader`, `snapshot`: maintain a node.
 //! - `backup`, `restore`, `recover`: save data, and bootstrap a cluster from it.
@@ -22,7 +23,7 @@
 //! The tests also generate the manual's reference of commands and settings.
 //!
 //! The exit code is 0 for success and 1 for a failure. It is 2 for invalid usage or configuration,
-//! and 3 if `status --check` found only warnings.
+//! and 3 if `status --check` found only warnings or `client` may have missed events.
 
 mod add_node;
 mod alerts;
@@ -44,6 +45,7 @@ mod serve;
 mod settings;
 mod snapshot;
 mod status;
+mod terminal;
 mod text;
 mod token;
 mod transfer_leader;
@@ -85,6 +87,7 @@ enum Command {
     Snapshot(snapshot::Args),
     PreStop(pre_stop::Args),
     Check(check::Args),
+    Client(terminal::Args),
     Backup(backup::Args),
     Restore(restore::Args),
     Recover(recover::Args),
@@ -112,6 +115,7 @@ impl Command {
             Self::Snapshot(args) => print(&block_on(snapshot::run(&args))?)?,
             Self::PreStop(args) => print(&block_on(pre_stop::run(&args))?)?,
             Self::Check(args) => print(&block_on(check::run(&args))?)?,
+            Self::Client(args) => return run_service(terminal::run(&args)),
             Self::Backup(args) => {
                 if let Some(report) = block_on(backup::run(&args))? {
                     print(&report)?;
@@ -163,7 +167,9 @@ fn block_on<T, E: Into<Failure>>(work: impl Future<Output = Result<T, E>>) -> Re
 
 /// Runs a service until it stops. Tasks that are still running then are abandoned, which is safe
 /// because every acknowledged write is on disk.
-fn run_service<E: Into<Failure>>(work: impl Future<Output = Result<(), E>>) -> Result<(), Failure> {
+fn run_service<T, E: Into<Failure>>(
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, Failure> {
     let runtime = Runtime::new()?;
     let outcome = runtime.block_on(work);
     runtime.shutdown_background();

@@ -71,6 +71,7 @@ fn every_command_parses_into_its_typed_arguments() {
         "snapshot",
         "pre-stop --leave-if-scaled-down",
         "check --for 1s",
+        "client lobby --follow --transport polling",
         "backup --to -",
         "restore --from -",
         "recover --accept-missing-events --to a",

@@ -1,12 +1,10 @@
 //! `roomcast check`: tests a cluster from outside, as a client, through any load balancer.
 //!
-//! - `target`: what to check, the WebSocket client and the errors.
+//! - `target`: what to check, the clients and the errors.
 //! - `round_trip`: the default check, with one client on each transport.
 //! - `watch`: the long-running check (`--for`) with many clients.
 //! - `tally`: counts lost, duplicated and reordered events.
-//! - `polling`: a minimal long-polling client.
 
-mod polling;
 mod round_trip;
 mod tally;
 mod target;
@@ -150,7 +148,7 @@ async fn check(args: &Args, target: &Target) -> Result<String, CheckCommandError
     }
 }
 
-fn read_token(path: &str) -> Result<String, CheckCommandError> {
+pub(super) fn read_token(path: &str) -> Result<String, CheckCommandError> {
     let invalid_flag = |wrong: String| CheckCommandError::Flag {
         flag: TOKEN_FILE,
         wrong: format!("`{path}` {wrong}"),

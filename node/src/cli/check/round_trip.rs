@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use roomcast_base::https::redacted;
-use roomcast_client::{Inbox, Notice};
-use serde_json::{Value, json};
+use roomcast_client::{Notice, Transports};
+use serde_json::Value;
 
 use super::EVENT;
-use super::polling::Polling;
-use super::target::{CheckError, Target, WebSocketClient, random_name};
+use super::target::{CheckClient, CheckError, Target, random_name};
 
 /// The time allowed from the acknowledgement of a publish to the delivery of its event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -20,8 +19,8 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns the first problem found.
 pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
     let started = Instant::now();
-    let mut polling = Polling::connect(target).await?;
-    let mut websocket = target.connect_websocket().await?;
+    let mut polling = target.connect(Transports::Polling).await?;
+    let mut websocket = target.connect(Transports::WebSocket).await?;
     let outcome = exchange(target, &mut polling, &mut websocket).await;
     // After any other error, the server may not respond to a request to close.
     if outcome
@@ -30,7 +29,7 @@ pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
         .is_none_or(|error| error.denial().is_some())
     {
         websocket.client.close().await;
-        polling.close().await?;
+        polling.client.close().await;
     }
     outcome?;
     Ok(format!(
@@ -40,48 +39,56 @@ pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
     ))
 }
 
-/// Each event carries a random text, which distinguishes it from other events in the room.
 async fn exchange(
     target: &Target,
-    polling: &mut Polling,
-    websocket: &mut WebSocketClient,
+    polling: &mut CheckClient,
+    websocket: &mut CheckClient,
 ) -> Result<(), CheckError> {
-    let pubsub = websocket.socket.pubsub();
     let room = target.room.as_str();
-
-    polling.emit_with_ack("join", &json!([room])).await?;
-    pubsub.join(room).await.map_err(CheckError::websocket)?;
-
-    let from_websocket = Value::from(random_name());
-    let published = pubsub.publish(room, EVENT, from_websocket.clone()).await;
-    published.map_err(CheckError::websocket)?;
-    let received = async {
-        while polling.event(EVENT).await?.first() != Some(&from_websocket) {}
-        Ok(())
-    };
-    with_timeout("the event from the WebSocket client", received).await?;
-
-    let from_polling = Value::from(random_name());
-    polling
-        .emit_with_ack("publish", &json!([room, EVENT, from_polling]))
-        .await?;
-    let received = receive(&mut websocket.inbox, &from_polling);
-    with_timeout("the event from the long-polling client", received).await
-}
-
-async fn receive(inbox: &mut Inbox, expected: &Value) -> Result<(), CheckError> {
-    while let Some(notice) = inbox.recv().await {
-        if matches!(notice, Notice::Event(event) if event.args.first() == Some(expected)) {
-            return Ok(());
-        }
+    for client in [&*polling, &*websocket] {
+        let joined = client.socket.pubsub().join(room).await;
+        joined.map_err(|error| client.broken(error))?;
     }
-    Err(CheckError::websocket("the client stopped unexpectedly"))
+    deliver(
+        room,
+        websocket,
+        polling,
+        "the event from the WebSocket client",
+    )
+    .await?;
+    deliver(
+        room,
+        polling,
+        websocket,
+        "the event from the long-polling client",
+    )
+    .await
 }
 
-async fn with_timeout(
+/// The event carries a random text, which distinguishes it from other events in the room.
+async fn deliver(
+    room: &str,
+    from: &CheckClient,
+    to: &mut CheckClient,
     what: &'static str,
-    received: impl Future<Output = Result<(), CheckError>>,
 ) -> Result<(), CheckError> {
+    let text = Value::from(random_name());
+    let published = from
+        .socket
+        .pubsub()
+        .publish(room, EVENT, text.clone())
+        .await;
+    published.map_err(|error| from.broken(error))?;
+    let received = async {
+        loop {
+            match to.inbox.recv().await {
+                Some(Notice::Event(event)) if event.args.first() == Some(&text) => return Ok(()),
+                Some(Notice::Disconnected { reason }) => return Err(to.broken(reason)),
+                Some(_) => {}
+                None => return Err(to.broken("the client stopped unexpectedly")),
+            }
+        }
+    };
     let within = EVENT_TIMEOUT;
     let timed_out = |_| CheckError::Late { what, within };
     tokio::time::timeout(within, received)

@@ -1,10 +1,12 @@
-//! The target of a check, its WebSocket client, and its errors.
+//! The target of a check, its clients, and its errors.
 
 use std::time::Duration;
 
 use rand::Rng;
 use roomcast_base::https::redacted;
-use roomcast_client::{Client, ClientError, ClientOptions, Inbox, Notice, Socket, SocketOptions};
+use roomcast_client::{
+    Client, ClientError, ConnectionState, Inbox, Notice, Socket, SocketOptions, Transports,
+};
 use serde_json::{Value, json};
 
 use super::tally::Tally;
@@ -86,24 +88,40 @@ impl CheckError {
     }
 
     pub(super) fn websocket(why: impl ToString) -> Self {
+        Self::broken(Transports::WebSocket, why)
+    }
+
+    fn broken(transports: Transports, why: impl ToString) -> Self {
+        let transport = match transports {
+            Transports::Polling => "long-polling",
+            _ => "WebSocket",
+        };
         Self::Broken {
-            transport: "WebSocket",
+            transport,
             why: why.to_string(),
         }
     }
 }
 
-/// A WebSocket client that is connected to the namespace.
-pub(super) struct WebSocketClient {
+/// A client that is connected to the namespace.
+pub(super) struct CheckClient {
+    transports: Transports,
     /// The connection. Close it with [`Client::close`].
     pub(super) client: Client,
     pub(super) socket: Socket,
     pub(super) inbox: Inbox,
 }
 
+impl CheckClient {
+    /// An error that names this client's transport.
+    pub(super) fn broken(&self, why: impl ToString) -> CheckError {
+        CheckError::broken(self.transports, why)
+    }
+}
+
 impl Target {
     /// The CONNECT payload.
-    pub(super) fn auth(&self) -> Value {
+    fn auth(&self) -> Value {
         match &self.token {
             Some(token) => json!({ "token": token }),
             // Idempotency keys are scoped by identity, and a retry may use a new session.
@@ -119,8 +137,12 @@ impl Target {
         }
     }
 
-    pub(super) async fn connect_websocket(&self) -> Result<WebSocketClient, CheckError> {
-        let client = Client::new([&self.url], ClientOptions::default())?;
+    /// Connects a client. A WebSocket client retries, but a long-polling client fails with its
+    /// first attempt, so that the default check reports an unreachable cluster immediately.
+    pub(super) async fn connect(&self, transports: Transports) -> Result<CheckClient, CheckError> {
+        let client = Client::builder([&self.url])
+            .transports(transports)
+            .build()?;
         let options = SocketOptions {
             auth: self.auth(),
             ..SocketOptions::default()
@@ -134,17 +156,33 @@ impl Target {
                     _ => {}
                 }
             }
-            Err(CheckError::websocket("the client stopped unexpectedly"))
+            Err(CheckError::broken(
+                transports,
+                "the client stopped unexpectedly",
+            ))
         };
-        match tokio::time::timeout(CONNECT_TIMEOUT, connected).await {
-            Ok(outcome) => outcome?,
-            Err(_) => {
+        let mut state = socket.state();
+        let failed = async {
+            let failed = state
+                .wait_for(|state| matches!(state, ConnectionState::Connecting { error: Some(_) }));
+            match failed.await.as_deref() {
+                Ok(ConnectionState::Connecting { error }) => error.clone(),
+                _ => None,
+            }
+        };
+        tokio::select! {
+            outcome = connected => outcome?,
+            Some(why) = failed, if transports == Transports::Polling => {
+                return Err(CheckError::broken(transports, why));
+            }
+            () = tokio::time::sleep(CONNECT_TIMEOUT) => {
                 let why = client.last_error();
                 let why = why.unwrap_or_else(|| "no response to the CONNECT packet".to_owned());
-                return Err(CheckError::websocket(why));
+                return Err(CheckError::broken(transports, why));
             }
         }
-        Ok(WebSocketClient {
+        Ok(CheckClient {
+            transports,
             client,
             socket,
             inbox,

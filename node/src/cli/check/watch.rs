@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
-use roomcast_client::{Event, Notice, Publish, Socket};
+use roomcast_client::{Event, Notice, Publish, Socket, Transports};
 use serde_json::Value;
 use tokio::sync::watch::{self, Receiver};
 use tokio::task::JoinSet;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::EVENT;
 use super::tally::{Sequence, Tally};
-use super::target::{CheckError, Target, WebSocketClient, random_name};
+use super::target::{CheckClient, CheckError, Target, random_name};
 
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -61,13 +61,13 @@ pub async fn watch(
         id: random_name(),
         started: AtomicU64::new(0),
     });
-    let publisher = target.connect_websocket().await?;
+    let publisher = target.connect(Transports::WebSocket).await?;
     // The policy may put the publisher into busy rooms, and a full inbox would stall it.
     drop(publisher.inbox);
     let (set_last, last) = watch::channel(None);
     let mut listeners = JoinSet::new();
     for _ in 0..clients {
-        let websocket = target.connect_websocket().await?;
+        let websocket = target.connect(Transports::WebSocket).await?;
         let room = target.room.as_str();
         let joined = websocket.socket.pubsub().join(room).await;
         if let Err(error) = joined {
@@ -161,7 +161,7 @@ async fn publish_one(
 async fn listen(
     target: Target,
     run: Arc<Run>,
-    mut websocket: WebSocketClient,
+    mut websocket: CheckClient,
     mut last: Receiver<Option<u64>>,
 ) -> Result<Tally, CheckError> {
     let mut numbers = Sequence::default();

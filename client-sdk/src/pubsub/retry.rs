@@ -1,0 +1,111 @@
+//! Retries a publish under one idempotency key, across reconnects.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use crate::backoff::{Backoff, BackoffOptions};
+use crate::event::Args;
+use crate::pubsub::response::Response;
+use crate::pubsub::{ErrorCode, Publish, Published, Pubsub, PubsubError};
+use crate::resume::SessionNumber;
+
+/// The delays between the attempts of a request.
+pub(crate) const RETRY_BACKOFF: BackoffOptions = BackoffOptions {
+    initial: Duration::from_millis(20),
+    max: Duration::from_secs(2),
+    jitter: 0.5,
+};
+
+/// What the failed attempts of a publish have shown.
+#[derive(Default)]
+struct Attempts {
+    /// The session in which an attempt may have been applied.
+    uncertain_in: Option<SessionNumber>,
+    last_error: Option<PubsubError>,
+}
+
+impl Pubsub {
+    /// Publishes an event exactly once. After a lost connection or a temporary error, the client
+    /// repeats the publish with the same idempotency key, which is random unless `target` has one.
+    ///
+    /// Concurrent calls can overtake each other. To keep an order, await each call.
+    ///
+    /// # Errors
+    /// [`ErrorCode::UnknownOutcome`] if an attempt may have been applied, and then the
+    /// [retry timeout](Pubsub::with_retry_timeout) expired or the session was lost. After any other
+    /// error, the event was not published. A volatile target is [`ErrorCode::Invalid`].
+    pub async fn publish_with_retry(
+        &self,
+        target: impl Into<Publish>,
+        event: &str,
+        args: impl Into<Args>,
+    ) -> Result<Published, PubsubError> {
+        let request = target.into().keyed()?.request(event, args.into());
+        let mut attempts = Attempts::default();
+        let mut error = match timeout(self.retry_timeout, self.retry(&request, &mut attempts)).await
+        {
+            Ok(Ok(published)) => return Ok(published),
+            Ok(Err(error)) => error,
+            Err(_elapsed) => attempts.last_error.unwrap_or_else(|| {
+                let message = format!("not acknowledged within {:?}", self.retry_timeout);
+                PubsubError::new(ErrorCode::Unavailable, message)
+            }),
+        };
+        if attempts.uncertain_in.is_some() {
+            error.code = ErrorCode::UnknownOutcome;
+        }
+        Err(error)
+    }
+
+    async fn retry(
+        &self,
+        request: &Args,
+        attempts: &mut Attempts,
+    ) -> Result<Published, PubsubError> {
+        let mut backoff = Backoff::new(RETRY_BACKOFF);
+        loop {
+            let session = self.connected_session().await?;
+            let before = attempts.uncertain_in.replace(session);
+            // The keys of a client without an identity are scoped to its session.
+            if before.is_some_and(|before| before != session) {
+                let message = "the session was lost before the publish was acknowledged";
+                return Err(PubsubError::new(ErrorCode::UnknownOutcome, message));
+            }
+            let response = self.send(Some(session), "publish", request.clone()).await;
+            let pause = response
+                .as_ref()
+                .ok()
+                .and_then(retry_after)
+                .unwrap_or_default();
+            let error = match response.and_then(Response::read) {
+                Ok(response) => return Ok(response.published()),
+                Err(error) => error,
+            };
+            if !matches!(
+                error.code.as_str(),
+                "unknown_outcome" | "timeout" | "internal"
+            ) {
+                attempts.uncertain_in = before;
+            }
+            if !error.is_temporary() {
+                return Err(error);
+            }
+            attempts.last_error = Some(error);
+            sleep(pause.max(backoff.next_delay(rand::random()))).await;
+        }
+    }
+
+    /// Waits until the socket is connected. Fails if it has stopped trying.
+    pub(super) async fn connected_session(&self) -> Result<SessionNumber, PubsubError> {
+        match self.socket.connected().await {
+            Ok(_) => Ok(self.socket.core().session()),
+            Err(error) => Err(PubsubError::new(ErrorCode::Unavailable, error.to_string())),
+        }
+    }
+}
+
+fn retry_after(response: &Args) -> Option<Duration> {
+    let ms = response.values().first()?["error"]["retry_after_ms"].as_u64();
+    ms.map(Duration::from_millis)
+}

@@ -1,0 +1,49 @@
+//! Handles the node's own events, which are meant for the client rather than the application.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::auth::FetchTask;
+use crate::event::DisconnectReason;
+use crate::socket_core::state::{SocketCore, State};
+
+impl SocketCore {
+    /// Returns true if the event was consumed. `args` do not include the offset.
+    pub(super) fn on_control_event(
+        self: &Arc<Self>,
+        state: &mut State,
+        name: &str,
+        args: &[Value],
+    ) -> bool {
+        let Some(body) = args.first() else {
+            return false;
+        };
+        match name {
+            // CONNECT already had the verdict. This event also shows whether the server appends
+            // metadata. Older nodes let clients publish the name, but no client knows the pid.
+            "roomcast:session" if body["pid"].as_str() == state.resume.pid() => {
+                state.has_meta = args.len() > 1;
+            }
+            "roomcast:disconnect" if body["reason"] == "taken_over" => {
+                state.server_reason = DisconnectReason::TakenOver;
+            }
+            "roomcast:token_expiring" => {
+                let Some(provider) = state.provider.clone() else {
+                    return false;
+                };
+                let socket = Arc::downgrade(self);
+                state.renewal = Some(FetchTask::renew(provider, socket, self.retry_policy));
+            }
+            "presence" => {
+                let is_forged = state.has_meta && args[args.len() - 1]["origin"] != "server";
+                let diffs = body["room"]
+                    .as_str()
+                    .and_then(|room| state.presence.get(room));
+                return !is_forged && diffs.is_some_and(|diffs| diffs.send(body.clone()).is_ok());
+            }
+            _ => return false,
+        }
+        true
+    }
+}

@@ -1,0 +1,138 @@
+//! [`SubscriptionBuilder`]: the settings of a subscription.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use serde_json::json;
+
+use crate::auth::Auth;
+use crate::client::Client;
+use crate::options::{Acknowledgement, SocketOptions};
+use crate::socket::Socket;
+use crate::subscription::stream::Settings;
+use crate::subscription::{Checkpoint, OffsetStore, Subscription, SubscriptionError};
+
+/// Configures a [`Subscription`]. [`Client::subscribe`] creates it.
+#[must_use]
+pub struct SubscriptionBuilder {
+    client: Client,
+    namespace: String,
+    rooms: BTreeSet<String>,
+    after: Option<String>,
+    auth: Auth,
+    options: SocketOptions,
+    settings: Settings,
+}
+
+impl Client {
+    /// Starts to configure a namespace's socket, with a [`Subscription`] as its receiving side.
+    pub fn subscribe(&self, namespace: &str) -> SubscriptionBuilder {
+        SubscriptionBuilder {
+            client: self.clone(),
+            namespace: namespace.to_owned(),
+            rooms: BTreeSet::new(),
+            after: None,
+            auth: Auth::from(json!({})),
+            options: SocketOptions::default(),
+            settings: Settings::default(),
+        }
+    }
+}
+
+impl SubscriptionBuilder {
+    /// Adds rooms that every session joins through the built-in handler.
+    pub fn rooms<R: Into<String>>(mut self, rooms: impl IntoIterator<Item = R>) -> Self {
+        self.rooms.extend(rooms.into_iter().map(Into::into));
+        self
+    }
+
+    /// Starts with the rooms' retained events after `offset`, unless the store has a checkpoint. By
+    /// default, the subscription starts at its first join.
+    pub fn after(mut self, offset: impl Into<String>) -> Self {
+        self.after = Some(offset.into());
+        self
+    }
+
+    /// Sets the credentials. With a provider, the client also renews the token before it expires.
+    pub fn auth(mut self, auth: impl Into<Auth>) -> Self {
+        self.auth = auth.into();
+        self
+    }
+
+    /// Sets the socket's options. For a durable subscriber, and with [`Acknowledgement::Manual`],
+    /// the subscription acknowledges events to the server after they were handled.
+    pub fn options(mut self, options: SocketOptions) -> Self {
+        self.options = options;
+        self
+    }
+
+    /// Continues from the checkpoint in `store`, and saves the progress there.
+    pub fn store(mut self, store: impl OffsetStore) -> Self {
+        self.settings.store = Some(Arc::new(store));
+        self
+    }
+
+    /// Saves the checkpoint after this many events, and whenever no event is waiting. At most this
+    /// many events are delivered again after a crash. The default is 1.
+    pub fn save_every(mut self, events: usize) -> Self {
+        self.settings.unsaved_max = events.saturating_sub(1);
+        self
+    }
+
+    /// Loads the checkpoint and starts to connect. [`Subscription::ready`] waits for the result.
+    ///
+    /// # Errors
+    /// [`SubscriptionError::Store`], [`SubscriptionError::Client`].
+    pub async fn open(self) -> Result<(Socket, Subscription), SubscriptionError> {
+        let stored = self.load().await.map_err(SubscriptionError::Store)?;
+        let Self {
+            mut options,
+            mut settings,
+            ..
+        } = self;
+        let mut checkpoint = stored.unwrap_or_else(|| Checkpoint::new(self.namespace, self.after));
+        checkpoint.set_rooms(self.rooms);
+        settings.expects_session = options.resume.is_some();
+        options.resume = checkpoint.token().or(options.resume);
+        // Within this process, an event is never delivered twice, whatever the server is told.
+        let acknowledgement = std::mem::take(&mut options.acknowledgement);
+        settings.sends_acks =
+            acknowledgement == Acknowledgement::Manual || options.subscriber.is_some();
+        if let Some(auth) = options.auth.as_object_mut() {
+            auth.insert("meta".to_owned(), true.into());
+            if settings.sends_acks {
+                auth.insert("ack".to_owned(), "manual".into());
+            }
+        }
+        let (socket, inbox) = self
+            .client
+            .socket_as(self.auth, &checkpoint.namespace, options)?;
+        Ok((
+            socket.clone(),
+            Subscription::new(socket, inbox, checkpoint, settings),
+        ))
+    }
+
+    async fn load(&self) -> io::Result<Option<Checkpoint>> {
+        let Some(store) = &self.settings.store else {
+            return Ok(None);
+        };
+        match store.load_boxed().await? {
+            Some(stored) if stored.namespace != self.namespace => Err(io::Error::other(format!(
+                "the checkpoint belongs to namespace {}; expected: {}",
+                stored.namespace, self.namespace
+            ))),
+            stored => Ok(stored),
+        }
+    }
+}
+
+impl fmt::Debug for SubscriptionBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SubscriptionBuilder")
+            .field("namespace", &self.namespace)
+            .field("rooms", &self.rooms)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,116 @@
+//! [`Handlers`]: passes the items of a subscription to typed async functions.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use futures_util::FutureExt;
+use futures_util::future::{self, BoxFuture};
+use serde::de::DeserializeOwned;
+
+use crate::subscription::{Gap, Message, Subscription, SubscriptionError};
+
+/// The result of a handler. An error stops [`Handlers::run`].
+pub type HandlerResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
+
+type Call<'a> = BoxFuture<'a, HandlerResult>;
+/// Gives the message back if its arguments do not match.
+type Typed<'a> = Box<dyn FnMut(Message) -> Result<Call<'a>, Box<Message>> + Send + 'a>;
+
+/// Async functions for the events of a [`Subscription`]. They run one at a time, in order.
+///
+/// ```no_run
+/// # use roomcast_client::{Handlers, Subscription, SubscriptionError};
+/// # async fn example(subscription: Subscription) -> Result<(), SubscriptionError> {
+/// Handlers::new(|gap| async move { Err(gap.into()) })
+///     .on("moved", |(x, y): (f64, f64), _message| async move {
+///         println!("now at {x}, {y}");
+///         Ok(())
+///     })
+///     .run(subscription)
+///     .await
+/// # }
+/// ```
+#[must_use]
+pub struct Handlers<'a> {
+    on_gap: Box<dyn FnMut(Gap) -> Call<'a> + Send + 'a>,
+    by_name: HashMap<String, Typed<'a>>,
+    fallback: Box<dyn FnMut(Message) -> Call<'a> + Send + 'a>,
+}
+
+impl<'a> Handlers<'a> {
+    /// Starts with the one handler that every application needs: that for a failed resume.
+    pub fn new<F>(mut on_gap: impl FnMut(Gap) -> F + Send + 'a) -> Self
+    where
+        F: Future<Output = HandlerResult> + Send + 'a,
+    {
+        Self {
+            on_gap: Box::new(move |gap| on_gap(gap).boxed()),
+            by_name: HashMap::new(),
+            fallback: Box::new(|_| future::ok(()).boxed()),
+        }
+    }
+
+    /// Sets the handler for an event name. `T` is a tuple of the arguments, as for
+    /// [`Event::decode`](crate::Event::decode).
+    ///
+    /// An event with other arguments is logged as a warning and goes to the fallback, so that a
+    /// publisher cannot stop the application.
+    pub fn on<T, F>(
+        mut self,
+        name: &str,
+        mut handler: impl FnMut(T, Message) -> F + Send + 'a,
+    ) -> Self
+    where
+        T: DeserializeOwned,
+        F: Future<Output = HandlerResult> + Send + 'a,
+    {
+        let typed = move |message: Message| match message.decode() {
+            Ok(args) => Ok(handler(args, message).boxed()),
+            Err(error) => {
+                tracing::warn!(event = message.name, %error, "event has unexpected arguments");
+                Err(Box::new(message))
+            }
+        };
+        self.by_name.insert(name.to_owned(), Box::new(typed));
+        self
+    }
+
+    /// Sets the handler for events that no other handler accepts. By default, they are skipped.
+    pub fn fallback<F>(mut self, mut handler: impl FnMut(Message) -> F + Send + 'a) -> Self
+    where
+        F: Future<Output = HandlerResult> + Send + 'a,
+    {
+        self.fallback = Box::new(move |message| handler(message).boxed());
+        self
+    }
+
+    /// Handles events until the client is closed.
+    ///
+    /// # Errors
+    /// Any error of the subscription except a gap, or a handler's error. The item of a failed
+    /// handler is not saved as handled, so it is delivered again after a restart.
+    pub async fn run(mut self, mut subscription: Subscription) -> Result<(), SubscriptionError> {
+        while let Some(item) = subscription.recv().await {
+            let call = match item {
+                Ok(message) => match self.by_name.get_mut(&message.name) {
+                    Some(handler) => {
+                        handler(message).unwrap_or_else(|other| (self.fallback)(*other))
+                    }
+                    None => (self.fallback)(message),
+                },
+                Err(SubscriptionError::Gap(gap)) => (self.on_gap)(gap),
+                Err(error) => return Err(error),
+            };
+            call.await.map_err(SubscriptionError::Handler)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Handlers<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Handlers")
+            .field(&self.by_name.keys())
+            .finish()
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads the arguments and the metadata of events as Rust types.
+
+use bytes::Bytes;
+use serde::de::value::SeqDeserializer;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::event::{Args, Event};
+
+/// What the node reports about an event. A publisher cannot forge it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Meta {
+    /// The event's position in the log. If `rooms` contains a joined room, this is a starting point
+    /// for [`Pubsub::join_after`](crate::Pubsub::join_after).
+    pub offset: Option<String>,
+    /// The target rooms that this socket is in. Empty for an event to the whole namespace.
+    pub rooms: Vec<String>,
+    /// `client` for a client's publish; `server` for the API, a backend or the node.
+    pub origin: String,
+    /// The publishing socket, if the receiver has the `sender` permission.
+    pub sender: Option<Sender>,
+}
+
+/// The socket that published an event.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Sender {
+    /// The socket's id.
+    pub id: String,
+    /// The socket's identity, if it has one.
+    pub identity: Option<String>,
+    /// The socket's data at the time of the publish.
+    #[serde(default)]
+    pub data: Value,
+}
+
+/// A binary value in decoded arguments. [`Event::attachment`] returns its bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub struct Attachment {
+    num: usize,
+}
+
+impl Event {
+    /// Decodes the arguments as a tuple with one element for each, for example `(String, u32)`.
+    ///
+    /// # Errors
+    /// The number or the types of the arguments differ.
+    pub fn decode<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        decode(&self.args)
+    }
+
+    /// The bytes of a binary argument. `None` if the publisher only imitated a placeholder.
+    pub fn attachment(&self, attachment: Attachment) -> Option<&Bytes> {
+        self.attachments.get(attachment.num)
+    }
+
+    /// Removes the metadata from the end of the arguments.
+    ///
+    /// Call this once, and only if the socket has `"meta": true` in its `auth`. Otherwise the last
+    /// argument is the publisher's. A [`Subscription`](crate::Subscription) does both for you.
+    pub fn take_meta(&mut self) -> Option<Meta> {
+        let meta = Meta::deserialize(self.args.last()?).ok()?;
+        self.args.pop();
+        Some(meta)
+    }
+}
+
+impl Args {
+    /// Like [`Event::decode`], for the arguments of an acknowledgement.
+    ///
+    /// # Errors
+    /// The number or the types of the arguments differ.
+    pub fn decode<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        decode(self.values())
+    }
+}
+
+fn decode<'a, T: Deserialize<'a>>(values: &'a [Value]) -> serde_json::Result<T> {
+    match T::deserialize(SeqDeserializer::new(values.iter())) {
+        // serde reads `()` from null, not from an empty sequence.
+        Err(error) if values.is_empty() => T::deserialize(Value::Null).map_err(|_| error),
+        decoded => decoded,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_and_the_types_of_the_arguments_must_match() {
+        let args = Args::new().json("a").json(1);
+        assert_eq!(args.decode::<(&str, u8)>().unwrap(), ("a", 1));
+        assert_eq!(args.decode::<Vec<Value>>().unwrap().len(), 2);
+        assert!(args.decode::<(String,)>().is_err());
+        assert!(args.decode::<(u8, u8)>().is_err());
+        assert!(Args::new().decode::<()>().is_ok());
+        assert!(Args::new().decode::<(u8,)>().is_err());
+    }
+}

@@ -1,0 +1,217 @@
+//! Tests subscriptions, handlers and the file store with literal packets.
+
+use std::convert::Infallible;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::{fs, future};
+
+use roomcast_client::{
+    Auth, FileStore, Gap, Handlers, OffsetStore, Subscription, SubscriptionError,
+};
+use serde_json::json;
+use tokio::sync::mpsc;
+
+use crate::fake::*;
+
+const CONNECT: &str = r#"40{"meta":true}"#;
+const JOIN: &str = r#"420["join","r"]"#;
+const JOINED: &str = r#"430[{"ok":true,"offset":"e.1.0"}]"#;
+const NOTICE: &str = r#"{"offset":null,"rooms":[],"origin":"server"}"#;
+
+/// Accepts a connection as a node that appends metadata.
+async fn accept(server: &FakeServer, connect: &str, pid: &str) -> Peer {
+    let reply = format!(r#"40{{"sid":"s","pid":"{pid}"}}"#);
+    let mut peer = server.accept_connect(connect, &reply).await;
+    peer.send(&format!(
+        r#"42["roomcast:session",{{"pid":"{pid}"}},{NOTICE},"e.0.0"]"#
+    ))
+    .await;
+    peer
+}
+
+fn resume(pid: &str, offset: &str) -> String {
+    format!("40{}", json!({"meta": true, "offset": offset, "pid": pid}))
+}
+
+fn logged(argument: &str, room: &str, position: &str, offset: &str) -> String {
+    let meta = json!({"offset": position, "rooms": [room], "origin": "client"});
+    format!(r#"42["e",{argument},{meta},"{offset}"]"#)
+}
+
+/// Reads the subscription in a task. An item is an event's argument, or a gap's `rooms_complete`.
+fn read(mut events: Subscription) -> mpsc::Receiver<Result<u32, bool>> {
+    let (items, received) = mpsc::channel(16);
+    tokio::spawn(async move {
+        while let Some(item) = events.recv().await {
+            let item = match item {
+                Err(SubscriptionError::Gap(Gap { rooms_complete, .. })) => Err(rooms_complete),
+                item => Ok(item.unwrap().decode::<(u32,)>().unwrap().0),
+            };
+            items.send(item).await.unwrap();
+        }
+    });
+    received
+}
+
+async fn expect(items: &mut mpsc::Receiver<Result<u32, bool>>, expected: &[Result<u32, bool>]) {
+    for item in expected {
+        assert_eq!(soon("an item", items.recv()).await, Some(*item));
+    }
+}
+
+#[tokio::test]
+async fn a_new_session_joins_after_the_last_event_of_its_rooms_and_reports_the_gap_first() {
+    let server = FakeServer::start().await;
+    let client = client_of(&server);
+    let mut items = read(client.subscribe("/").rooms(["r"]).open().await.unwrap().1);
+    let mut peer = accept(&server, CONNECT, "p").await;
+    peer.exchange(JOIN, JOINED).await;
+    peer.send(&logged("2", "r", "e.2.0", "e.2.0")).await;
+    peer.send(&logged("5", "private", "e.5.0", "e.5.0")).await;
+    expect(&mut items, &[Ok(2), Ok(5)]).await;
+
+    client.cut().await;
+    let mut peer = accept(&server, &resume("p", "e.5.0"), "q").await;
+    let complete = r#"431[{"ok":true,"offset":"e.2.0","complete":true}]"#;
+    peer.exchange(r#"421["join","r",{"after":"e.2.0"}]"#, complete)
+        .await;
+    peer.send(&logged("6", "r", "e.6.0", "e.9.0.6.0")).await;
+    expect(&mut items, &[Err(true), Ok(6)]).await;
+
+    // Without the `history` permission, the room is joined without a replay.
+    client.cut().await;
+    let mut peer = accept(&server, &resume("q", "e.9.0.6.0"), "x").await;
+    let forbidden = r#"432[{"ok":false,"error":{"code":"forbidden"}}]"#;
+    peer.exchange(r#"422["join","r",{"after":"e.6.0"}]"#, forbidden)
+        .await;
+    peer.exchange(r#"423["join","r"]"#, r#"433[{"ok":true,"offset":"e.b.0"}]"#)
+        .await;
+    expect(&mut items, &[Err(false)]).await;
+
+    peer.send(&format!(
+        r#"42["roomcast:gap",{{"rooms":["b"]}},{NOTICE},"e.c.0"]"#
+    ))
+    .await;
+    expect(&mut items, &[Err(false)]).await;
+}
+
+#[tokio::test]
+async fn a_replay_whose_verdict_never_arrived_counts_as_incomplete() {
+    let server = FakeServer::start().await;
+    let client = client_of(&server);
+    let builder = client.subscribe("/").rooms(["r"]).after("e.1.0");
+    let mut items = read(builder.open().await.unwrap().1);
+    let mut peer = accept(&server, CONNECT, "p").await;
+    peer.expect(r#"420["join","r",{"after":"e.1.0"}]"#).await;
+    client.cut().await;
+    let mut peer = accept(&server, r#"40{"meta":true,"pid":"p"}"#, "p").await;
+    peer.send(&logged("6", "r", "e.6.0", "e.9.0.6.0")).await;
+    expect(&mut items, &[Ok(6)]).await;
+    peer.expect(r#"421["join","r",{"after":"e.1.0"}]"#).await;
+    client.cut().await;
+    let mut peer = accept(&server, &resume("p", "e.9.0.6.0"), "q").await;
+    let join = json!(["join", "r", {"after": "e.6.0"}]);
+    assert_eq!(
+        peer.acknowledge(json!({"ok": true, "offset": "e.6.0", "complete": true}))
+            .await,
+        join
+    );
+    expect(&mut items, &[Err(false)]).await;
+}
+
+#[tokio::test]
+async fn a_restart_continues_with_the_event_whose_handler_failed() {
+    let (server, folder) = (FakeServer::start().await, tempfile::tempdir().unwrap());
+    let path = folder.path().join("position");
+    fs::write(folder.path().join("position.tmp"), "left by a crash").unwrap();
+    let open = |namespace| {
+        let builder = client_of(&server).subscribe(namespace).rooms(["r"]);
+        builder.store(FileStore::open(&path).unwrap()).open()
+    };
+    let (_, events) = open("/").await.unwrap();
+    let (mut numbers, mut others) = (Vec::new(), Vec::new());
+    let handlers = Handlers::new(|gap| async { Err(gap.into()) })
+        .on("e", |(number,): (u32,), _| {
+            numbers.push(number);
+            future::ready(if number < 4 {
+                Ok(())
+            } else {
+                Err("full".into())
+            })
+        })
+        .fallback(|message| {
+            others.extend(message.event.args);
+            future::ready(Ok(()))
+        });
+    let script = async {
+        let mut peer = accept(&server, CONNECT, "p").await;
+        peer.exchange(JOIN, JOINED).await;
+        for (argument, offset) in [
+            ("2", "e.2.0"),
+            ("true", "e.3.0"),
+            ("4", "e.4.0"),
+            ("5", "e.5.0"),
+        ] {
+            peer.send(&logged(argument, "r", offset, offset)).await;
+        }
+        peer
+    };
+    let (ended, _peer) = tokio::join!(handlers.run(events), script);
+    assert_eq!(ended.unwrap_err().to_string(), "a handler failed: full");
+    assert_eq!((numbers, others), (vec![2, 4], vec![json!(true)]));
+    assert_eq!(
+        fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+        0o600
+    );
+
+    let error = open("/other").await.unwrap_err().to_string();
+    assert!(error.contains("belongs to namespace /;"), "{error}");
+    let _restarted = open("/").await.unwrap();
+    accept(&server, &resume("p", "e.3.0"), "p").await;
+}
+
+#[tokio::test]
+async fn a_file_store_rejects_other_content_and_a_second_user() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("position");
+    let store = FileStore::open(&path).unwrap();
+    assert_eq!(store.load().await.unwrap(), None);
+    for content in ["", "{}", "null", r#"{"namespace":"/","ro"#] {
+        fs::write(&path, content).unwrap();
+        let error = store.load().await.unwrap_err().to_string();
+        assert!(
+            error.contains("position: not a valid checkpoint"),
+            "{error}"
+        );
+    }
+    for unusable in [
+        &path,
+        folder.path(),
+        &folder.path().join("missing/position"),
+    ] {
+        assert!(FileStore::open(unusable).is_err(), "{unusable:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_expiring_token_is_renewed_from_the_provider() {
+    let server = FakeServer::start().await;
+    let count = AtomicU32::new(0);
+    let auth = Auth::fresh_token(move || {
+        future::ready(Ok::<_, Infallible>(
+            count.fetch_add(1, Ordering::Relaxed).to_string(),
+        ))
+    });
+    let _open = client_of(&server)
+        .subscribe("/")
+        .auth(auth)
+        .open()
+        .await
+        .unwrap();
+    let mut peer = accept(&server, r#"40{"meta":true,"token":"0"}"#, "p").await;
+    peer.send(&format!(
+        r#"42["roomcast:token_expiring",{{"expires_in_ms":9}},{NOTICE},"e.0.0"]"#
+    ))
+    .await;
+    peer.expect(r#"42["token","1"]"#).await;
+}

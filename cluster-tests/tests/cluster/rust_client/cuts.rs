@@ -1,0 +1,168 @@
+//! Cuts the connections of a publisher and a receiver at random bytes. Every event must arrive once
+//! and in order. With Roomcast, the receiver also restarts from its store and loses its session.
+//!
+//! The seed chooses the faults, but not the timing. `SEED=7 SEEDS=100` searches further.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use roomcast_client::{
+    Args, Attachment, Client, Socket, SocketOptions, Subscription, SubscriptionError,
+};
+use roomcast_cluster_tests::cluster::ClusterSpec;
+
+use super::cutter::Cutter;
+use super::support::*;
+
+const EVENTS: usize = 80;
+/// Rounds mostly wait, so several run at a time.
+const CONCURRENT_ROUNDS: usize = 6;
+
+#[derive(Debug, Default)]
+struct Counts {
+    cuts: usize,
+    /// Publishes whose first acknowledgement was lost.
+    repeated_publishes: usize,
+    restarts: usize,
+    gaps: usize,
+    replayed_by_join: usize,
+}
+
+struct Round {
+    seed: u64,
+    is_roomcast: bool,
+    cutter: Cutter,
+    rooms: [String; 2],
+    store: MemoryStore,
+}
+
+type Receiver = (Client, Socket, Subscription);
+
+impl Round {
+    fn client(&self) -> Client {
+        client(self.cutter.addr, TRANSPORTS[(self.seed % 3) as usize])
+    }
+
+    async fn receiver(&self) -> Receiver {
+        let client = self.client();
+        let inbox_events_max = [3, 1024][(self.seed % 2) as usize];
+        let options = SocketOptions {
+            inbox_events_max,
+            ..SocketOptions::default()
+        };
+        let builder = client.subscribe("/").rooms(&self.rooms).options(options);
+        let (socket, events) = ready(builder.store(self.store.clone())).await;
+        (client, socket, events)
+    }
+
+    async fn run(&self, counts: &Mutex<Counts>) {
+        let mut receiver = self.receiver().await;
+        let (publisher, mut own) = ready(self.client().subscribe("/")).await;
+        // socket.io recovers a session only if the client has received an event.
+        for (socket, events) in [(&publisher, &mut own), (&receiver.1, &mut receiver.2)] {
+            say(socket, &socket.id().unwrap(), "first").await;
+            message(events).await;
+        }
+        self.cutter.faults.lock().is_cutting = true;
+        let (repeated, ()) = tokio::join!(self.publish(&publisher), self.receive(receiver, counts));
+        counts.lock().repeated_publishes += repeated;
+        counts.lock().cuts += self.cutter.faults.lock().count;
+    }
+
+    async fn publish(&self, socket: &Socket) -> usize {
+        let (pubsub, mut repeated) = (socket.pubsub(), 0);
+        for number in 0..EVENTS {
+            let args = match number % 5 {
+                0 => Args::new().json(number).binary(number.to_string()),
+                _ => Args::new().json(number).json(()),
+            };
+            let published = pubsub.publish_with_retry(&self.rooms[number % 2], "n", args);
+            repeated += usize::from(published.await.unwrap().is_duplicate);
+        }
+        repeated
+    }
+
+    async fn receive(
+        &self,
+        (mut client, mut socket, mut events): Receiver,
+        counts: &Mutex<Counts>,
+    ) {
+        let seed = self.seed;
+        let mut rng = StdRng::seed_from_u64(seed);
+        let (mut expected, mut ended_sessions) = (0, 0);
+        while expected < EVENTS {
+            let message = match soon(events.recv()).await.unwrap() {
+                Err(SubscriptionError::Gap(_)) if ended_sessions > 0 => {
+                    ended_sessions -= 1;
+                    counts.lock().gaps += 1;
+                    continue;
+                }
+                item => item.unwrap_or_else(|error| panic!("SEED={seed}: {error}")),
+            };
+            let (number, binary): (usize, Option<Attachment>) = message.decode().unwrap();
+            assert_eq!(number, expected, "SEED={seed}: {message:?} {events:?}");
+            let bytes = binary
+                .and_then(|binary| message.attachment(binary))
+                .cloned();
+            assert_eq!(bytes, (number % 5 == 0).then(|| number.to_string().into()));
+            counts.lock().replayed_by_join +=
+                usize::from(message.offset.as_ref().unwrap().split('.').count() == 5);
+            expected += 1;
+            match rng.random_range(0..25) {
+                // A slow application leaves events in the inbox.
+                0 | 1 => tokio::time::sleep(Duration::from_millis(100)).await,
+                2 if self.is_roomcast => {
+                    events.commit().await.unwrap();
+                    client.cut().await;
+                    client.suspend().await;
+                    (client, socket, events) = self.receiver().await;
+                    counts.lock().restarts += 1;
+                }
+                3 if self.is_roomcast => {
+                    socket.disconnect();
+                    socket.connect();
+                    ended_sessions += 1;
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+async fn search(upstreams: Vec<SocketAddr>, is_roomcast: bool) -> Counts {
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let (first, counts): (u64, _) = (number("SEED", 0), Mutex::default());
+    let run = async |seed| {
+        let round = Round {
+            seed,
+            is_roomcast,
+            cutter: Cutter::start(upstreams.clone(), seed).await,
+            rooms: [format!("a{seed}"), format!("b{seed}")],
+            store: MemoryStore::default(),
+        };
+        round.run(&counts).await;
+    };
+    let seeds = stream::iter(first..first + number("SEEDS", 6));
+    seeds.for_each_concurrent(CONCURRENT_ROUNDS, &run).await;
+    let counts = counts.into_inner();
+    println!("{counts:?}");
+    assert!(counts.cuts > 0 && counts.repeated_publishes > 0);
+    counts
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_arrive_exactly_once_through_cuts_restarts_and_lost_sessions() {
+    let cluster = nodes(ClusterSpec::new(3)).await;
+    let counts = search(cluster.clients(), true).await;
+    assert!(counts.restarts > 0 && counts.gaps > 0 && counts.replayed_by_join > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_of_npm_socket_io_arrive_exactly_once_through_cuts() {
+    let (_server, addr) = socket_io().await;
+    search(vec![addr], false).await;
+}

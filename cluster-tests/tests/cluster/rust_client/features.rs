@@ -1,0 +1,137 @@
+//! Tests metadata, joins with a starting point, durable subscribers and presence.
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use roomcast_client::{
+    ConnectError, DisconnectReason, ErrorCode, PresenceMember, SocketOptions, SubscriptionError,
+    Transports,
+};
+use roomcast_cluster_tests::cluster::ClusterSpec;
+use serde_json::{Value, json};
+
+use super::cutter::Cutter;
+use super::support::*;
+
+#[tokio::test]
+async fn a_new_session_replays_its_rooms_from_the_stored_position() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    let connect = || client(cluster.clients()[0], Transports::WebSocket);
+    let (ada, _) = ready(connect().subscribe("/").auth(json!({"identity": "ada"}))).await;
+    let start = say(&ada, "a", "zero").await;
+    let first = say(&ada, "a", "one").await;
+    say(&ada, "b", "two").await;
+
+    let (store, reader) = (MemoryStore::default(), connect());
+    let builder = reader.subscribe("/").rooms(["a", "b"]).after(&start);
+    let (_, mut events) = ready(builder.store(store.clone())).await;
+    let meta = message(&mut events).await.meta.unwrap();
+    assert_eq!(
+        (meta.offset, meta.rooms),
+        (Some(first), vec!["a".to_owned()])
+    );
+    assert_eq!(meta.sender.unwrap().identity.unwrap(), "ada");
+    events.commit().await.unwrap();
+    reader.close().await;
+
+    let (_, mut events) = ready(connect().subscribe("/").rooms(["b"]).store(store)).await;
+    let gap = gap(&mut events).await;
+    assert_eq!((&*gap.reason, gap.rooms_complete), ("rooms_changed", true));
+    assert_eq!(message(&mut events).await.args, ["two"]);
+
+    let (plain, mut inbox) = connect().socket("/", SocketOptions::default()).unwrap();
+    assert!(
+        plain
+            .pubsub()
+            .join_after(["b"], &start)
+            .await
+            .unwrap()
+            .complete
+    );
+    assert_eq!(soon(inbox.event()).await.unwrap().args, ["two"]);
+}
+
+#[tokio::test]
+async fn a_second_subscriber_ends_the_first_and_gets_its_unhandled_events() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    for transports in TRANSPORTS {
+        let subscriber = || {
+            let subscriber = Some(format!("{transports:?}"));
+            let options = SocketOptions {
+                subscriber,
+                ..SocketOptions::default()
+            };
+            ready(
+                client(cluster.clients()[0], transports)
+                    .subscribe("/")
+                    .rooms(["r"])
+                    .options(options),
+            )
+        };
+        let (socket, mut first) = subscriber().await;
+        say(&socket, "r", "handled").await;
+        message(&mut first).await;
+        first.commit().await.unwrap();
+        say(&socket, "r", "unhandled").await;
+        message(&mut first).await;
+
+        let (_, mut second) = subscriber().await;
+        assert_eq!(message(&mut second).await.args, ["unhandled"]);
+        let taken_over = ConnectError::Disconnected(DisconnectReason::TakenOver);
+        let ended = soon(first.recv()).await.unwrap();
+        assert!(
+            matches!(&ended, Err(SubscriptionError::Connect(error)) if *error == taken_over),
+            "{ended:?}"
+        );
+        assert!(first.recv().await.is_none());
+        assert_eq!(socket.connected().await, Err(taken_over));
+    }
+}
+
+#[tokio::test]
+async fn presence_follows_random_changes_through_cuts() {
+    let cluster = nodes(ClusterSpec::new(3)).await;
+    let cutter = Cutter::start(cluster.clients(), 1).await;
+    let connection = client(cutter.addr, Transports::Upgrade);
+    let (watcher, _events) = ready(connection.subscribe("/")).await;
+    let mut presence = watcher.pubsub().presence("r").await.unwrap();
+    assert_eq!(
+        watcher.pubsub().presence("r").await.unwrap_err().code,
+        ErrorCode::Invalid
+    );
+    cutter.faults.lock().is_cutting = true;
+
+    let mut model = Vec::new();
+    for addr in cluster.clients() {
+        let (socket, _) = ready(client(addr, Transports::WebSocket).subscribe("/")).await;
+        model.push((socket, false, Value::Null));
+    }
+    model.sort_by_key(|(socket, ..)| socket.id());
+    let mut rng = StdRng::seed_from_u64(1);
+    for step in 0..50 {
+        if rng.random_ratio(1, 4) {
+            connection.cut().await;
+        }
+        let (socket, is_member, status) = &mut model[rng.random_range(0..3)];
+        if rng.random() {
+            *status = json!((step % 3 > 0).then_some(step));
+            socket.pubsub().set_status(status.clone()).await.unwrap();
+        } else if std::mem::replace(is_member, !*is_member) {
+            socket.pubsub().leave("r").await.unwrap();
+        } else {
+            socket.pubsub().join("r").await.unwrap();
+        }
+        let members = model.iter().filter(|(_, is_member, _)| *is_member);
+        let expected = members.map(|(socket, _, status)| (socket.id().unwrap(), status.clone()));
+        let shown = |member: PresenceMember| (member.id, member.status);
+        while !presence
+            .members()
+            .into_iter()
+            .map(shown)
+            .eq(expected.clone())
+        {
+            soon(presence.changed()).await.unwrap();
+        }
+    }
+    watcher.disconnect();
+    while soon(presence.changed()).await.is_ok() {}
+}

@@ -1,0 +1,107 @@
+//! Prints events to standard output, and gaps and the connection state to standard error.
+
+use std::io::{self, ErrorKind, Write};
+use std::process::ExitCode;
+
+use roomcast_base::printable;
+use roomcast_client::{ConnectionState, Message, Subscription, SubscriptionError};
+use roomcast_proto::engineio::base64;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use crate::cli::Failure;
+use crate::cli::text::push;
+
+/// The exit code if events of the rooms may be missing from the output.
+const EXIT_GAP: u8 = 3;
+
+/// Prints one line for each event, until `stop` is cancelled or standard output is closed.
+pub(super) async fn print_events(
+    mut events: Subscription,
+    is_json: bool,
+    stop: &CancellationToken,
+) -> Result<ExitCode, Failure> {
+    let mut code = ExitCode::SUCCESS;
+    while let Some(Some(item)) = stop.run_until_cancelled(events.recv()).await {
+        let line = match item {
+            Ok(message) if is_json => json_line(&message),
+            Ok(message) => text_line(&message),
+            Err(SubscriptionError::Gap(gap)) => {
+                report(&format!("WARNING: {gap}"));
+                if !gap.rooms_complete {
+                    code = ExitCode::from(EXIT_GAP);
+                }
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let line = printable::line(&line) + "\n";
+        match spawn_blocking(move || io::stdout().write_all(line.as_bytes())).await? {
+            // The reader has exited, as `head` does. This event is not saved as printed.
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(code),
+            written => written?,
+        }
+    }
+    events.commit().await?;
+    Ok(code)
+}
+
+/// Formats `[rooms] <sender> name arguments`.
+fn text_line(message: &Message) -> String {
+    let mut line = String::new();
+    if let Some(meta) = &message.meta {
+        let sender = meta.sender.as_ref();
+        let sender = sender.map_or(&meta.origin, |sender| {
+            sender.identity.as_ref().unwrap_or(&sender.id)
+        });
+        push(
+            &mut line,
+            format_args!("[{}] <{sender}> ", meta.rooms.join(",")),
+        );
+    }
+    line.push_str(&message.name);
+    for value in &message.args {
+        push(&mut line, format_args!(" {value}"));
+    }
+    for bytes in &message.attachments {
+        push(&mut line, format_args!(" ({} bytes)", bytes.len()));
+    }
+    line
+}
+
+fn json_line(message: &Message) -> String {
+    let mut object = json!({ "event": message.name, "args": message.args, "meta": message.meta });
+    if !message.attachments.is_empty() {
+        object["attachments"] = message
+            .attachments
+            .iter()
+            .map(|bytes| base64::encode(bytes))
+            .collect();
+    }
+    object.to_string()
+}
+
+/// Reports connects and failed attempts. A final state becomes the command's error instead.
+pub(super) async fn report_states(mut watch: watch::Receiver<ConnectionState>) {
+    let mut last = ConnectionState::Connecting { error: None };
+    while let Ok(state) = watch
+        .wait_for(|state| *state != last)
+        .await
+        .map(|state| state.clone())
+    {
+        if matches!(
+            state,
+            ConnectionState::Connecting { .. } | ConnectionState::Connected(_)
+        ) {
+            report(&state.to_string());
+        }
+        last = state;
+    }
+}
+
+pub(super) fn report(text: &str) {
+    // A closed standard error must not stop the events.
+    writeln!(io::stderr(), "* {}", printable::line(text)).ok();
+}
