@@ -16,6 +16,8 @@ pub(crate) const BUGS: &[&str] = &[
     "resume-without-fence",
     "replay-starts-late",
     "replay-skips-dropped-events",
+    "join-replay-restarts",
+    "join-hides-gap",
     "delivery-after-leave",
     "cursor-ahead-of-client",
     "idempotency-key-ignored",

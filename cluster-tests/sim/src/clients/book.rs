@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::oracle::{EventId, Oracle, Outcome, Target};
 
+use super::phone::{PHONE_ROOMS, Stretch};
 use crate::world::fail;
 
 pub(crate) struct Book {
@@ -15,6 +16,8 @@ pub(crate) struct Book {
     /// False after `recover`, which may have lost acknowledged events.
     pub(crate) is_exact: bool,
     pub(crate) newest_acknowledged: u64,
+    /// What the namespace's phone has received.
+    pub(super) stretches: Vec<Stretch>,
     /// The epoch of the one log that may acknowledge and deliver.
     epoch: Option<u64>,
     /// All clients count as one publisher, so that the oracle checks real-time order across them.
@@ -34,6 +37,7 @@ impl Book {
             restored_through: None,
             is_exact: true,
             newest_acknowledged: 0,
+            stretches: Vec::new(),
             epoch: None,
             events: BTreeMap::new(),
             subscribers: Vec::new(),
@@ -92,6 +96,10 @@ impl Book {
         for subscriber in &self.subscribers {
             self.oracle.fresh(*subscriber, "");
         }
+        if let Some(last) = self.stretches.last_mut() {
+            last.through
+                .get_or_insert(*last.received.last().unwrap_or(&last.after));
+        }
         self.missing()
             .into_iter()
             .for_each(|missing| fail("P4", missing));
@@ -141,7 +149,29 @@ impl Book {
                 ),
             );
         }
-        (report.lost > 0).then(|| format!("in {}, events are missing\n{examples}", self.namespace))
+        let lost = (report.lost > 0)
+            .then_some(examples)
+            .or_else(|| self.missed_by_phone());
+        lost.map(|examples| format!("in {}, events are missing\n{examples}", self.namespace))
+    }
+
+    fn missed_by_phone(&self) -> Option<String> {
+        self.events.iter().find_map(|(id, (target, outcome))| {
+            let Outcome::Acked(at) = *outcome else {
+                return None;
+            };
+            let lacks = |it: &Stretch| {
+                it.after < at
+                    && it.through.is_none_or(|end| at <= end)
+                    && it.received.binary_search(&at).is_err()
+            };
+            let is_addressed = target
+                .rooms
+                .iter()
+                .any(|room| PHONE_ROOMS.contains(&&**room));
+            (is_addressed && self.stretches.iter().any(lacks))
+                .then(|| format!("the phone lacks {id:?} at {at}, and was not told"))
+        })
     }
 
     /// Checks a node's history. It must have every acknowledged event of each room after the given

@@ -11,10 +11,10 @@ use super::link::{Link, Transport};
 use super::session::Session;
 use super::{Order, Phase, Seat};
 use crate::run::Run;
-use crate::world::{clock, fail, fired, pick, random_ms};
+use crate::world::{clock, fail, fired, pick, random_ms, reached};
 
 /// The ping interval plus the ping timeout.
-const SILENCE_MAX: Duration = Duration::from_millis(11_500);
+pub(super) const SILENCE_MAX: Duration = Duration::from_millis(11_500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The longest time between two checks for orders.
 const ORDER_INTERVAL: Duration = Duration::from_millis(100);
@@ -150,6 +150,11 @@ impl Client {
                             self.seat.name.clone(),
                         ));
                     }
+                }
+                // A paused node may read an abandoned CONNECT late, like that of a second device.
+                Some(packet) if packet.data[0] == "roomcast:disconnect" => {
+                    reached("subscriber taken over by its own abandoned connection");
+                    return Err("the subscriber was taken over".to_owned());
                 }
                 Some(packet) if packet.kind == '2' => self.session.event(&packet),
                 Some(packet) if packet.kind == '3' => self.session.acknowledged(link, &packet),

@@ -3,11 +3,13 @@
 //! - `book`: the record of one namespace.
 //! - `client`: one client's connections.
 //! - `link`: the transports.
+//! - `phone`: a client that resumes by joining with `after`.
 //! - `session`: one client's requests, and the checks of what it receives.
 
 pub(crate) mod book;
 mod client;
 pub(crate) mod link;
+mod phone;
 mod session;
 
 use std::cell::{Cell, RefCell};
@@ -159,6 +161,9 @@ impl Clients {
 pub(crate) async fn run_all(run: &'static Run) {
     let clients = &run.clients;
     clients.start.notified().await;
+    for book in 0..clients.namespaces().len() {
+        tokio::task::spawn_local(phone::run(run, book));
+    }
     for number in 0..run.cluster.setup.clients {
         let name = format!("client {}", number + 1);
         let book = number % clients.books.borrow().len();

@@ -62,6 +62,10 @@ impl Setup {
     pub(crate) fn has_safe_resumes(&self) -> bool {
         self.feature_level >= 5
     }
+
+    pub(crate) fn has_join_replays(&self) -> bool {
+        self.feature_level >= roomcast::state::LEVEL_OF_JOIN_REPLAYS.into()
+    }
 }
 
 impl Default for Setup {
