@@ -24,7 +24,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::ack::Ack;
-use super::connect::{Connecting, connection_full};
+use super::connect::Connecting;
+use super::connect_errors::connection_full;
 use super::connect_queue::ConnectQueue;
 use super::cursor::AckAllowance;
 use super::gate::Gate;

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roomcast_base::clock::unix_time;
-use roomcast_base::denials::{self, DenialKind};
 use roomcast_base::edge::is_planted;
 use roomcast_base::metrics;
 use roomcast_core::ids::{Pid, SocketId};
@@ -20,16 +19,17 @@ use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
-use roomcast_proto::engineio::Messages;
 use roomcast_proto::peer::SenderRooms;
-use roomcast_proto::socketio::Parser;
 use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::admission::{data_claim, too_many_rooms};
 use super::catch_panic::catch_panic;
+use super::connect_errors::{
+    full, invalid_subscriber, subscriber_error, token_revoked, too_many_sessions,
+};
 use super::connect_payload::{ConnectPayload, PreviousSession, Subscriber};
 use super::connect_queue::ConnectQueue;
 use super::extensions::ConnectionState;
@@ -41,7 +41,6 @@ use super::slot::Slot;
 use super::socket::Socket;
 use super::token_renewal::enforce_expiry;
 use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, Opening};
-use crate::auth::tokens::VerifyError;
 use crate::auth::{Authenticator, SessionToken};
 
 /// The pause before a connect that found no leader is retried.
@@ -334,7 +333,7 @@ impl Connecting {
     }
 
     /// Whether the client gets offsets. The application's setting and the client's preference
-    /// decide. Otherwise a returning client gets what it had, and the library decides for a new one.
+    /// decide. Otherwise a returning client gets what it had, and a new one is detected.
     fn is_recoverable(&self, payload: &ConnectPayload, recovery: Recovery) -> bool {
         let client = self.session.client();
         let uses_offsets = payload.had_offsets.unwrap_or(client.uses_offsets());
@@ -714,97 +713,6 @@ fn check_admission_size(admission: &Admission) -> Result<(), Rejection> {
         return Err(Rejection::internal());
     }
     Ok(())
-}
-
-/// The connection has reached its limit of namespaces.
-pub(super) fn connection_full() -> Rejection {
-    let limit = limits::NAMESPACES_PER_SESSION_MAX;
-    Rejection {
-        message: format!("too many namespaces on one connection: at most {limit}"),
-        data: Some(json!({ "code": "connection_full", "namespaces_per_connection": limit })),
-    }
-}
-
-/// A cluster limit has been reached. The operator must raise it, or the client must use an existing
-/// name.
-fn full(what: &str, limit_name: &str, limit: u32, has_identity: bool) -> Rejection {
-    let share = if has_identity {
-        ", and each identity gets only a share"
-    } else {
-        ""
-    };
-    Rejection {
-        message: format!("too many {what}: {limit_name} is {limit}{share}"),
-        data: Some(json!({ "code": format!("{what}_full"), limit_name: limit })),
-    }
-}
-
-/// The identity must end another session first.
-fn too_many_sessions(limit: u32) -> Rejection {
-    Rejection {
-        message: format!("this identity already has {limit} sessions, which is the limit"),
-        data: Some(json!({ "code": "too_many_sessions", "sessions_per_identity_max": limit })),
-    }
-}
-
-/// The client needs a fresh token.
-fn token_revoked() -> Rejection {
-    Rejection {
-        message: "the token was revoked: sign in again; a revoked identity needs a later `iat`"
-            .to_owned(),
-        data: Some(json!({ "code": "token_revoked" })),
-    }
-}
-
-/// Returns the reason why a client cannot be a durable subscriber, if there is one.
-fn subscriber_error(recoverable: bool, is_guest: bool) -> Option<&'static str> {
-    match (recoverable, is_guest) {
-        (false, _) => Some("a durable subscriber needs recovery, which is off"),
-        // Any other guest could take the subscriber over by using the same name.
-        (true, true) => Some("a durable subscriber needs a token"),
-        (true, false) => None,
-    }
-}
-
-/// The client's code must change. The subscriber's pending events are kept.
-fn invalid_subscriber(message: String) -> Rejection {
-    Rejection {
-        message,
-        data: Some(json!({ "code": "invalid" })),
-    }
-}
-
-impl From<VerifyError> for Unadmitted {
-    fn from(error: VerifyError) -> Self {
-        match error {
-            VerifyError::Rejected { code, message } => Self::Rejected(Rejection {
-                message,
-                data: Some(json!({ "code": code })),
-            }),
-            VerifyError::Unavailable => Self::Later,
-        }
-    }
-}
-
-impl Rejection {
-    /// Records the rejection in the list of denials.
-    pub(super) fn note(&self, namespace: &str, identity: Option<String>) {
-        let code = self.data.as_ref().and_then(|data| data["code"].as_str());
-        let caller = denials::Caller {
-            namespace: Some(namespace.to_owned()),
-            identity,
-            ..denials::Caller::default()
-        };
-        let code = code.unwrap_or("rejected");
-        denials::record(DenialKind::Connect, caller, code, &self.message);
-    }
-
-    /// Encodes the rejection as a CONNECT_ERROR packet.
-    pub(super) fn messages(&self, parser: Parser, namespace: &str) -> Messages {
-        let data = self.data.as_ref().map(ToString::to_string);
-        let data = data.as_ref().map(String::as_bytes);
-        parser.connect_error(namespace, &self.message, data)
-    }
 }
 
 #[cfg(test)]

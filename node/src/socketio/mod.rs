@@ -29,6 +29,7 @@
 //! - `client`: reassembles a connection's packets and routes them to sockets.
 //! - `connect_payload`: parses the payload of a CONNECT packet.
 //! - `connect`: authenticates, admits and attaches a socket.
+//! - `connect_errors`: the rejections of a connect.
 //! - `admission`: the checks that a connect, a resume and a renewal share.
 //! - `connect_queue`: lets resuming clients go before new ones.
 //! - `slot`: passes one socket's events to its handler, in order.
@@ -68,6 +69,7 @@ mod admission;
 mod catch_panic;
 mod client;
 mod connect;
+mod connect_errors;
 mod connect_payload;
 mod connect_queue;
 mod cursor;

@@ -59,6 +59,9 @@ pub enum OperationError {
 /// The result of an operation: its offset, and whether its idempotency key was already used.
 pub(crate) type OperationResult = Result<(Offset, bool), OperationError>;
 
+/// Like [`OperationResult`], with the error that a client or a backend gets.
+type ReportedResult = Result<(Offset, bool), Refusal>;
+
 /// A write to the replicated log, such as an emit or a join, that has not been submitted yet.
 ///
 /// Await it to submit it and get its offset, or call [`Operation::forget`] to submit it without
@@ -114,7 +117,7 @@ impl Operation {
         self,
         ack: Option<Ack>,
         timing: AckTiming,
-        render: impl FnOnce(Result<(Offset, bool), Refusal>, Option<Joined>) -> String + Send + 'static,
+        render: impl FnOnce(ReportedResult, Option<Joined>) -> String + Send + 'static,
     ) {
         let (group, context) = (Arc::clone(&self.group), event_context::current());
         self.issue(move |result, joined| {
@@ -163,7 +166,7 @@ impl Operation {
     pub(crate) fn start_or_reject(
         self,
         if_gone: Code,
-    ) -> impl Future<Output = (Result<(Offset, bool), Refusal>, Option<Joined>)> + use<> {
+    ) -> impl Future<Output = (ReportedResult, Option<Joined>)> + use<> {
         let group = Arc::clone(&self.group);
         let convert = move |error| match error {
             OperationError::Gone => Refusal::new(if_gone, error.to_string()),

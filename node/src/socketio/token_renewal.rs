@@ -83,7 +83,7 @@ pub(super) async fn enforce_expiry(
 }
 
 impl Socket {
-    /// Asks for a fresh token, unless the client's library reconnects and resumes by itself.
+    /// Asks for a fresh token, unless the client's library resumes automatically.
     fn warn_of_expiry(&self, left: Duration) {
         let local = &self.local;
         if local.meta.is_some() || !(local.recoverable && local.session.client().uses_offsets()) {

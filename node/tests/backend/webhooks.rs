@@ -401,7 +401,10 @@ async fn a_client_says_how_far_it_is_and_the_application_need_not_know() {
 #[tokio::test]
 async fn a_join_with_a_starting_point_replays_the_room() {
     let stage = Stage::set().await;
-    let operations = json!([{ "emit": { "event": "start" } }, { "emit": { "rooms": ["a"], "event": "missed" } }]);
+    let operations = json!([
+        { "emit": { "event": "start" } },
+        { "emit": { "rooms": ["a"], "event": "missed" } },
+    ]);
     stage
         .application
         .answers("connected", json!({ "operations": operations }));

@@ -1,5 +1,5 @@
 //! Who gets a `pid` and offsets: a matter of the namespace and of the client.
-//! (docs/guides/clients.md, "Offsets".)
+//! (docs/reference/client-detection.md, "Offsets".)
 
 use std::time::Duration;
 

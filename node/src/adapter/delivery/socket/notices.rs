@@ -97,7 +97,9 @@ impl LocalSocket {
     pub(crate) fn notice(&self, name: &str, value: &Value, stamp: ResumeOffset) -> Arc<Frames> {
         let data = match self.meta {
             Some(_) => {
-                json!([name, value, { "offset": null, "rooms": [], "origin": "server", "resume": stamp.to_string() }])
+                json!([name, value, {
+                    "offset": null, "rooms": [], "origin": "server", "resume": stamp.to_string(),
+                }])
             }
             None => json!([name, value]),
         };
