@@ -126,14 +126,16 @@ impl FromStr for ResumeOffset {
         let Some((end, _)) = text.match_indices('.').nth(2) else {
             return text.parse::<Offset>().map(Self::from);
         };
-        let replayed = text[end + 1..].split_once('.').and_then(|(index, op)| {
+        let (join, event) = text.split_at(end);
+        let event = event.strip_prefix('.').and_then(|it| it.split_once('.'));
+        let replayed = event.and_then(|(index, op)| {
             Some((
                 Base36::parse(index)?.0,
                 Base36::parse(op)?.0.try_into().ok()?,
             ))
         });
         Ok(Self {
-            offset: text[..end].parse()?,
+            offset: join.parse()?,
             replayed: Some(replayed.ok_or(DecodeError::Offset)?),
         })
     }

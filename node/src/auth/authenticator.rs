@@ -90,8 +90,8 @@ impl Authenticator {
             None if (self.takes_guests)(namespace) => Ok(None),
             None => Err(VerifyError::Rejected {
                 code: "token_missing",
-                message: "a token is needed: io(url, { auth: cb => getToken().then(token => cb({ \
-                          token })) })"
+                message: "a token is needed in auth.token; in JavaScript: \
+                          io(url, { auth: cb => getToken().then(token => cb({ token })) })"
                     .to_owned(),
             }),
         }

@@ -209,16 +209,11 @@ impl Connecting {
             Ok(subscriber) => subscriber,
             Err(message) => return self.reject_unadmitted(&invalid_subscriber(message), None),
         };
-        let request = ConnectRequest {
-            namespace: &self.namespace,
-            auth: &payload.auth,
-            handshake: &self.handshake,
-        };
         let new_id = self.adapter.entropy().socket_id();
         let seen_index = payload.previous.is_some().then(|| self.applied_index());
         let seen_session = self.previous_session(&payload);
         let id = seen_session.map_or(new_id, |(id, _)| id);
-        let (token, mut decision) = match self.admit(&request, id).await {
+        let (token, mut decision) = match self.admit(&payload.auth, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
                 return self.reject_unadmitted(&rejection, self.unverified_subject(&payload.auth));
@@ -229,7 +224,8 @@ impl Connecting {
                 return self.session.close(CloseReason::Overloaded);
             }
         };
-        let recoverable = self.is_recoverable(&payload, decision.admission.recovery);
+        let recovery = decision.admission.recovery;
+        let recoverable = self.is_recoverable(&payload, recovery);
         let is_guest = self.authenticator.is_some() && token.is_none();
         let problem = subscriber_error(recoverable, is_guest).filter(|_| subscriber.is_some());
         let checked = match problem {
@@ -240,9 +236,7 @@ impl Connecting {
             return self.reject_unadmitted(&rejection, decision.admission.identity);
         }
         let served_by = decision.served_by.take();
-        let is_offered = payload
-            .preference
-            .is_granted(decision.admission.recovery, true);
+        let is_offered = payload.preference.is_granted(recovery, true);
         let params = ConnectParams {
             resumable: recoverable || is_offered && payload.meta,
             has_marker: !recoverable && is_offered && self.is_browser(),
@@ -352,9 +346,14 @@ impl Connecting {
     /// the handler rejects the client.
     async fn admit(
         &self,
-        request: &ConnectRequest<'_>,
+        auth: &Value,
         id: SocketId,
     ) -> Result<(Option<SessionToken>, Decision), Unadmitted> {
+        let request = &ConnectRequest {
+            namespace: &self.namespace,
+            auth,
+            handshake: &self.handshake,
+        };
         let mut session_token = None;
         if let Some(authenticator) = &self.authenticator {
             let token = authenticator.authenticate(

@@ -176,6 +176,23 @@ struct Reader {
 }
 
 impl Reader {
+    async fn connect(node: &Node, seed: u64) -> (Self, Value) {
+        let modes: [(_, &[&str]); 2] =
+            [(None, &["/3"]), (Some(PLAIN), &["/2/resume", "/2/offset"])];
+        let (pid, fields) = modes[seed as usize % 2];
+        let auth = json!({ "meta": true, "seed": seed, "pid": pid });
+        let (wire, _) = connect(node, auth.clone()).await;
+        let mut reader = Self {
+            wire,
+            auth,
+            fields,
+            expected: VecDeque::new(),
+        };
+        let session = reader.next().await[1].clone();
+        reader.auth["pid"] = session["pid"].clone();
+        (reader, session)
+    }
+
     async fn next(&mut self) -> Value {
         let event = next_json(&mut self.wire).await;
         if let Some(offset) = self
@@ -207,18 +224,7 @@ async fn search(node: &Node, seed: u64) {
         &mut StdRng::seed_from_u64(seed),
         Io::new(Arc::clone(&node.adapter), "/".into()),
     );
-    let modes: [(_, &[&str]); 2] = [(None, &["/3"]), (Some(PLAIN), &["/2/resume", "/2/offset"])];
-    let (pid, fields) = modes[seed as usize % 2];
-    let auth = json!({ "meta": true, "seed": seed, "pid": pid });
-    let (wire, _) = connect(node, auth.clone()).await;
-    let mut reader = Reader {
-        wire,
-        auth,
-        fields,
-        expected: VecDeque::new(),
-    };
-    let session = reader.next().await[1].clone();
-    reader.auth["pid"] = session["pid"].clone();
+    let (mut reader, session) = Reader::connect(node, seed).await;
     let socket = || io.to(session["id"].as_str().unwrap());
     let (mut log, mut member, mut sent) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for step in 0..60 {

@@ -162,6 +162,7 @@ impl World {
         let except: Vec<String> = act.except.iter().map(name).collect();
         let shared = rooms.iter().filter(|room| **room != own_room || act.odd);
         let shared: Vec<String> = shared.cloned().collect();
+        let namespace = picked.map_or("/".to_owned(), |(_, session)| session.namespace);
         let kind = match act.kind {
             0..=1 => self.connect(act),
             2..=4 => self.resume(act),
@@ -194,10 +195,7 @@ impl World {
             27 if act.number < 250 => revoke(act),
             28 if act.number < 400 => lift(act),
             28 => self.delete(act),
-            24..=26 => {
-                let namespace = picked.map_or("/".to_owned(), |(_, session)| session.namespace);
-                sockets(act, namespace, (rooms, except), shared)
-            }
+            24..=26 => sockets(act, namespace, (rooms, except), shared),
             14 => {
                 let epoch = self.some_epoch(act) + u64::from(act.number.is_multiple_of(50));
                 let offset = Some(self.offset(epoch, act.number));
@@ -207,10 +205,7 @@ impl World {
                     replayed: None,
                 })
             }
-            _ => {
-                let namespace = picked.map_or("/".to_owned(), |(_, session)| session.namespace);
-                publish(act, socket, namespace, (rooms, except))
-            }
+            _ => publish(act, socket, namespace, (rooms, except)),
         };
         command::Op { kind: Some(kind) }
     }
