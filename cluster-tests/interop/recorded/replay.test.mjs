@@ -92,11 +92,11 @@ const recipes = {
     const { id, pid } = await expectSession(first, { recovered: false, reason: "new" });
     await first.send(JOIN);
     await first.acknowledgement();
-    const { offset } = await expectWithMeta(first, "one", await publish("one"));
+    const meta = await expectWithMeta(first, "one", await publish("one"));
     first.cut();
     const two = await publish("two");
 
-    const second = await reconnect({ pid, offset });
+    const second = await reconnect({ pid, offset: meta.resume ?? meta.offset });
     await expectSession(second, { id, pid, recovered: true, reason: null });
     await expectWithMeta(second, "two", two);
     await expectWithMeta(second, "three", await publish("three"));
