@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::{Connected, ResumeToken};
 use crate::pubsub::Joined;
-use crate::resume::log_position;
+use crate::resume::{is_before, log_position};
 use crate::subscription::Gap;
 use crate::typed::Meta;
 
@@ -150,6 +150,10 @@ impl Checkpoint {
             // The event is not logged, and the position in its metadata may be an old one.
             return;
         }
+        if meta.is_none() && self.is_joined() {
+            // The position in the rooms is unknown now, and an old one would repeat events.
+            self.after = None;
+        }
         // Events for other targets can precede a replay although their offsets are later.
         if let Some(Meta {
             offset: Some(position),
@@ -157,6 +161,8 @@ impl Checkpoint {
             ..
         }) = meta
             && rooms.iter().any(|room| self.rooms.contains(room))
+            // A backend's join can replay older events of the same rooms.
+            && !(self.is_joined() && self.after.as_ref().is_some_and(|at| is_before(position, at)))
         {
             match self.stage {
                 Stage::Joined => self.after = Some(position.clone()),
@@ -174,5 +180,28 @@ impl fmt::Debug for Checkpoint {
             .field("offset", &self.offset)
             .field("after", &self.after)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_starting_point_never_lies_before_a_handled_event() {
+        let mut checkpoint = Checkpoint {
+            rooms: ["a".into()].into(),
+            stage: Stage::Joined,
+            ..Checkpoint::default()
+        };
+        for (trailing, offset) in [("z.5.0", "z.5.0"), ("z.6.0.2.0", "z.2.0")] {
+            let meta = json!({ "offset": offset, "rooms": ["a"], "origin": "server" });
+            checkpoint.on_event(Some(trailing), Some(&serde_json::from_value(meta).unwrap()));
+            assert_eq!(checkpoint.after.as_deref(), Some("z.5.0"));
+        }
+        checkpoint.on_event(Some("z.7.0"), None);
+        assert_eq!(checkpoint.after, None);
     }
 }

@@ -31,7 +31,7 @@ impl Deref for Message {
 /// The subscription could not continue exactly where it had stopped.
 ///
 /// The socket is in the subscription's rooms again. Other rooms and the status ended with the old
-/// session.
+/// session. Only a durable subscriber keeps them after `rooms_changed`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("the resume failed ({reason}); {}", self.consequence())]
 #[non_exhaustive]

@@ -321,6 +321,7 @@ impl<S> Reader<'_, S> {
         *has_received_packet = true;
         let bytes = match &packet {
             Packet::Message(bytes) | Packet::Binary(bytes) => bytes.len(),
+            Packet::Ping(bytes) | Packet::Pong(bytes) | Packet::Open(bytes) => bytes.len(),
             _ => 0,
         };
         match packet {

@@ -25,6 +25,8 @@ const FLUSH_MARKER: [u8; 4] = [0, 0, 0xff, 0xff];
 const STREAM_END: [u8; 9] = [0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff];
 /// The least by which the buffer of an inflated message grows.
 const GROWTH_BYTES_MIN: usize = 1024;
+/// How far a compressed message may exceed twice its content. Rate limits count only the content.
+const OVERHEAD_BYTES_MAX: usize = 256;
 const MALFORMED: TransportError = TransportError::Protocol("compressed message is malformed");
 
 thread_local! {
@@ -160,5 +162,20 @@ pub(crate) fn inflate(message: &[u8], bytes_max: usize) -> Result<Bytes, Transpo
             }
         }
     })?;
+    if message.len() > 2 * output.len() + OVERHEAD_BYTES_MAX {
+        return Err(TransportError::Protocol("compressed message is padded"));
+    }
     Ok(output.into_boxed_slice().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_blocks_cannot_pad_a_message() {
+        let (empty, noop) = ([0, 0, 0, 0xff, 0xff], [0, 1, 0, 0xfe, 0xff, b'6', 0]);
+        let padded = |blocks| inflate(&[&empty.repeat(blocks), &noop[..]].concat(), 1 << 20).ok();
+        assert_eq!((padded(3), padded(100)), (Some("6".into()), None));
+    }
 }
