@@ -25,7 +25,7 @@ POLICY = """
 ["/test-*"]
 "room*" = "join publish history sender"
 "live" = "join"
-"team:{teams}" = "join history"
+"team:{teams}" = "join publish history"
 """
 
 

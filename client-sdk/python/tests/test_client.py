@@ -229,6 +229,53 @@ async def test_a_publish_whose_acknowledgement_is_lost_creates_one_event(
         await client.expect(1, 2)
 
 
+@pytest.mark.parametrize("code", ["forbidden", "token_invalid"])
+async def test_a_rejected_retry_leaves_the_outcome_unknown(
+    cluster: Cluster, namespace: str, proxy: Proxy, code: str
+) -> None:
+    tokens = [cluster.token(teams=["red"])]
+    async with Listener(cluster, namespace, urls=proxy.url, token=lambda: tokens[-1]) as client:
+        tokens.append(cluster.token() if code == "forbidden" else "nonsense")
+        proxy.cut_at = b'"ok":true'
+        with pytest.raises(PublishError, match=f"^unknown_outcome.*{code}"):
+            await client.publish("team:red", "n")
+        if code == "token_invalid":
+            with pytest.raises(Disconnected, match=code):
+                await client.wait()
+
+
+@pytest.mark.parametrize("replays", [False, True])
+async def test_a_backend_can_backfill_a_joined_room(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, replays: bool
+) -> None:
+    first, old = [await publisher.publish("room", "n", value) for value in ("first", "old")]
+    async with Listener(cluster, namespace) as client:
+        await client.join("room", after=old.offset if replays else None)
+        await publisher.publish("room", "n", 1)
+        await cluster.post(
+            "/v1/sockets-join", namespace=namespace, rooms=["room"], join=["room"], after=first.offset
+        )
+        await publisher.publish("room", "n", 2)
+        await client.expect(1, "old", 2)
+    assert client.gaps == []
+
+
+async def test_a_room_continues_in_another_log_after_one_gap(
+    cluster: Cluster, forgetful: Cluster, namespace: str, publisher: AsyncPublisher, proxy: Proxy
+) -> None:
+    async with forgetful.publisher(namespace) as other:
+        foreign = await other.publish("room", "n", 0)
+    async with Listener(cluster, namespace, urls=proxy.url) as client:
+        await client.join("room", after=foreign.offset)
+        with proxy.offline():
+            await cluster.end_sessions(namespace)
+            await publisher.publish("room", "n", 1)
+        await until(lambda: Gap("unknown") in client.gaps)
+        await client.publish("room", "n", 2)
+        await client.expect(1, 2)
+    assert client.room_gaps == [Gap("incomplete", ("room",))]
+
+
 async def test_rejections_have_their_codes(cluster: Cluster, namespace: str) -> None:
     with pytest.raises(Disconnected, match="token_invalid"):
         await Listener(cluster, namespace, token="nonsense").__aenter__()

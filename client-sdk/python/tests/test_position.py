@@ -45,7 +45,7 @@ class Model:
     def join_pending(self) -> None:
         names = sorted(self.position.pending)
         if after := self.position.after(names):
-            self.position = self.position.with_request(names)
+            self.position = self.position.with_request(names, after)
             self.members.update(names)
             self.wire.append(names)
             for number in range(int(after.split(".")[1]) + 1, len(self.log)):
@@ -97,3 +97,15 @@ def test_rooms_with_different_starting_points_deliver_each_event_once_or_report_
             assert bool(due - model.incomplete) <= model.handled.count(number) <= bool(due), f"seed {seed}"
         gaps += bool(model.incomplete)
     assert gaps < RUNS / 10
+
+
+def test_a_backfill_does_not_move_a_room_back() -> None:
+    position = Position().with_rooms(["a"], None).with_join(["a"], offset(5))
+    position = position.with_event(offset(7), None, ["a"]).with_event(offset(2), "r", ["a"])
+    assert position.can_replay(offset(1))
+    assert position.with_session("pid").after(["a"]) == offset(7)
+
+
+def test_a_backends_offset_in_a_new_epoch_does_not_hide_the_replay() -> None:
+    position = Position().with_rooms(["a"], "d.1.0").with_request(["a"], "d.1.0")
+    assert position.with_epoch(["a"], offset(9)).with_join(["a"], None).wants(offset(5), ["a"])

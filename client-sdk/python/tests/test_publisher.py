@@ -41,6 +41,24 @@ async def test_a_lost_response_creates_no_second_event(cluster: Cluster, namespa
             assert (await asyncio.to_thread(blocking.publish, "room", "n", 3)).duplicate
 
 
+async def test_a_rejected_retry_leaves_the_outcome_unknown(cluster: Cluster, namespace: str) -> None:
+    tokens: list[str] = []
+    async with (
+        Proxy(cluster.api_ports) as proxy,
+        AsyncPublisher(
+            proxy.address,
+            namespace=namespace,
+            token=lambda: tokens[0] if tokens and not proxy.cut_at else cluster.api_token,
+        ) as publisher,
+    ):
+        proxy.cut_at = (await publisher.publish("room", "n", 1)).offset.split(".")[0].encode()
+        tokens.append("outdated")
+        with pytest.raises(PublishError, match=r"^unknown_outcome.*unauthenticated") as failure:
+            await publisher.publish("room", "n", 2)
+        tokens.clear()
+        assert (await publisher.publish("room", "n", 2, key=failure.value.key)).duplicate
+
+
 def test_forked_workers_and_their_threads_share_a_publisher(cluster: Cluster, namespace: str) -> None:
     command = [sys.executable, "-c", PREFORK, namespace, cluster.api_token, *cluster.apis]
     assert subprocess.check_output(command, text=True, timeout=DEADLINE_S) == "20 40\n"

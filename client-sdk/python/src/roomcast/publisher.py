@@ -56,12 +56,10 @@ class _Attempts:
         code = metadata.get("roomcast-code") or _CODES.get(error.code(), "unknown_outcome")
         self._may_be_applied |= code in _retry.OUTCOME_UNKNOWN
         delay = next(self._delays)
-        if code in _retry.TEMPORARY:
-            if time.monotonic() + delay < self._deadline:
-                return delay
-            if self._may_be_applied:
-                code = "unknown_outcome"
-        raise PublishError(code, f"{node}: {error.details()}", self._key) from None
+        if code in _retry.TEMPORARY and time.monotonic() + delay < self._deadline:
+            return delay
+        message = f"{node}: {error.details()}"
+        raise _retry.publish_error(code, message, self._key, may_be_applied=self._may_be_applied) from None
 
 
 class _Base(Generic[_Channel]):

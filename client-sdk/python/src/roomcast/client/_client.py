@@ -157,20 +157,28 @@ class Client:
         excluded = _checks.names("exclude", exclude, may_be_empty=True)
         target = {"rooms": _checks.names("rooms", rooms), "except": excluded, "key": key}
         sessions: set[str | None] = set()
+        may_be_applied = False
 
         async def attempt(connection: Connection) -> Any:
+            nonlocal may_be_applied
             sessions.add(self._session.id)
             # Without an identity, a key is valid only in its session.
             if len(sessions) > 1 and not self._session.has_identity:
                 return None
-            return await connection.request("publish", target, event, *args)
+            try:
+                return await connection.request("publish", target, event, *args)
+            except RoomcastError as error:
+                may_be_applied |= error.code in _retry.OUTCOME_UNKNOWN
+                raise
 
         try:
             ack = await self._retry(attempt)
-        except Disconnected:
-            raise
         except RoomcastError as error:
-            raise PublishError(error.code, error.message, key) from None
+            if isinstance(error, Disconnected) and not may_be_applied:
+                raise
+            raise _retry.publish_error(
+                error.code, error.message, key, may_be_applied=may_be_applied
+            ) from None
         if ack is None:
             raise PublishError("unknown_outcome", "the session was lost, and the key with it", key)
         return Published(ack["offset"], ack.get("duplicate", False))

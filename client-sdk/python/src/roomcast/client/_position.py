@@ -40,6 +40,8 @@ class Room(NamedTuple):
     through: str
     after: str | None = None
     """The offset of a join that is not acknowledged yet. A retry must repeat it to learn of a gap."""
+    replay_from: str | None = None
+    """The `after` of the client's own join in this session. A shared join can begin before `start`."""
 
 
 @dataclass(frozen=True)
@@ -78,8 +80,13 @@ class Position:
         return all(_follows(offset, room.through) for room in rooms if _follows(offset, room.start))
 
     def _precedes_start(self, offset: str, names: Sequence[str]) -> bool:
-        starts = [room.start for name in names if (room := self.rooms.get(name))]
-        return bool(starts) and not any(_follows(offset, start) for start in starts)
+        """Whether the client's own join has replayed the event only because another room starts earlier.
+
+        That join replays all events after `replay_from`, so a backend's join can only add earlier ones.
+        """
+        rooms = [room for name in names if (room := self.rooms.get(name))]
+        is_own = any(room.replay_from and _follows(offset, room.replay_from) for room in rooms)
+        return is_own and not any(_follows(offset, room.start) for room in rooms)
 
     def can_replay(self, after: str) -> bool:
         """A skipped event may also belong to a further room, but a session is sent each event only once."""
@@ -107,7 +114,8 @@ class Position:
         """Starts a new session, in which all rooms are pending."""
         rooms = {name: self._room(name) for name in self.rooms}
         rooms = {
-            name: room and room._replace(after=room.after or room.through) for name, room in rooms.items()
+            name: room and room._replace(after=room.after or room.through, replay_from=None)
+            for name, room in rooms.items()
         }
         return type(self)(pid=pid, rooms=rooms, pending=frozenset(rooms), early=self.early)
 
@@ -116,15 +124,25 @@ class Position:
         added = dict.fromkeys(names, Room(after, after, after) if after else None)
         return replace(self, rooms={**self.rooms, **added}, pending=self.pending.union(names))
 
-    def with_request(self, names: Sequence[str]) -> Self:
-        return replace(self, requested=self.requested | self.pending.intersection(names))
+    def with_request(self, names: Sequence[str], after: str | None) -> Self:
+        pending = self.pending.intersection(names)
+        rooms = {name: room._replace(replay_from=after) for name in pending if (room := self.rooms[name])}
+        return replace(self, rooms={**self.rooms, **rooms}, requested=self.requested | pending)
+
+    def with_epoch(self, names: Sequence[str], offset: str) -> Self:
+        """Restarts the pending rooms of other epochs at `offset`, because the log may lack their offsets."""
+        rooms = dict(self.rooms)
+        for name in self.pending.intersection(names):
+            if (room := rooms[name]) and _order(room.through)[0] != _order(offset)[0]:
+                rooms[name] = Room(offset, offset)
+        return replace(self, rooms=rooms)
 
     def with_join(self, names: Sequence[str], offset: str | None) -> Self:
         """Records the acknowledgement of a join. `offset` is where a join without a replay starts."""
         rooms = {name: self._room(name) for name in self.rooms}
         for name in self.pending.intersection(names):
             if room := rooms[name]:
-                rooms[name] = Room(room.start, _later(room.through, offset))
+                rooms[name] = room._replace(through=_later(room.through, offset), after=None)
             elif offset:
                 rooms[name] = Room(offset, offset)
         return replace(self._settled(names), rooms=rooms, latest=None)

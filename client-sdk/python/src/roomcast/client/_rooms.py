@@ -107,7 +107,7 @@ class Rooms:
     ) -> None:
         options = {name: value for name, value in (("token", token), ("after", after)) if value}
         args = [names[0] if len(names) == 1 else names, *([options] if options else [])]
-        self._inbox.advance(self._inbox.received.with_request(names))
+        self._inbox.advance(self._inbox.received.with_request(names, after))
         await connection.request("join", *args, on_ack=partial(self._joined, names, after))
 
     def _joined(self, names: list[str], after: str | None, ack: Any) -> None:
@@ -120,7 +120,9 @@ class Rooms:
             complete = fields.get("complete") is True and position.can_replay(after)
         else:
             complete = all(name in self._adding for name in position.pending.intersection(names))
+        offset = fields["offset"] if is_offset(fields.get("offset")) else None
+        if offset and not complete:
+            position = position.with_epoch(names, offset)
         # A backend may report the offset of the join itself, which is later than the replay.
-        offset = None if after else fields.get("offset")
-        position = position.with_join(names, offset if is_offset(offset) else None)
+        position = position.with_join(names, None if after else offset)
         self._inbox.advance(position, None if complete else Gap("incomplete", tuple(names)))
