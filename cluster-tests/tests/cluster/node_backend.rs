@@ -136,6 +136,11 @@ async fn an_application_works_as_on_one_server() {
 }
 
 #[tokio::test]
+async fn a_join_with_a_starting_point_replays_broadcasts() {
+    pass("join_after.test.mjs").await;
+}
+
+#[tokio::test]
 async fn processes_are_deployed_anew_and_killed_and_nothing_is_lost() {
     pass("restarts.test.mjs").await;
 }

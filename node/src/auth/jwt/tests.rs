@@ -164,7 +164,7 @@ fn a_refusal_says_what_is_wrong_and_nothing_of_the_token() {
     for (more, words) in [
         (
             json!({ "exp": NOW_S - 30 }),
-            "token_expired: the token expired 30 s ago: pass `auth` as",
+            "token_expired: the token expired 30 s ago: every connect must",
         ),
         (
             json!({ "exp": null }),
