@@ -143,7 +143,9 @@ async fn stock(cluster: &Cluster, node: usize) -> (Arc<StockDriver>, Client, Arc
     let heard = Arc::<Mutex<Vec<u64>>>::default();
     let numbers = Arc::clone(&heard);
     let tap = move |signal: &Signal| {
-        if let Signal::Event(event) = signal {
+        if let Signal::Event(event) = signal
+            && event.name != "roomcast:session"
+        {
             numbers.lock().push(event.args[0].as_u64().unwrap());
         }
     };

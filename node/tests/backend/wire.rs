@@ -53,6 +53,12 @@ impl Wire {
     }
 
     pub(crate) async fn text(&mut self) -> String {
+        let text = self.next().await.expect("the connection ended");
+        if text != "2" {
+            return text;
+        }
+        // On a busy machine, a test can outlast the ping interval.
+        self.send("3").await;
         self.next().await.expect("the connection ended")
     }
 

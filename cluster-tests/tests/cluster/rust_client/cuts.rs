@@ -134,7 +134,11 @@ impl Round {
 }
 
 async fn search(upstreams: Vec<SocketAddr>, is_roomcast: bool) -> Counts {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let number = |name, default| {
+        // The Makefile exports these variables even if they are empty.
+        let text = std::env::var(name).ok().filter(|text| !text.is_empty());
+        text.map_or(default, |text| text.parse().unwrap())
+    };
     let (first, counts): (u64, _) = (number("SEED", 0), Mutex::default());
     let run = async |seed| {
         let round = Round {
