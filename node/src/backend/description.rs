@@ -88,7 +88,7 @@ impl Registered {
     }
 
     /// Returns the first of `rooms` that is reserved for the backend.
-    pub(super) fn reserved<'a>(&self, rooms: &'a [String]) -> Option<&'a String> {
+    fn reserved<'a>(&self, rooms: &'a [String]) -> Option<&'a String> {
         let is_reserved = |room: &&String| self.reserved.iter().any(|of| room.starts_with(of));
         rooms.iter().find(is_reserved)
     }

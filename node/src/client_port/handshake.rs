@@ -338,36 +338,16 @@ async fn serve(
     };
     match take_stream::<TcpStream>(upgraded) {
         Ok((stream, received)) => {
-            let (read, write) = stream.into_split();
-            let connection = WebSocketConnection {
-                read,
-                write,
-                received,
-            };
-            run(
-                &shared,
-                Negotiated {
-                    connection,
-                    deflate,
-                },
-                purpose,
-            );
+            run(&shared, stream.into_split(), received, deflate, purpose);
         }
         Err(upgraded) => {
             let secured = take_stream::<Box<TlsStream<TcpStream>>>(upgraded);
             let (stream, received) = secured.expect("a connection is either plain TCP or TLS");
-            let (read, write) = tokio::io::split(stream);
-            let connection = WebSocketConnection {
-                read,
-                write,
-                received,
-            };
             run(
                 &shared,
-                Negotiated {
-                    connection,
-                    deflate,
-                },
+                tokio::io::split(stream),
+                received,
+                deflate,
                 purpose,
             );
         }
@@ -375,11 +355,24 @@ async fn serve(
 }
 
 /// Spawns a separate task, so that it is only as large as this kind of connection needs.
-fn run<R, W>(shared: &Shared, connection: Negotiated<R, W>, purpose: Purpose)
-where
+fn run<R, W>(
+    shared: &Shared,
+    (read, write): (R, W),
+    received: Bytes,
+    deflate: Option<Deflate>,
+    purpose: Purpose,
+) where
     R: AsyncRead + Unpin + Send + 'static,
     W: AsyncWrite + Unpin + Send + 'static,
 {
+    let connection = Negotiated {
+        connection: WebSocketConnection {
+            read,
+            write,
+            received,
+        },
+        deflate,
+    };
     let engine = Arc::clone(&shared.engine);
     match purpose {
         Purpose::New(client, permit) => {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use roomcast_proto::command::DeleteEvent;
 use roomcast_proto::command::op::Kind;
-use roomcast_proto::command::{self, DeleteEvent};
 use roomcast_proto::offset::Offset;
 use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
 
 use super::io::Io;
+use super::join_replay::command_offset;
 use super::operation::{Operation, OperationError};
 
 impl Io {
@@ -23,10 +24,9 @@ impl Io {
         self.require_level(LEVEL_OF_UNTRUSTED_USERS)?;
         // An operator needs these lines to repeat deletions after a restore.
         tracing::info!(namespace = ?self.namespace, %offset, "deleting an event");
-        let Offset { epoch, index, op } = offset;
         let delete = Kind::DeleteEvent(DeleteEvent {
             namespace: self.namespace.to_string(),
-            offset: Some(command::Offset { epoch, index, op }),
+            offset: Some(command_offset(offset)),
         });
         let group = Arc::clone(self.adapter.group_of(&self.namespace));
         match Operation::new(group, None, delete).await {

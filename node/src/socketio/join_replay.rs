@@ -34,8 +34,8 @@ impl Joined {
 impl Socket {
     /// Joins rooms. The socket first gets their retained events after `after`, and then live ones.
     ///
-    /// Events that the session was already sent are not repeated. If events are missing, the client
-    /// gets the event `roomcast:gap` before the replay.
+    /// A join after a leave replays the events again. If events are missing, the client gets the
+    /// event `roomcast:gap` before the replay.
     ///
     /// # Errors
     /// As for [`Socket::join`].
@@ -45,7 +45,7 @@ impl Socket {
         after: Offset,
     ) -> Result<Joined, OperationError> {
         let request = command::ReplayRequest {
-            after: Some(to_command(after.into()).0),
+            after: Some(command_offset(after)),
         };
         let (result, joined) = self
             .join(rooms)
@@ -65,15 +65,18 @@ pub(crate) fn replay_request(
         .then(|| text.parse::<ResumeOffset>())
         .transpose();
     let after = after.map_err(|_| Refusal::invalid("after is not a valid offset"))?;
-    let after = after.map(|after| to_command(after.event().into()).0);
+    let after = after.map(|after| command_offset(after.event()));
     Ok(Some(command::ReplayRequest { after }))
 }
 
 /// Splits an offset into the two fields that a command has for it.
 pub(super) fn to_command(at: ResumeOffset) -> (command::Offset, Option<command::Position>) {
-    let Offset { epoch, index, op } = at.offset;
     let replayed = at
         .replayed
         .map(|(index, op)| command::Position { index, op });
-    (command::Offset { epoch, index, op }, replayed)
+    (command_offset(at.offset), replayed)
+}
+
+pub(super) fn command_offset(Offset { epoch, index, op }: Offset) -> command::Offset {
+    command::Offset { epoch, index, op }
 }

@@ -75,7 +75,7 @@ pub(super) async fn enforce_expiry(
             return;
         };
         let key = token.revocation_key();
-        let is_revoked = |socket: Socket| socket.group.view().is_revoked(socket.identity(), &key);
+        let is_revoked = |socket: Socket| socket.check_not_revoked(&key).is_err();
         if slot.socket().is_some_and(is_revoked) {
             return session.close(CloseReason::TokenRevoked);
         }
