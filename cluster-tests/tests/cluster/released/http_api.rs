@@ -103,6 +103,11 @@ impl Comparison {
     fn schema(&mut self, at: &str, old: &Value, new: &Value, way: Way) {
         let old = resolve(&self.released, old).clone();
         let new = resolve(&self.today, new).clone();
+        // A single form that became a choice is compared as a choice of one.
+        if old.get("anyOf").is_none() && new.get("anyOf").is_some() {
+            let choice = json!({ "anyOf": [old] });
+            return self.schema(at, &choice, &new, way);
+        }
         let empty = Map::new();
         for (word, old) in old.as_object().unwrap_or(&empty) {
             let new = &new[word];
@@ -221,7 +226,15 @@ fn additions_pass_and_breaks_are_seen() {
     let publish = "/components/schemas/Publish";
     let status = "/components/schemas/Status";
     let text = || json!({ "type": "string" });
+    let key = document(RELEASES[0])
+        .pointer(&format!("{publish}/properties/key"))
+        .cloned();
+    let zone = document(RELEASES[0])
+        .pointer(&format!("{status}/properties/zone"))
+        .cloned();
+    let or_list = |form: Option<Value>| json!({ "anyOf": [form.unwrap(), { "type": "array" }] });
     let passes = [
+        (format!("{publish}/properties/key"), or_list(key)),
         (format!("{publish}/properties/more"), text()),
         (format!("{publish}/properties/rooms/maxItems"), json!(2000)),
         (format!("{status}/properties/more"), text()),
@@ -231,6 +244,11 @@ fn additions_pass_and_breaks_are_seen() {
         assert_eq!(changed(&pointer, value), [""; 0], "{pointer}");
     }
     let breaks = [
+        (
+            format!("{publish}/properties/key"),
+            or_list(Some(json!({ "type": "integer" }))),
+        ),
+        (format!("{status}/properties/zone"), or_list(zone)),
         (format!("{publish}/properties/key"), Value::Null),
         (format!("{publish}/properties/rooms/maxItems"), json!(10)),
         (format!("{publish}/required"), json!(["event", "key"])),
