@@ -5,6 +5,7 @@ import contextlib
 import os
 import random
 import secrets
+import shutil
 import signal
 import socket
 import subprocess
@@ -58,13 +59,33 @@ class Cluster:
         for name, text in {"tokens": self.api_token, "secret": self.secret, "policy.toml": POLICY}.items():
             (folder / name).write_text(text)
 
-    def start(self, node: int) -> None:
+    def _identity(self, node: int) -> str:
         peers = [f"127.0.0.1:{port + 10}" for port in self.ports]
         members = ",".join(f"{number}={peer}" for number, peer in enumerate(peers, 1))
+        flags = f"--node-id {node + 1} --data-dir data{node} --initial-cluster {members}"
+        return f"{flags} --peer-addr {peers[node]}"
+
+    def _run(self, flags: str) -> None:
+        command = [os.environ["ROOMCAST_BIN"], *flags.split()]
+        subprocess.run(command, cwd=self.folder, env={}, check=True, timeout=DEADLINE_S)
+
+    def backup(self) -> None:
+        self._run(f"backup --api {self.apis[0]} --token-file tokens --to backup")
+
+    async def restore(self) -> None:
+        """Replaces a cluster of one node with its backup."""
+        self.processes[0].kill()
+        self.processes[0].wait()
+        shutil.rmtree(self.folder / "data0")
+        self._run(f"restore {self._identity(0)} --from backup")
+        self.start(0)
+        await self.ready()
+
+    def start(self, node: int) -> None:
         flags = (
-            f"serve --node-id {node + 1} --data-dir data{node} --initial-cluster {members} --groups 1"
+            f"serve {self._identity(node)} --groups 1"
             f" --client-addr 127.0.0.1:{self.ports[node]} --api-addr {self.apis[node]}"
-            f" --peer-addr {peers[node]} --api-token-file tokens --jwt-secret-file secret --jwt-recheck 1s"
+            " --api-token-file tokens --jwt-secret-file secret --jwt-recheck 1s"
             " --policy-file policy.toml --backend-policies /backend-*=wait"
         )
         command = [os.environ["ROOMCAST_BIN"], *flags.split(), *self._flags]

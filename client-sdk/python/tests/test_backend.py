@@ -48,12 +48,14 @@ class Application(Backend):
     async def admit(self, auth: Any) -> str:
         if auth.get("banned"):
             raise Refused("banned", "this user is banned")
+        if auth.get("truncated"):
+            raise Refused("banned", "\ud83d")
         return "ada"
 
     async def connected(self, call: int, socket: Any) -> None:
         self.bound.append(socket.id)
 
-    def disconnected(self, socket: str) -> None:
+    def disconnected(self, socket: str) -> Any:
         self.gone.append(socket)
 
     async def on_join(self, call: int, socket: str, rooms: Any, options: Any = None) -> object:
@@ -67,10 +69,29 @@ class Application(Backend):
     async def on_reverse(self, call: int, socket: str, value: bytes) -> bytes:
         return value[::-1]
 
+    def on_repeat(self, call: int, socket: str, text: str, count: int) -> str:
+        return text * count
+
+    async def on_refuse(self, call: int, socket: str, code: str, message: str) -> None:
+        raise Refused(code, message)
+
+    async def on_fail(self, call: int, socket: str, message: str) -> None:
+        raise ValueError(message)
+
+
+class OtherCallbacks(Application):
+    def connected(self, call: int, socket: Any) -> None:  # type: ignore[override]
+        self.bound.append(socket.id)
+
+    async def disconnected(self, socket: str) -> None:
+        self.gone.append(socket)
+
 
 @contextlib.asynccontextmanager
-async def serving(cluster: Cluster, nodes: str | list[str]) -> AsyncIterator[Application]:
-    backend = Application()
+async def serving(
+    cluster: Cluster, nodes: str | list[str], kind: type[Application] = Application
+) -> AsyncIterator[Application]:
+    backend = kind()
     task = asyncio.create_task(backend.run(nodes, token=cluster.api_token))
     try:
         yield backend
@@ -113,6 +134,48 @@ async def test_a_backends_join_replays_or_reports_a_gap(forgetful: Cluster, miss
         await until(lambda: Gap("incomplete", ("c",)) in client.gaps)
     # The node's notice reports the gap again if it follows the backend's acknowledgement.
     assert set(client.room_gaps[:-1]) == ({Gap("incomplete", ("a", "b"))} if missed > 5 else set())
+
+
+async def test_a_join_that_overtakes_a_replay_keeps_its_own_replay(cluster: Cluster) -> None:
+    async with serving(cluster, cluster.apis) as backend, cluster.publisher(backend.namespace) as publisher:
+        start = await publisher.publish("b", "start")
+        await publisher.publish("b", "n", "replayed")
+        for _ in range(20):
+            await asyncio.gather(*(publisher.publish("a", "filler", "x" * 1000) for _ in range(50)))
+        async with Listener(cluster, backend.namespace) as client:
+            await client.join("a", after=start.offset)
+            await client.join("b", after=start.offset)
+            await publisher.publish("b", "n", "live")
+            await client.expect("replayed", "live")
+        assert client.gaps == []
+
+
+async def test_callbacks_may_be_plain_functions_or_coroutines(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with serving(cluster, cluster.apis, OtherCallbacks) as backend:
+        async with Listener(cluster, backend.namespace) as client:
+            assert await client.call("repeat", "a", 2) == "aa"
+        await until(lambda: client.id in backend.gone)
+    assert client.id in backend.bound
+    assert "a handler failed" not in caplog.text
+
+
+async def test_an_error_with_a_lone_surrogate_reaches_the_client(cluster: Cluster) -> None:
+    async with serving(cluster, cluster.apis) as backend:
+        async with Listener(cluster, backend.namespace) as client:
+            with pytest.raises(RoomcastError, match=r"^no\?: é\?$"):
+                await client.call("refuse", "no\ud83d", "é\ud83d")
+            with pytest.raises(RoomcastError, match=r"^invalid: \?$"):
+                await client.call("fail", "\ud83d")
+        with pytest.raises(Disconnected, match=r"banned: \?$"):
+            await Listener(cluster, backend.namespace, auth={"truncated": True}).__aenter__()
+
+
+async def test_an_oversized_acknowledgement_fails_only_its_call(cluster: Cluster) -> None:
+    async with serving(cluster, cluster.apis) as backend, Listener(cluster, backend.namespace) as client:
+        with pytest.raises(RoomcastError, match=r"^too_large"):
+            await client.call("repeat", "x", 9_000_000)
 
 
 async def test_a_wrong_token_ends_the_backend(cluster: Cluster) -> None:

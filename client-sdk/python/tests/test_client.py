@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cluster import Cluster, until
+from cluster import DEADLINE_S, Cluster, running, until
 from listener import Listener
 from proxy import Proxy
 from roomcast import (
@@ -274,6 +274,58 @@ async def test_a_room_continues_in_another_log_after_one_gap(
         await client.publish("room", "n", 2)
         await client.expect(1, 2)
     assert client.room_gaps == [Gap("incomplete", ("room",))]
+
+
+@pytest.mark.parametrize("together", [False, True])
+async def test_a_quiet_room_has_no_gap_after_a_lost_session(
+    forgetful: Cluster, namespace: str, monkeypatch: pytest.MonkeyPatch, together: bool
+) -> None:
+    monkeypatch.setattr("roomcast.client._session.ACK_TIMEOUT_S", DEADLINE_S)
+    async with (
+        forgetful.publisher(namespace) as publisher,
+        Proxy(forgetful.ports) as proxy,
+        Listener(forgetful, namespace, urls=proxy.url) as client,
+    ):
+        start = await publisher.publish("room", "start")
+        for rooms in [["room", "room-quiet"]] if together else [["room"], ["room-quiet"]]:
+            await client.join(rooms, after=start.offset)
+        for number in range(10):
+            await publisher.publish("room", "n", number)
+            await client.expect(*range(number + 1))
+            if not together:
+                await until(lambda: not client._inbox.received.needs_bound)
+        with proxy.offline():
+            await forgetful.end_sessions(namespace)
+            await publisher.publish("room-quiet", "n", 10)
+        await client.expect(*range(11))
+    assert client.gaps == [Gap("unknown")]
+
+
+@pytest.mark.parametrize("subscriber", [None, "worker"])
+async def test_joins_and_leaves_survive_a_restore(
+    namespace: str, tmp_path: Path, subscriber: str | None
+) -> None:
+    options = {"store": FileStore(tmp_path / "position"), "subscriber": subscriber}
+    with running(tmp_path, 1) as node:
+        await node.ready()
+        async with Listener(node, namespace, **options) as client:
+            await client.join(["room", "room-left"])
+            await client.publish("room", "n", 0)
+            await client.expect(0)
+            node.backup()
+            await client.join("room-joined")
+            await client.leave("room-left")
+        await node.restore()
+        rooms = ["room-left", "room-joined", "room"]
+        async with node.publisher(namespace) as publisher:
+            for room in rooms:
+                await publisher.publish(room, "n", f"early {room}")
+            async with Listener(node, namespace, **options) as restored:
+                for room in rooms:
+                    await publisher.publish(room, "n", room)
+                await restored.expect("early room", "early room-joined", "room-joined", "room")
+    assert restored.id == client.id
+    assert restored.gaps == []
 
 
 async def test_rejections_have_their_codes(cluster: Cluster, namespace: str) -> None:

@@ -4,6 +4,8 @@ import random
 from collections import deque
 from typing import NamedTuple
 
+import pytest
+
 from roomcast.client._position import Position
 
 ROOMS = "abc"
@@ -22,7 +24,9 @@ def offset(number: int) -> str:
 
 
 class Model:
-    def __init__(self) -> None:
+    def __init__(self, *, overtakes: bool) -> None:
+        """With `overtakes`, acknowledgements precede all undelivered events, as those of a backend can."""
+        self.overtakes = overtakes
         self.log: list[set[str]] = [set()]
         self.members: set[str] = set()
         self.sent: set[int] = set()
@@ -47,7 +51,7 @@ class Model:
         if after := self.position.after(names):
             self.position = self.position.with_request(names, after)
             self.members.update(names)
-            self.wire.append(names)
+            self.wire.insert(0 if self.overtakes else len(self.wire), names)
             for number in range(int(after.split(".")[1]) + 1, len(self.log)):
                 self.send(number, set(names), replayed=True)
 
@@ -57,12 +61,19 @@ class Model:
             self.position = self.position.with_rooms([name], offset(start))
             self.join_pending()
 
+    def bound(self) -> None:
+        if self.position.needs_bound:
+            self.log.append(set())
+            self.position = self.position.with_bound(self.position.joins, offset(len(self.log) - 1))
+
     def receive(self) -> None:
         match self.wire.popleft():
             case Delivery(number, rooms, replayed):
                 if not replayed or self.position.wants(offset(number), rooms):
                     self.handled.append(number)
-                self.position = self.position.with_event(offset(number), "r" if replayed else None, rooms)
+                earlier = self.position
+                self.position = earlier.with_event(offset(number), "r" if replayed else None, rooms)
+                self.incomplete.update(self.position.incomplete_since(earlier))
             case names:
                 if (after := self.position.after(names)) and not self.position.can_replay(after):
                     self.incomplete.update(names)
@@ -77,17 +88,23 @@ class Model:
         self.join_pending()
 
 
-def test_rooms_with_different_starting_points_deliver_each_event_once_or_report_a_gap() -> None:
+@pytest.mark.parametrize("overtakes", [False, True])
+def test_rooms_with_different_starting_points_deliver_each_event_once_or_report_a_gap(
+    overtakes: bool,
+) -> None:
     gaps = 0
     for seed in range(RUNS):
-        choices, model = random.Random(seed), Model()
-        for action in choices.choices(["publish", "receive", "join", "reconnect"], [4, 5, 1, 2], k=60):
+        choices, model = random.Random(seed), Model(overtakes=overtakes)
+        actions = ["publish", "receive", "join", "reconnect", "bound"]
+        for action in choices.choices(actions, [4, 5, 1, 2, 1], k=60):
             if action == "publish":
                 model.publish(set(choices.choices(ROOMS, k=2)))
             elif action == "join":
                 model.add_room(choices.choice(ROOMS), choices.randrange(len(model.log)))
             elif action == "reconnect":
                 model.reconnect(recovered=choices.random() < 0.5)
+            elif action == "bound":
+                model.bound()
             elif model.wire:
                 model.receive()
         while model.wire:
@@ -109,3 +126,11 @@ def test_a_backfill_does_not_move_a_room_back() -> None:
 def test_a_backends_offset_in_a_new_epoch_does_not_hide_the_replay() -> None:
     position = Position().with_rooms(["a"], "d.1.0").with_request(["a"], "d.1.0")
     assert position.with_epoch(["a"], offset(9)).with_join(["a"], None).wants(offset(5), ["a"])
+
+
+def test_a_room_that_a_restored_session_still_has_does_not_hide_the_replay_of_another() -> None:
+    position = Position().with_rooms(["a", "b"], None).with_join(["a", "b"], "d.1.0").with_repeats("e")
+    position = position.with_request(["a", "b"], "d.1.0").with_join(["a", "b"], None)
+    position = position.with_event(offset(5), None, ["a"])
+    assert position.wants(offset(3), ["b"])
+    assert position.with_session("pid").after(["a"]) == offset(5)

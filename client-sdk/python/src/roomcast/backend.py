@@ -6,7 +6,6 @@ connected.
 
 import asyncio
 import enum
-import inspect
 import itertools
 import json
 import logging
@@ -16,12 +15,14 @@ from typing import Any, NotRequired, TypedDict
 import grpc
 
 from . import _checks, _payload
-from ._grpc import ApiToken, Endpoints, Tls
+from ._callbacks import resolve
+from ._grpc import MESSAGE_BYTES_MAX, ApiToken, Endpoints, Tls
 from ._proto import adopt
 from ._proto import api_pb2 as api
 from ._proto import backend_pb2 as protocol
 
 REDIAL_PAUSE_S = 0.5
+ERROR_CHARACTERS_MAX = 1 << 16
 
 _PERMANENT = (
     grpc.StatusCode.UNAUTHENTICATED,
@@ -56,10 +57,16 @@ def event(name: str, *args: object) -> api.Event:
     return api.Event(name=name, **_payload.encode(args))
 
 
+def _error_text(value: object) -> str:
+    """An error may quote a client's string. JSON allows lone surrogates in it, but protobuf does not."""
+    return str(value)[:ERROR_CHARACTERS_MAX].encode(errors="replace").decode()
+
+
 class Backend:
     """Serves one namespace.
 
     The method `on_NAME(call, socket, *args)` handles the event NAME, and returns its acknowledgement.
+    Every method that the backend calls may be a plain function or a coroutine function.
     """
 
     namespace = "/"
@@ -73,13 +80,13 @@ class Backend:
         self.__connections: dict[str, int] = {}
 
     def admit(self, auth: Any) -> str | Awaitable[str]:
-        """Returns the client's identity, or raises `Refused`. It may be a coroutine."""
+        """Returns the client's identity, or raises `Refused`."""
         raise NotImplementedError("a backend must override admit()")
 
     async def connected(self, call: int, socket: api.RemoteSocket) -> None:
         """Called whenever a socket is bound to this backend, so possibly several times per socket."""
 
-    def disconnected(self, socket: str) -> None:
+    def disconnected(self, socket: str) -> Awaitable[None] | None:
         """Called when a socket disconnects, and when its session expires."""
 
     async def join(
@@ -145,7 +152,11 @@ class Backend:
 
     def _send(self, **message: Any) -> None:
         if self.__outgoing is not None:
-            self.__outgoing.put_nowait(protocol.FromBackend(**adopt(message)))
+            built = protocol.FromBackend(**adopt(message))
+            # The node would end the stream, and with it all other calls.
+            if built.ByteSize() > MESSAGE_BYTES_MAX:
+                raise Refused("too_large", f"the backend's message exceeds {MESSAGE_BYTES_MAX} bytes")
+            self.__outgoing.put_nowait(built)
 
     async def __serve(self, endpoints: Endpoints, node: str) -> None:
         queue = self.__outgoing = asyncio.Queue[protocol.FromBackend | None]()
@@ -181,9 +192,7 @@ class Backend:
 
     async def __admit(self, message: protocol.ToBackend) -> None:
         try:
-            identity = self.admit(json.loads(message.admit.auth or "{}"))
-            if inspect.isawaitable(identity):
-                identity = await identity
+            identity = await resolve(self.admit(json.loads(message.admit.auth or "{}")))
             self._send(admission={"call": message.call, "accept": {"identity": identity}})
         except Refused as refused:
             self.__reject(message.call, refused.code, str(refused))
@@ -192,18 +201,21 @@ class Backend:
             self.__reject(message.call, "internal", "the backend failed to check the client")
 
     def __reject(self, call: int, code: str, message: str) -> None:
-        reject = {"message": message, "data": json.dumps({"code": code})}
+        reject = {"message": _error_text(message), "data": json.dumps({"code": _error_text(code)})}
         self._send(admission={"call": call, "reject": reject})
 
     async def __handle(self, message: protocol.ToBackend) -> None:
         try:
             outcome = await self.__dispatch(message)
+            self._send(done={"call": message.call, **outcome})
         except Refused as refused:
-            outcome = {"error": {"code": refused.code, "message": str(refused)}}
+            self.__fail(message.call, refused.code, str(refused))
         except Exception as error:
             _logger.exception("%s: a handler failed", self.name)
-            outcome = {"error": {"code": "invalid", "message": str(error)}}
-        self._send(done={"call": message.call, **outcome})
+            self.__fail(message.call, "invalid", str(error))
+
+    def __fail(self, call: int, code: str, message: str) -> None:
+        self._send(done={"call": call, "error": {"code": _error_text(code), "message": _error_text(message)}})
 
     async def __dispatch(self, message: protocol.ToBackend) -> dict[str, Any]:
         match message.WhichOneof("message"):
@@ -211,17 +223,19 @@ class Backend:
                 received = message.event.event
                 handler = getattr(self, f"on_{received.name}")
                 args = _payload.decode(received.args, received.attachments)
-                return {"answer": _payload.encode([await handler(message.call, message.event.socket, *args)])}
+                result = await resolve(handler(message.call, message.event.socket, *args))
+                return {"answer": _payload.encode([result])}
             case "connected":
                 self.__connections[message.connected.socket.id] = message.connected.connection
-                await self.connected(message.call, message.connected.socket)
+                outcome: object = self.connected(message.call, message.connected.socket)
+                await resolve(outcome)
             case "disconnected":
                 ended = message.disconnected
                 # A lower number refers to an earlier connection of a socket that has resumed.
                 if ended.connection >= self.__connections.get(ended.socket, 0):
                     self.__connections.pop(ended.socket, None)
-                    self.disconnected(ended.socket)
+                    await resolve(self.disconnected(ended.socket))
             case "expired":
                 self.__connections.pop(message.expired.socket, None)
-                self.disconnected(message.expired.socket)
+                await resolve(self.disconnected(message.expired.socket))
         return {}

@@ -10,9 +10,10 @@ from typing import Any, Self, TypeVar
 from urllib.parse import urlsplit
 
 from .. import _checks, _retry
+from .._callbacks import T
 from .._results import Disconnected, Published, PublishError, RoomcastError
 from ._connection import Connection, Transport
-from ._events import Event, Gap, T
+from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import is_offset
 from ._rooms import Rooms, RoomToken

@@ -71,6 +71,7 @@ class Connection:
     def __init__(
         self, transport: Transport, on_event: Callable[["Connection", list[Any], int | None, int], None]
     ) -> None:
+        self.accepted = asyncio.Event()
         self.ended = asyncio.Event()
         self.error: Disconnected | None = None
         self._transport = transport
@@ -177,6 +178,8 @@ class Connection:
     def _dispatch(self, received: _Packet) -> None:
         data = received.data
         match received.packet_type:
+            case packet.CONNECT:
+                self.accepted.set()
             case packet.EVENT | packet.BINARY_EVENT:
                 self._on_event(self, data, received.id, self._size)
             case packet.ACK | packet.BINARY_ACK:

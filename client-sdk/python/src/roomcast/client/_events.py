@@ -1,11 +1,7 @@
 """The values that handlers receive."""
 
-import inspect
-from collections.abc import Awaitable
 from dataclasses import dataclass
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 @dataclass(frozen=True)
@@ -27,8 +23,3 @@ class Gap:
     reason: str
     rooms: tuple[str, ...] = ()
     """Empty for a lost session, which affects only the events outside the rooms of `Client.join`."""
-
-
-async def resolve(value: T | Awaitable[T]) -> T:
-    """Returns the result of a callback, which may be a plain function or a coroutine function."""
-    return await value if inspect.isawaitable(value) else value

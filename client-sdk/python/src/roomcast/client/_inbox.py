@@ -9,7 +9,8 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
 
-from ._events import Event, Gap, resolve
+from .._callbacks import resolve
+from ._events import Event, Gap
 from ._position import Position
 from ._store import Store
 
@@ -63,6 +64,10 @@ class Inbox:
         if event.offset and not reply:
             is_new = not resume or position.wants(event.offset, event.rooms)
             position = position.with_event(event.offset, resume, event.rooms)
+            if rooms := position.incomplete_since(self.received):
+                self.advance(self.received, Gap("incomplete", rooms))
+        if event.rooms and position.leaving.issuperset(event.rooms) and not reply:
+            is_new = False
         handle = partial(self._handle, event, reply) if is_new else None
         self._put(_Item(position, handle, size + EVENT_OVERHEAD_BYTES))
 

@@ -6,10 +6,11 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
+from .._callbacks import resolve
 from .._results import RoomcastError
 from .._retry import TEMPORARY
 from ._connection import Connection, checked
-from ._events import Event, Gap, resolve
+from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import is_offset
 
@@ -45,12 +46,14 @@ class Rooms:
     async def leave(self, name: str, connection: Connection) -> None:
         def on_ack(ack: object) -> None:
             checked(ack)
-            self._inbox.advance(self._inbox.received.without_rooms([name]))
+            self._inbox.advance(self._inbox.received.with_leave(name))
 
         await connection.request("leave", name, on_ack=on_ack)
 
     async def restore(self, connection: Connection) -> None:
-        """Joins all pending rooms. Raises only temporary failures."""
+        """Repeats leaves, and joins all pending rooms. Raises only temporary failures."""
+        for name in sorted(self._inbox.received.leaving):
+            await self._repeat_leave(connection, name)
         pending = sorted(self._inbox.received.pending.difference(self._adding))
         for batch, token in await self._batches(pending):
             await self._restore(connection, batch, token, self._inbox.received.after(batch))
@@ -71,6 +74,17 @@ class Rooms:
 
     def _remove(self, names: Sequence[str]) -> None:
         self._inbox.advance(self._inbox.received.without_rooms(names), Gap("removed", tuple(names)))
+
+    async def _repeat_leave(self, connection: Connection, name: str) -> None:
+        try:
+            async with asyncio.timeout(self._timeout):
+                await connection.request("leave", name)
+        except RoomcastError as error:
+            if error.code in TEMPORARY:
+                raise
+        # The application may have called `join` for the room in the meantime.
+        if name in self._inbox.received.leaving:
+            self._inbox.advance(self._inbox.received.with_leave(name))
 
     async def _batches(self, names: Sequence[str]) -> list[tuple[list[str], str | None]]:
         """Groups the rooms into joins. The rooms that replay share a join, unless they need a token."""

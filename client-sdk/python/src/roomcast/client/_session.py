@@ -10,15 +10,18 @@ from functools import partial
 from typing import Any
 
 from .. import _retry
+from .._callbacks import resolve
 from .._results import Disconnected, RoomcastError
 from ._connection import Connection, Transport
-from ._events import Event, Gap, resolve
+from ._events import Event, Gap
 from ._inbox import Inbox
+from ._position import epoch_of, is_offset
 from ._rooms import Rooms
 
 CONNECT_TIMEOUT_S = 10
 FINISH_TIMEOUT_S = 5
 ACK_INTERVAL_S = 1
+ACK_TIMEOUT_S = 5
 RENEWAL_INTERVAL_S = 1
 
 Token = str | Callable[[], str | Awaitable[str]] | None
@@ -105,11 +108,17 @@ class Session:
         resume = {"pid": position.pid, "offset": position.resume} if position.pid else {}
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             await connection.open(url, self._auth | {name: value for name, value in resume.items() if value})
+        problem = "the node has not accepted the connect"
         try:
             async with asyncio.timeout(self._timeout):
+                await connection.accepted.wait()
+                problem = "the node has sent no roomcast:session; expected Roomcast 0.2.0 or later"
+                # The caller's deadline can end before this one.
+                self.last_failure = f"{url}: {problem}"
                 await self._has_session.wait()
         except TimeoutError:
-            raise TimeoutError("the node has sent no roomcast:session") from None
+            raise TimeoutError(problem) from None
+        self.last_failure = f"{url}: the client has not finished joining its rooms again"
         await self._rooms.restore(connection)
         self._ready = connection
         self.changed.set()
@@ -141,9 +150,22 @@ class Session:
         reported = None
         while True:
             await asyncio.sleep(ACK_INTERVAL_S)
-            if (offset := self._handled_offset()) and offset != reported:
-                reported = offset
-                await connection.emit("ack", offset)
+            position, offset = self._inbox.received, self._handled_offset()
+            if offset and (offset, position.joins) != reported:
+                reported = offset, position.joins
+                if position.needs_bound:
+                    await self._request_bound(connection, offset, position.joins)
+                else:
+                    await connection.emit("ack", offset)
+
+    async def _request_bound(self, connection: Connection, handled: str, join: int) -> None:
+        """The node responds to `ack` with the offset of that request, which follows all earlier joins."""
+        # An application that handles `ack` itself may respond differently, or not at all.
+        with contextlib.suppress(TimeoutError, RoomcastError):
+            async with asyncio.timeout(ACK_TIMEOUT_S):
+                match await connection.request("ack", handled):
+                    case {"offset": offset} if is_offset(offset) and offset != handled:
+                        self._inbox.advance(self._inbox.received.with_bound(join, offset))
 
     def _handled_offset(self) -> str | None:
         handled = self._inbox.handled
@@ -157,10 +179,13 @@ class Session:
                 await _first(connection.flush(end_session=not self._keep), connection.ended.wait())
 
     def _receive(self, connection: Connection, data: list[Any], ack_id: int | None, size: int) -> None:
+        if not self._has_session.is_set() and not str(data[0]).startswith("roomcast:"):
+            # Version 0.1.0 sends no metadata. `_serve` reports the version.
+            return
         # A durable subscriber's events end with an offset after the metadata.
         name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
         if name == "roomcast:session":
-            self._begin_session(args[0])
+            self._begin_session(args[0], epoch_of(meta["resume"]))
         elif name == "roomcast:token_expiring":
             self._token_expiring.set()
         elif name == "roomcast:disconnect":
@@ -173,14 +198,20 @@ class Session:
                 reply = None if ack_id is None else partial(connection.acknowledge, ack_id)
                 self._inbox.add(event, meta.get("resume"), reply, size)
 
-    def _begin_session(self, session: dict[str, Any]) -> None:
+    def _begin_session(self, session: dict[str, Any], epoch: str) -> None:
         position = self._inbox.received
+        reason = None if session["reason"] == "new" else session["reason"]
         # A subscriber's name can recover a newer session than the one that this client knows.
-        if not session["recovered"] or session["pid"] != position.pid:
-            reason = None if session["reason"] == "new" else session["reason"]
+        if not position.pid or session["pid"] != position.pid:
             is_lost = reason or position.pid or self.id
             gap = Gap(reason or "unknown") if is_lost else None
-            self._inbox.advance(position.with_session(session["pid"]), gap)
+            self._inbox.advance(position.with_session(session["pid"], epoch), gap)
+        elif not session["recovered"]:
+            # The node repeats a subscriber's loss, although the session that replaced it continues.
+            self._inbox.advance(position.with_repeats(epoch), Gap(reason or "unknown"))
+        elif epoch != position.epoch:
+            # A restored session has the rooms that it had in the backup.
+            self._inbox.advance(position.with_repeats(epoch))
         self.id = session["id"]
         self._has_session.set()
 
