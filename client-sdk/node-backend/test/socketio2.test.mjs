@@ -115,9 +115,11 @@ test("tokens and options in the query", LIMIT, async (t) => {
   writeFileSync(join(folder, "secret"), secret, { mode: 0o600 });
   const flags = [...ALLOW, "--jwt-secret-file", join(folder, "secret"), "--offsets", "all", "--backend-policies", "/none=wait"];
   const { clients: [address] } = await ownNodes(1, flags);
-  const claims = { sub: "ada", exp: Math.floor(Date.now() / 1000) + 3600 };
-  const body = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-  const token = `${body}.${createHmac("sha256", secret).update(body).digest("base64url")}`;
+  const [token, expired] = [3600, -3600].map((seconds) => {
+    const claims = { sub: "ada", exp: Math.floor(Date.now() / 1000) + seconds };
+    const body = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    return `${body}.${createHmac("sha256", secret).update(body).digest("base64url")}`;
+  });
 
   const main = oldClient(t, address, { query: { token } });
   const sockets = [main, main.io.socket("/offsets", { query: { recovery: 1 } }), main.io.socket("/meta", { query: { meta: 1 } })];
@@ -136,4 +138,11 @@ test("tokens and options in the query", LIMIT, async (t) => {
   const rejected = oldClient(t, address, { query: { token: "forged" } });
   assert.deepEqual(await next(rejected, "error"), [{ code: "token_invalid" }]);
   await next(rejected.io.socket("/chat", { query: { token } }), "connect");
+
+  // An application renews the token in the URL, while its socket keeps the first one.
+  for (const [inUrl, expected] of [[token, []], [expired, [{ code: "token_expired" }]]]) {
+    const { io } = oldClient(t, address, { query: { token: inUrl } });
+    const chat = io.socket("/chat", { query: { token: expired } });
+    assert.deepEqual(await Promise.race([next(chat, "connect"), next(chat, "error")]), expected);
+  }
 });

@@ -85,6 +85,18 @@ impl Authenticator {
                 {
                     Err(VerifyError::Unavailable)
                 }
+                // A Socket.IO 2 application renews the token in its URL. Its library repeats the
+                // first token in each CONNECT.
+                Err(expired @ VerifyError::Rejected { code: EXPIRED, .. })
+                    if handshake.is_eio3() =>
+                {
+                    match self.tokens.find_token(&Value::Null, handshake) {
+                        Ok(Some(newer)) if newer != token => {
+                            self.verify_login(&newer).await.map(Some)
+                        }
+                        _ => Err(expired),
+                    }
+                }
                 verified => verified.map(Some),
             },
             None if (self.takes_guests)(namespace) => Ok(None),
