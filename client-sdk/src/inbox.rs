@@ -144,6 +144,10 @@ impl InboxQueue {
         })
     }
 
+    pub(crate) fn event_count(&self) -> usize {
+        self.event_count
+    }
+
     /// Closes the queue after the application has dropped its inbox, and returns the entries.
     pub(crate) fn close(&mut self) -> VecDeque<Entry> {
         self.is_open = false;

@@ -87,9 +87,12 @@ impl ResumeState {
 
     /// Handles the server's CONNECT and returns whether the session was recovered. Without a
     /// `verdict` from the server, applies the official client's rule: the pid is unchanged.
+    ///
+    /// A durable subscriber's name can recover a session that has replaced the known one. That
+    /// does not count as recovered.
     pub(crate) fn connected(&mut self, pid: Option<&str>, verdict: Option<bool>) -> bool {
         let is_same = pid.is_some() && pid == self.pid.as_deref();
-        let recovered = verdict.unwrap_or(is_same);
+        let recovered = verdict.unwrap_or(is_same) && (is_same || self.pid.is_none());
         self.pid = pid.map(str::to_owned);
         if !recovered {
             self.session += 1;

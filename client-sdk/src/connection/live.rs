@@ -66,7 +66,7 @@ impl OpenTransport {
 
     /// Sends a close frame and waits for the server's. Closing a TCP connection with unread bytes
     /// would reset it, and the server might lose the last packets.
-    pub(crate) async fn close(&mut self) -> Result<(), TransportError> {
+    pub(crate) async fn close(mut self) -> Result<(), TransportError> {
         self.write_half.close().await?;
         while let Some(Ok(_)) = self.reader.next().await {}
         Ok(())

@@ -85,8 +85,8 @@ impl WriteHalf {
         None
     }
 
-    /// Sends a close frame.
-    pub(crate) async fn close(&mut self) -> Result<(), TransportError> {
+    /// Sends a close frame. Long-polling sends its close packet only after the writer is dropped.
+    pub(crate) async fn close(mut self) -> Result<(), TransportError> {
         self.writer.close().await
     }
 }

@@ -192,6 +192,10 @@ impl SocketCore {
         self.lock().outgoing.cancel_unsent(id)
     }
 
+    pub(crate) fn unread_events(&self) -> usize {
+        self.lock().inbox.event_count()
+    }
+
     /// Takes the next entry of the inbox; `None` if the inbox has ended.
     pub(crate) fn poll_entry(&self, cx: &Context<'_>) -> Poll<Option<Entry>> {
         let mut state = self.lock();

@@ -112,6 +112,12 @@ impl Checkpoint {
         self.stage = Stage::Joining;
     }
 
+    /// The server has removed the socket from one of the rooms, so they must be joined again.
+    pub(super) fn on_removed(&mut self) {
+        self.record_gap("removed", false);
+        self.stage = Stage::Joining;
+    }
+
     fn record_gap(&mut self, reason: &str, rooms_complete: bool) {
         let reason = reason.to_owned();
         self.gap

@@ -36,8 +36,9 @@ impl Deref for Message {
 #[error("the resume failed ({reason}); {}", self.consequence())]
 #[non_exhaustive]
 pub struct Gap {
-    /// The server's [reason](crate::ResumeReport::reason), `unknown` if the server gave none, or
-    /// `rooms_changed` if the checkpoint was saved with other rooms.
+    /// The server's [reason](crate::ResumeReport::reason), `unknown` if the server gave none,
+    /// `rooms_changed` if the checkpoint was saved with other rooms, or `removed` if the policy had
+    /// removed the socket from one of them.
     pub reason: String,
     /// If true, all events of the subscription's rooms are replayed, and only private or
     /// namespace-wide events may be missing. If false, reload your state.

@@ -23,6 +23,7 @@ use crate::resume::SessionNumber;
 use crate::socket::{Inbox, Socket};
 use crate::subscription::store::DynStore;
 use crate::subscription::{Checkpoint, Gap, Message, SubscriptionError};
+use crate::typed::Meta;
 
 /// The builder's settings that the stream needs.
 #[derive(Default)]
@@ -98,6 +99,13 @@ impl Subscription {
     /// The next item of the stream; `None` after the client was closed. Cancel safe.
     pub async fn recv(&mut self) -> Option<Result<Message, SubscriptionError>> {
         self.next().await
+    }
+
+    /// The number of items that have arrived, and that [`Self::recv`] has not returned yet.
+    pub fn buffered(&self) -> usize {
+        let is_peeked = self.peeked.as_ref().is_some_and(Entry::is_event);
+        let ready = usize::from(is_peeked) + usize::from(self.checkpoint.has_gap());
+        ready + self.socket.core().unread_events()
     }
 
     /// The position after the last item that you have received. For exactly-once processing across
@@ -178,9 +186,7 @@ impl Subscription {
                     .on_connected(&now, pid, self.settings.expects_session);
                 self.unsaved += 1;
                 if self.session.replace(session) != Some(session) && !self.checkpoint.is_joined() {
-                    let rooms = self.checkpoint.rooms.iter().cloned().collect();
-                    let after = self.checkpoint.after.clone();
-                    self.joining = Some(join(self.socket.pubsub(), session, rooms, after).boxed());
+                    self.start_join(session);
                 }
                 Ok(())
             }
@@ -192,6 +198,25 @@ impl Subscription {
             }
             _ => Ok(()),
         }
+    }
+
+    fn start_join(&mut self, session: SessionNumber) {
+        let rooms = self.checkpoint.rooms.iter().cloned().collect();
+        let after = self.checkpoint.after.clone();
+        self.joining = Some(join(self.socket.pubsub(), session, rooms, after).boxed());
+    }
+
+    /// Whether a message is the node's notice that the socket was removed from one of the rooms.
+    fn is_removal(&self, Message { event, meta }: &Message) -> bool {
+        let is_ours = |room: &str| self.checkpoint.rooms.contains(room);
+        // An event to one of the rooms comes from the application.
+        let is_from_node =
+            |meta: &Meta| meta.origin == "server" && !meta.rooms.iter().any(|room| is_ours(room));
+        event.name == "left"
+            && meta.as_ref().is_some_and(is_from_node)
+            && event
+                .decode::<(Vec<String>,)>()
+                .is_ok_and(|(rooms,)| rooms.iter().any(|room| is_ours(room)))
     }
 
     fn take_item(&mut self) -> Option<Result<Message, SubscriptionError>> {
@@ -213,7 +238,12 @@ impl Subscription {
             };
             return Some(Err(gap.into()));
         }
-        Some(Ok(Message { event, meta }))
+        let message = Message { event, meta };
+        if let Some(session) = self.session.filter(|_| self.is_removal(&message)) {
+            self.checkpoint.on_removed();
+            self.start_join(session);
+        }
+        Some(Ok(message))
     }
 }
 

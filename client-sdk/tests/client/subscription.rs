@@ -96,6 +96,70 @@ async fn a_new_session_joins_after_the_last_event_of_its_rooms_and_reports_the_g
 }
 
 #[tokio::test]
+async fn a_room_from_which_the_server_has_removed_the_socket_is_joined_again() {
+    let server = FakeServer::start().await;
+    let client = client_of(&server);
+    let (_socket, mut events) = client.subscribe("/").rooms(["r"]).open().await.unwrap();
+    let left = |room: &str, to: &str, offset: &str| {
+        let meta = json!({"offset": offset, "rooms": [to], "origin": "server"});
+        format!("42{}", json!(["left", [room], meta, offset]))
+    };
+    let script = async {
+        let mut peer = accept(&server, CONNECT, "p").await;
+        peer.exchange(JOIN, JOINED).await;
+        peer.send(&left("other", "s", "e.2.0")).await;
+        // The application has sent this one to the room.
+        peer.send(&left("r", "r", "e.3.0")).await;
+        peer.send(&left("r", "s", "e.4.0")).await;
+        let joined = r#"431[{"ok":true,"offset":"e.3.0","complete":true}]"#;
+        peer.exchange(r#"421["join","r",{"after":"e.3.0"}]"#, joined)
+            .await;
+        peer
+    };
+    let reading = async {
+        for _ in 0..3 {
+            assert_eq!(events.recv().await.unwrap().unwrap().name, "left");
+        }
+        events.recv().await.unwrap()
+    };
+    let (item, _peer) = soon("a gap", async { tokio::join!(reading, script) }).await;
+    assert!(
+        matches!(&item, Err(SubscriptionError::Gap(gap)) if gap.reason == "removed"),
+        "{item:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_session_with_another_pid_is_a_new_one_although_the_server_has_recovered_it() {
+    let server = FakeServer::start().await;
+    let client = client_of(&server);
+    let mut items = read(client.subscribe("/").rooms(["r"]).open().await.unwrap().1);
+    let mut peer = accept(&server, CONNECT, "p").await;
+    peer.exchange(JOIN, JOINED).await;
+    peer.send(&logged("2", "r", "e.2.0", "e.2.0")).await;
+    expect(&mut items, &[Ok(2)]).await;
+    client.cut().await;
+    let reply = r#"40{"sid":"t","pid":"q","resume":{"ok":true,"from":"e.9.0"}}"#;
+    let mut peer = server.accept_connect(&resume("p", "e.2.0"), reply).await;
+    let joined = r#"431[{"ok":true,"offset":"e.2.0","complete":true}]"#;
+    peer.exchange(r#"421["join","r",{"after":"e.2.0"}]"#, joined)
+        .await;
+    expect(&mut items, &[Err(true)]).await;
+}
+
+#[tokio::test]
+async fn a_floating_point_number_arrives_unchanged() {
+    let server = FakeServer::start().await;
+    let client = client_of(&server);
+    let (_socket, mut events) = client.subscribe("/").open().await.unwrap();
+    let mut peer = accept(&server, CONNECT, "p").await;
+    peer.send(&logged("0.9452706955539223", "r", "e.2.0", "e.2.0"))
+        .await;
+    let message = soon("an event", events.recv()).await.unwrap().unwrap();
+    assert_eq!(message.args[0].to_string(), "0.9452706955539223");
+}
+
+#[tokio::test]
 async fn a_replay_whose_verdict_never_arrived_counts_as_incomplete() {
     let server = FakeServer::start().await;
     let client = client_of(&server);

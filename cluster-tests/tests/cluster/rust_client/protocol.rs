@@ -92,6 +92,25 @@ async fn every_transport_works_with_roomcast_without_sticky_sessions() {
 }
 
 #[tokio::test]
+async fn the_node_learns_of_a_close_on_every_transport() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    for (count, transports) in (1..).zip(TRANSPORTS) {
+        let client = client(cluster.clients()[0], transports);
+        let _subscription = ready(client.subscribe("/")).await;
+        settled(&client, transports).await;
+        client.close().await;
+        let closes = (
+            "roomcast_session_closes_total",
+            &[r#"reason="client_closed""#][..],
+        );
+        let closed = cluster
+            .wait_metric(closes, |sums| sums == [f64::from(count)])
+            .await;
+        closed.unwrap_or_else(|error| panic!("{transports:?}: {error}"));
+    }
+}
+
+#[tokio::test]
 async fn every_transport_works_with_npm_socket_io() {
     let (_server, addr) = socket_io().await;
     exchange_on_every_transport(vec![addr]).await;
