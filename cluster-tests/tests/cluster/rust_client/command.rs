@@ -181,3 +181,41 @@ async fn control_characters_are_escaped_and_problems_set_the_exit_code() {
         assert_eq!(terminal.finish().await, Some(code), "{line}");
     }
 }
+
+#[tokio::test]
+async fn a_run_without_follow_prints_every_waiting_event() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    assert_eq!(
+        Terminal::start(&cluster, "r --state-file=position")
+            .finish()
+            .await,
+        Some(0)
+    );
+    for round in 0..2 {
+        let mut writer = Terminal::start(&cluster, "--to=r --identity=ada");
+        writer.write(&format!("{round}\n").repeat(300)).await;
+        assert_eq!(writer.finish().await, Some(0));
+        let mut reader = Terminal::start(&cluster, "r --state-file=position");
+        reader.child.stdin = None;
+        let mut lines = Vec::new();
+        while let Some(line) = reader.line().await {
+            lines.push(line);
+        }
+        assert_eq!(lines, vec![format!(r#"[r] <ada> chat "{round}""#); 300]);
+        assert_eq!(reader.finish().await, Some(0));
+    }
+}
+
+#[tokio::test]
+async fn input_that_is_left_when_the_output_closes_is_an_error() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    let Terminal {
+        mut child,
+        stdout,
+        stderr: _stderr,
+    } = Terminal::start(&cluster, "r");
+    drop(stdout);
+    let mut stdin = child.stdin.take().unwrap();
+    stdin.write_all(b"one\n").await.unwrap();
+    assert_eq!(soon(child.wait()).await.unwrap().code(), Some(1));
+}

@@ -120,6 +120,11 @@ impl Args {
         Ok(builder)
     }
 
+    /// Whether the command asks for events from before its start.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.after.is_some() || self.state_file.is_some() || self.subscriber.is_some()
+    }
+
     /// The rooms to publish to, if there are any.
     pub(super) fn target(&self) -> Option<Publish> {
         let (first, others) = self.to.split_first().or(self.rooms.split_first())?;

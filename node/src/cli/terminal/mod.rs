@@ -8,20 +8,22 @@ mod args;
 mod input;
 mod output;
 
+use std::io::{self, IsTerminal};
 use std::pin::pin;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub(super) use args::Args;
 use roomcast_base::process::EndSignals;
-use roomcast_client::{Socket, Subscription};
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
+use roomcast_client::{ErrorCode, Socket, Subscription};
+use tokio::time::{sleep, timeout};
 
 use super::Failure;
 
 /// How long the last event may take to be printed and saved.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut signals = EndSignals::take()?;
@@ -48,22 +50,48 @@ async fn exchange(
         _ = signals.next() => return Err("stopped before the client was ready".into()),
     }
     output::report("ready");
-    let stop = CancellationToken::new();
-    let mut printing = pin!(output::print_events(events, args.json, &stop));
+    let (ending, is_published) = (output::Ending::default(), AtomicBool::new(false));
+    let mut printing = pin!(output::print_events(events, args.json, &ending));
     let publishing = async {
         input::publish_lines(args, socket.pubsub()).await?;
-        match args.follow {
-            true => std::future::pending().await,
-            false => Ok::<(), Failure>(()),
+        is_published.store(true, Ordering::Relaxed);
+        if !args.follow {
+            if args.has_backlog() {
+                wait_for_backlog(socket).await;
+            }
+            ending.drain.cancel();
         }
+        std::future::pending::<Result<(), Failure>>().await
     };
     let published = tokio::select! { biased;
-        printed = &mut printing => return printed,
+        printed = &mut printing => {
+            let code = printed?;
+            return match is_published.load(Ordering::Relaxed) || io::stdin().is_terminal() {
+                true => Ok(code),
+                false => Err("standard output was closed before all input was published".into()),
+            };
+        }
         published = publishing => published,
         _ = signals.next() => Ok(()),
     };
-    stop.cancel();
+    ending.stop.cancel();
     let printed = timeout(STOP_TIMEOUT, printing).await;
     published?;
     printed.map_err(|_| "the last event could not be printed and saved in time")?
+}
+
+/// Waits until all earlier events have arrived. A node acknowledges a leave in log order, and
+/// leaving a room that the socket is not in changes nothing.
+async fn wait_for_backlog(socket: &Socket) {
+    let pubsub = socket.pubsub();
+    loop {
+        match pubsub.leave("roomcast:none").await {
+            // A backend that has no handler for `leave` may never respond.
+            Err(error) if error.code == ErrorCode::Timeout => {
+                return output::report("WARNING: more events may be waiting; use --follow");
+            }
+            Err(error) if error.is_temporary() => sleep(RETRY_PAUSE).await,
+            _ => return,
+        }
+    }
 }

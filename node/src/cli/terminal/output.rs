@@ -17,14 +17,33 @@ use crate::cli::text::push;
 /// The exit code if events of the rooms may be missing from the output.
 const EXIT_GAP: u8 = 3;
 
-/// Prints one line for each event, until `stop` is cancelled or standard output is closed.
+/// Tells [`print_events`] when to return.
+#[derive(Default)]
+pub(super) struct Ending {
+    /// Return after the present event.
+    pub(super) stop: CancellationToken,
+    /// Return after the events that have arrived.
+    pub(super) drain: CancellationToken,
+}
+
+/// Prints one line for each event, until `ending` says otherwise or standard output is closed.
 pub(super) async fn print_events(
     mut events: Subscription,
     is_json: bool,
-    stop: &CancellationToken,
+    ending: &Ending,
 ) -> Result<ExitCode, Failure> {
-    let mut code = ExitCode::SUCCESS;
-    while let Some(Some(item)) = stop.run_until_cancelled(events.recv()).await {
+    let (mut code, mut remaining) = (ExitCode::SUCCESS, None);
+    while remaining != Some(0) {
+        let item = tokio::select! { biased;
+            () = ending.stop.cancelled() => break,
+            () = ending.drain.cancelled(), if remaining.is_none() => {
+                remaining = Some(events.buffered());
+                continue;
+            }
+            item = events.recv() => item,
+        };
+        let Some(item) = item else { break };
+        remaining = remaining.map(|count| count - 1);
         let line = match item {
             Ok(message) if is_json => json_line(&message),
             Ok(message) => text_line(&message),
