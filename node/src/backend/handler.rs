@@ -24,6 +24,7 @@ use super::hub::Hub;
 use super::registry::{Backend, Binding, NotServed};
 use crate::api::messages;
 use crate::config::Policy;
+use crate::pubsub::retries_by_reconnect;
 use crate::socketio::{
     Ack, CONNECTING, ChannelOptions, Code, ConnectRequest, Decision, Event, ExpiredSession, Io,
     Known, Refusal, Rejection, ServedBy, Socket, Unadmitted, has_numeric_name,
@@ -280,7 +281,7 @@ impl LockedSocket<'_> {
             return Routed::Handled;
         };
         // A silent backend's client gets no acknowledgement and runs into its own timeout.
-        if !self.state.is_silent() {
+        if !retries_by_reconnect(socket, event, &refusal) && !self.state.is_silent() {
             reject(ack, &refusal);
         }
         Routed::Handled

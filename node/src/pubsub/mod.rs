@@ -48,7 +48,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
-pub(crate) use join::requests_replay;
+pub(crate) use join::{requests_replay, retries_by_reconnect};
 pub(crate) use name::names;
 pub use presence::Presence;
 use reply::{Code, Refusal, error_ack, ok_offset, reply};

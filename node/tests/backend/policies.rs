@@ -61,6 +61,23 @@ async fn whoever_waits_is_served_by_the_backend_that_comes() {
     node.end().await;
 }
 
+#[tokio::test]
+async fn a_join_with_a_starting_point_is_repeated_by_a_reconnect_if_no_backend_comes() {
+    let node = Node::with_policies(Mode::Development, &POLICIES, Duration::from_millis(300)).await;
+    let mut program = node.program(&["/wait"]).await;
+    let mut client = node.client().await;
+    client.send(r#"40/wait,{"meta":true}"#).await;
+    program.welcome("ann").await;
+    client.connected("/wait").await;
+    assert!(client.text().await.contains("roomcast:session"));
+    drop(program);
+    client.send(r#"42/wait,1["join","r"]"#).await;
+    assert!(client.text().await.starts_with(r#"43/wait,1[{"ok":false"#));
+    client.send(r#"42/wait,2["join","r",{"after":null}]"#).await;
+    assert_eq!(client.next().await, None);
+    node.end().await;
+}
+
 /// This is the situation after all nodes of a cluster have restarted.
 #[tokio::test]
 async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen() {
