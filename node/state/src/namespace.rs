@@ -199,6 +199,18 @@ impl Namespace {
         }
     }
 
+    /// Returns the position after which a reader that was not in a room finds all of its events.
+    ///
+    /// The room of an ended socket leaves no tombstone, so any dropped event may have been for it.
+    pub(super) fn complete_after(&self, room: &str) -> Position {
+        let is_forgotten = SocketId::parse(room).is_some_and(SocketId::is_generated)
+            && self.rooms.get(room).is_none_or(|room| !room.private);
+        match is_forgotten {
+            true => self.last_dropped(room).max(self.low_water_mark),
+            false => self.last_dropped(room),
+        }
+    }
+
     /// Returns the shared copy of a room's name, or a new copy if the room does not exist.
     pub(super) fn intern(&self, room: &str) -> Arc<str> {
         match self.rooms.get_key_value(room) {

@@ -150,3 +150,24 @@ async fn a_replay_that_is_cut_amid_other_events_loses_and_doubles_nothing() {
     assert!(others > 0 && cuts > 5, "{others} others, {cuts} cuts");
     node.die().await;
 }
+
+#[tokio::test]
+async fn the_dropped_events_of_an_ended_sockets_room_are_a_gap() {
+    let mut options = Options::default();
+    options.settings.retention_count = 1;
+    let node = one_node(options).await;
+    let _connections = [
+        node.connect(r#"{"name":"ann"}"#).await,
+        node.connect(r#"{"name":"bob"}"#).await,
+    ];
+    let (ann, bob) = (node.socket("ann").await, node.socket("bob").await);
+    let received = bob.to(ann.id()).emit("e", 1).await.unwrap();
+    let missed = bob.to(ann.id()).emit("e", 2).await.unwrap();
+    ann.disconnect(false);
+    bob.to("other").emit("e", 3).await.unwrap();
+    for (after, complete) in [(received, false), (missed, true)] {
+        let joined = bob.join_after(ann.id(), after).await.unwrap();
+        assert_eq!(joined.complete, complete);
+    }
+    node.die().await;
+}

@@ -42,7 +42,8 @@ impl GroupState {
             let namespace = &self.namespaces[&session.namespace];
             let has_gap = |room: &str| {
                 after.is_none_or(|after| {
-                    Some(after) < session.member_since(room) && after < namespace.last_dropped(room)
+                    Some(after) < session.member_since(room)
+                        && after < namespace.complete_after(room)
                 })
             };
             let is_complete = !rooms.iter().any(|room| has_gap(room));

@@ -233,7 +233,7 @@ impl GroupState {
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
         let last_dropped = match found {
-            Some(namespace) => namespace.last_dropped(room),
+            Some(namespace) => namespace.complete_after(room),
             None => self.tombstones.last_dropped(namespace),
         };
         let track = found
@@ -292,7 +292,7 @@ impl GroupState {
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
         let last_dropped = match found {
-            Some(namespace) => namespace.last_dropped(room),
+            Some(namespace) => namespace.complete_after(room),
             None => self.tombstones.last_dropped(namespace),
         };
         let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
@@ -388,7 +388,7 @@ impl GroupState {
         if query.events {
             let namespace = self.namespaces.get(query.namespace);
             let dropped = |room: &String| match namespace {
-                Some(namespace) => namespace.last_dropped(room),
+                Some(namespace) => namespace.complete_after(room),
                 None => self.floor(query.namespace),
             };
             complete_after = match query.rooms {
