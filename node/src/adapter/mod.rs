@@ -29,7 +29,7 @@ pub(crate) use delivery::encoded::{connect_response, offset};
 pub(crate) use delivery::meta::MetaView;
 pub use delivery::socket::LocalSocket;
 pub(crate) use delivery::socket::{
-    ChangedChannels, DisconnectListener, Frozen, MARKER_PID_PREFIX, PACKET_REQUEST,
+    ChangedChannels, DisconnectListener, Frozen, Kick, MARKER_PID_PREFIX, PACKET_REQUEST,
     PLAIN_PID_PREFIX, PendingAck,
 };
 pub(crate) use delivery::source::Source;

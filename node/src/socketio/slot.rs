@@ -22,7 +22,7 @@ use super::catch_panic::catch_panic;
 use super::event_context::{self, EventContext};
 use super::handler::{Event, SharedHandler};
 use super::socket::Socket;
-use crate::adapter::{Answer, DisconnectListener, Disconnection, LocalSocket};
+use crate::adapter::{Answer, DisconnectListener, Disconnection, Kick, LocalSocket};
 
 /// The disconnect reason when the server disconnects a socket.
 const KICKED: &str = "server namespace disconnect";
@@ -322,10 +322,13 @@ impl Socket {
 }
 
 impl DisconnectListener for Slot {
-    fn kicked(self: Arc<Self>, close: bool) {
-        let reason = KICKED;
+    fn kicked(self: Arc<Self>, kick: Kick) {
+        let reason = match kick {
+            Kick::Socket | Kick::Connection => KICKED,
+            Kick::Takeover => CloseReason::Fenced.disconnect_reason(),
+        };
         self.end(Disconnection::ByServer { reason }, reason);
-        if let (true, Some(socket)) = (close, self.socket()) {
+        if let (Kick::Connection, Some(socket)) = (kick, self.socket()) {
             self.disconnect_all();
             socket.local.session.close(CloseReason::ServerClosed);
         }

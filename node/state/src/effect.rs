@@ -126,6 +126,8 @@ pub struct EffectDetails {
     pub joins: BTreeMap<Position, JoinOutcome>,
     /// The [`Effect::Fenced`] by which a newer client took a durable subscriber from a connection.
     pub takeovers: BTreeSet<Position>,
+    /// The resumes of durable subscribers that may not know yet that they have lost events.
+    pub losses: BTreeMap<Position, ResumeRefusal>,
 }
 
 /// The outcome of a join that asked for a replay.

@@ -452,7 +452,9 @@ pub(super) fn write_session(
     out.position(*cursor);
     out.option(*held, Writer::position);
     out.flag(*manual);
-    out.option(subscription.as_deref(), write_subscription);
+    out.option(subscription.as_deref(), |out, it| {
+        write_subscription(out, version, it)
+    });
     if version > 5 {
         out.option(token.as_deref(), |out, token| {
             out.int(token.issued_s);
@@ -498,11 +500,13 @@ fn write_memberships(
     }
 }
 
-fn write_subscription(out: &mut Writer, subscription: &Subscription) {
+fn write_subscription(out: &mut Writer, version: u8, subscription: &Subscription) {
     // `pinned_bytes` is recomputed from the events.
     let Subscription {
         name,
         start,
+        resumed_at,
+        loss,
         pinned,
         pinned_bytes: _,
     } = subscription;
@@ -510,11 +514,28 @@ fn write_subscription(out: &mut Writer, subscription: &Subscription) {
     out.position(*start);
     out.count(pinned.len());
     pinned.iter().for_each(|at| out.position(*at));
+    if version >= FORMAT_OF_JOIN_REPLAYS {
+        out.position(*resumed_at);
+        out.byte(match loss {
+            None => 0,
+            Some(ResumeRefusal::Limit) => 1,
+            Some(_) => 2,
+        });
+    }
 }
 
-fn read_subscription(from: &mut Reader<'_>) -> Result<Subscription, SnapshotError> {
+fn read_subscription(from: &mut Reader<'_>, version: u8) -> Result<Subscription, SnapshotError> {
     let mut subscription = Subscription::new(from.text()?, from.position()?);
     subscription.pinned = from.list(Reader::position)?.into_iter().collect();
+    if version >= FORMAT_OF_JOIN_REPLAYS {
+        subscription.resumed_at = from.position()?;
+        subscription.loss = match from.byte()? {
+            0 => None,
+            1 => Some(ResumeRefusal::Limit),
+            2 => Some(ResumeRefusal::Dropped),
+            _ => return Err(SnapshotError::Invalid("a subscriber's loss")),
+        };
+    }
     Ok(subscription)
 }
 
@@ -559,7 +580,9 @@ pub(super) fn read_session(
         manual: version > 3 && from.flag()?,
         subscription: match version {
             1..=3 => None,
-            _ => from.option(read_subscription)?.map(Box::new),
+            _ => from
+                .option(|from| read_subscription(from, version))?
+                .map(Box::new),
         },
         token: match version {
             1..=5 => None,

@@ -25,6 +25,7 @@ use roomcast_core::ids::{Position, SocketId};
 use crate::age_map::AgeMap;
 use crate::codec::{Reader, Writer};
 use crate::cursors::Cursors;
+use crate::effect::ResumeRefusal;
 use crate::group::SnapshotError;
 use crate::namespace::EventMeta;
 
@@ -45,6 +46,11 @@ pub(super) struct Subscription {
     /// Where the client's view starts: at the connect, or at the replay start of the last resume by
     /// name. A client that resumes with its pid but no offset has received nothing since.
     pub(super) start: Position,
+    /// The position of the last resume, not counting moves. Zero below feature level 7.
+    pub(super) resumed_at: Position,
+    /// Why the previous subscription under this name was lost, until a resume shows that the client
+    /// knows. See `GroupState::unconfirmed_loss`.
+    pub(super) loss: Option<ResumeRefusal>,
     /// The events pinned for it, oldest first. All are after its cursor.
     pub(super) pinned: OrdSet<Position>,
     /// The bytes charged for those events.
@@ -98,6 +104,8 @@ impl Subscription {
         Self {
             name,
             start,
+            resumed_at: Position::ZERO,
+            loss: None,
             pinned: OrdSet::new(),
             pinned_bytes: 0,
         }

@@ -46,7 +46,7 @@ async fn transient_events_keep_their_origins_order_on_every_node() {
             offsets.push(offset);
         }
     }
-    // What each socket has is its own connect, not the origin's position.
+    // What each socket has is its own join, not the origin's position.
     let (ann, ben) = offsets.split_at(COUNT);
     assert!(ann.iter().all(|offset| *offset == ann[0]));
     assert!(ben.iter().all(|offset| *offset == ben[0]));

@@ -111,6 +111,55 @@ async fn a_subscriber_past_its_limit_is_closed_and_told_so() {
     node.die().await;
 }
 
+/// Connects with metadata. Returns the verdicts of CONNECT and of `roomcast:session`.
+async fn verdicts(node: &Node, mut auth: Value) -> (Wire, Value, [Value; 2], String) {
+    auth["meta"] = json!(true);
+    let (mut wire, connect) = node.connect(&auth.to_string()).await;
+    let (session, offset) = wire.event().await;
+    assert_eq!(session[0], "roomcast:session");
+    let reasons = [&connect["resume"], &session[1]].map(|verdict| verdict["reason"].clone());
+    (wire, connect["pid"].clone(), reasons, offset)
+}
+
+#[tokio::test]
+async fn a_loss_is_reported_until_the_subscriber_shows_that_it_knows() {
+    let node = one_node(small()).await;
+    let by_name = json!({ "name": "ann", "subscriber": "mail", "ack": "manual" });
+    let with = |key: &str, value: Value| {
+        let mut auth = by_name.clone();
+        auth[key] = value;
+        auth
+    };
+    let (mut wire, _) = node.connect(&by_name.to_string()).await;
+    node.socket("ann").await.join("r").await.unwrap();
+    publish(&node, 1..=7).await;
+    wire.closed().await;
+
+    // The client may have received nothing on these connections.
+    let (_wire, pid, reasons, _) = verdicts(&node, by_name.clone()).await;
+    assert_eq!(reasons, ["limit", "limit"]);
+    let (_wire, same_pid, reasons, _) = verdicts(&node, by_name.clone()).await;
+    assert_eq!(reasons, ["limit", "limit"]);
+    assert_eq!(same_pid, pid, "the new subscription is kept");
+    // The pid shows that CONNECT has arrived, but not the event after it.
+    let (_wire, _, reasons, offset) = verdicts(&node, with("pid", pid)).await;
+    assert_eq!(reasons, [Value::Null, json!("limit")]);
+
+    let (_wire, _, reasons, _) = verdicts(&node, with("offset", json!(offset))).await;
+    assert_eq!(reasons, [Value::Null, Value::Null]);
+    let (_wire, _, reasons, _) = verdicts(&node, by_name).await;
+    assert_eq!(reasons, [Value::Null, Value::Null]);
+    node.die().await;
+}
+
+#[tokio::test]
+async fn the_application_does_not_take_a_takeover_for_its_own_disconnect() {
+    let node = one_node(small()).await;
+    let _connections = [node.connect(MAIL).await, node.connect(MAIL).await];
+    assert_eq!(node.seen(1).await, ["/ gone: forced server close"]);
+    node.die().await;
+}
+
 #[tokio::test]
 async fn a_subscriber_ends_when_its_client_says_so() {
     let node = one_node(small()).await;

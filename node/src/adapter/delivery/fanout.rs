@@ -234,8 +234,9 @@ impl<S: SocketHooks> Fanout<S> {
                 socket,
                 owner,
                 rooms,
+                position,
                 ..
-            } => self.joined(socket, owner, rooms),
+            } => self.joined(position, socket, owner, rooms),
             Effect::Left {
                 socket,
                 owner,
@@ -255,11 +256,10 @@ impl<S: SocketHooks> Fanout<S> {
                 result,
             } => {
                 let completion = self.pending.take(incarnation, sequence, op);
-                let join = details.joins.get(&position);
-                if let Some(join) = join {
+                if let Some(join) = details.joins.get(&position) {
                     self.start_join_replays(position, join);
                 }
-                self.complete(completion, incarnation, position, result, join);
+                self.complete(completion, incarnation, position, result, details);
             }
             Effect::Registered { incarnation, .. } if self.pending.registered(incarnation) => {
                 // This entry detaches any sockets that an earlier incarnation left.
@@ -298,8 +298,9 @@ impl<S: SocketHooks> Fanout<S> {
             .is_some_and(|local| local.owner == owner)
     }
 
-    fn joined(&mut self, socket: SocketId, owner: Incarnation, rooms: Vec<Arc<str>>) {
-        if self.has(socket, owner) {
+    fn joined(&mut self, at: Position, socket: SocketId, owner: Incarnation, rooms: Vec<Arc<str>>) {
+        if let Some(local) = self.index.get(socket).filter(|it| it.owner == owner) {
+            local.note_join(at);
             self.index.join(socket, &rooms);
         } else if self.pending.incarnation() == owner {
             self.arriving.push((socket, rooms));
@@ -389,7 +390,7 @@ impl<S: SocketHooks> Fanout<S> {
         owner: Incarnation,
         position: Position,
         result: OpResult,
-        join: Option<&JoinOutcome>,
+        details: &EffectDetails,
     ) {
         let epoch = self.replica.epoch();
         match completion {
@@ -402,9 +403,12 @@ impl<S: SocketHooks> Fanout<S> {
                     OpResult::Duplicate { first } => Outcome::Duplicate(offset(epoch, first)),
                     OpResult::Refused(refusal) => Outcome::Refused(refusal),
                 };
-                call(outcome, join);
+                call(outcome, details.joins.get(&position));
             }
-            Completion::Attach(attach) => self.attach(*attach, owner, position, result),
+            Completion::Attach(attach) => {
+                let loss = details.losses.get(&position).copied();
+                self.attach(*attach, owner, position, result, loss);
+            }
         }
     }
 }

@@ -121,6 +121,22 @@ async fn the_verdict_precedes_the_replay() {
 }
 
 #[tokio::test]
+async fn an_unlogged_event_does_not_move_the_offset_before_the_join() {
+    let node = node().await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let mut wire = node.joined().await;
+    let loaded = io.to("a").emit("e", 1).await.unwrap();
+    let join = json!(["join", "a", { "after": loaded.to_string() }]);
+    assert_eq!(wire.ask(&join.to_string()).await["complete"], true);
+    io.to("a").transient().emit("typing", ()).unwrap();
+    let event = next_json(&mut wire).await;
+    let offset = event.as_array().unwrap().last().unwrap();
+    let offset: Offset = offset.as_str().unwrap().parse().unwrap();
+    assert!(offset.index >= loaded.index, "{event} after {loaded}");
+    node.end().await;
+}
+
+#[tokio::test]
 async fn the_gap_of_a_servers_join_is_reported_until_the_client_has_received_it() {
     let node = node().await;
     let io = Io::new(Arc::clone(&node.adapter), "/".into());

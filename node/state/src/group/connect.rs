@@ -13,7 +13,7 @@ use roomcast_proto::command::resume::Offset;
 
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};
-use super::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, OpContext};
+use super::{GroupState, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, OpContext};
 use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
 use crate::join_replays::ReplayPoint;
@@ -51,6 +51,7 @@ impl GroupState {
         let token = self.check_token(identity, connect.token.as_ref())?;
         let replaced = self.replaced_subscriber(&connect)?;
         let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
+        let loss = self.subscriber_loss(&connect);
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
         if replaced.is_some() && subscriber.is_some() {
@@ -75,6 +76,9 @@ impl GroupState {
         self.reconcile_namespace(&name);
         let mut session = new_session(ctx, &name, (id, pid), (connect, subscriber));
         session.token = token;
+        if let Some(subscription) = &mut session.subscription {
+            subscription.loss = loss;
+        }
         session.data_from_token &= self.feature_level >= super::LEVEL_OF_UNTRUSTED_USERS;
         for room in &rooms {
             session.open(OpenInterval {
@@ -138,9 +142,37 @@ impl GroupState {
 
     /// Whether a session was created or resumed after the state that an operation's node had seen.
     fn is_late(&self, session: &Session, seen_index: Option<u64>, seen_generation: u64) -> bool {
-        let was_created = seen_index.is_some_and(|seen| session.connected_at.index > seen);
-        let was_resumed = ![0, session.generation].contains(&seen_generation);
-        (was_created || was_resumed) && self.feature_level >= LEVEL_OF_SAFE_RESUMES
+        // A node cannot look up a subscriber's generation by name before the admission.
+        let resumed_at = session.subscription.as_ref().map(|it| it.resumed_at);
+        let changed_at = session.connected_at.max(resumed_at.unwrap_or_default());
+        let is_newer = seen_index.is_some_and(|seen| changed_at.index > seen)
+            || ![0, session.generation].contains(&seen_generation);
+        is_newer && self.feature_level >= LEVEL_OF_SAFE_RESUMES
+    }
+
+    /// Returns why the subscriber that a connect starts again has lost its events, if it has.
+    fn subscriber_loss(&self, connect: &command::Connect) -> Option<ResumeRefusal> {
+        let name = connect.subscriber.as_deref();
+        let name = name.filter(|_| self.feature_level >= LEVEL_OF_JOIN_REPLAYS)?;
+        match self.find_subscriber(&connect.namespace, connect.identity.as_deref(), name) {
+            Ok(_) => Some(ResumeRefusal::Dropped),
+            Err(reason) => Some(reason).filter(|reason| *reason == ResumeRefusal::Limit),
+        }
+    }
+
+    /// Returns a subscriber's loss, unless the client has received something of its new session.
+    /// The connection that reported the loss may have broken before the report arrived.
+    fn unconfirmed_loss(
+        &self,
+        session: &Session,
+        resume: &command::Resume,
+    ) -> Option<ResumeRefusal> {
+        let loss = session.subscription.as_ref()?.loss?;
+        let has_offset = matches!(resume.offset, Some(Offset::Known(known))
+            if self.has_offset(known.epoch, known.index)
+                && Position::new(known.index, known.op) >= session.connected_at);
+        let has_received = self.cursor(&session.id) > Some(session.connected_at);
+        Some(loss).filter(|_| !has_offset && !has_received)
     }
 
     /// Returns the new session's subscriber name, if it is to be a durable subscriber.
@@ -329,8 +361,18 @@ impl GroupState {
         if session.subscription.is_some() && !resume.moved && !is_late {
             self.details.takeovers.insert(ctx.position);
         }
+        let loss = self.unconfirmed_loss(session, resume);
         if let Some(restricted) = restricted {
             self.restrict(ctx.position, restricted, effects);
+        }
+        if !resume.moved
+            && self.feature_level >= LEVEL_OF_JOIN_REPLAYS
+            && let Some(subscription) = &mut self.session_mut(&socket).subscription
+        {
+            (subscription.resumed_at, subscription.loss) = (ctx.position, loss);
+            self.details
+                .losses
+                .extend(loss.map(|loss| (ctx.position, loss)));
         }
         if let Some(replays) = &mut self.session_mut(&socket).replays {
             replays.resumed = point;
@@ -345,18 +387,7 @@ impl GroupState {
     /// Finds the session to resume: a durable subscriber by name, any other session by pid.
     fn find_resumable(&self, resume: &command::Resume) -> Result<&Session, ResumeRefusal> {
         if let Some(name) = &resume.subscriber {
-            let name = SubscriberName {
-                identity: resume.identity.as_deref().map(Arc::from),
-                name: Arc::from(name.as_str()),
-            };
-            return self.subscriber(&resume.namespace, &name).ok_or_else(|| {
-                let namespace = Arc::from(resume.namespace.as_str());
-                if self.ended_by_limit.contains(&namespace, &name) {
-                    ResumeRefusal::Limit
-                } else {
-                    ResumeRefusal::Unknown
-                }
-            });
+            return self.find_subscriber(&resume.namespace, resume.identity.as_deref(), name);
         }
         let pid = Pid(bytes16(&resume.pid).map_err(|_| ResumeRefusal::Unknown)?);
         let session = self.pids.get(&pid).and_then(|id| self.sessions.get(id));
@@ -365,6 +396,24 @@ impl GroupState {
             None if self.expired_set.contains(&pid) => Err(ResumeRefusal::Expired),
             _ => Err(ResumeRefusal::Unknown),
         }
+    }
+
+    fn find_subscriber(
+        &self,
+        namespace: &str,
+        identity: Option<&str>,
+        name: &str,
+    ) -> Result<&Session, ResumeRefusal> {
+        let name = SubscriberName {
+            identity: identity.map(Arc::from),
+            name: Arc::from(name),
+        };
+        self.subscriber(namespace, &name).ok_or_else(|| {
+            match self.ended_by_limit.contains(&Arc::from(namespace), &name) {
+                true => ResumeRefusal::Limit,
+                false => ResumeRefusal::Unknown,
+            }
+        })
     }
 
     /// Decides a resume without changing the state. Returns the session, the start of its replay,

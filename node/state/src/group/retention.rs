@@ -304,6 +304,12 @@ impl GroupState {
         if handled > session.cursor {
             self.change_session(&id, |session| session.cursor = handled);
         }
+        // An `ack` of the session's first offset confirms a loss although it moves no cursor.
+        if handled >= self.sessions[&id].connected_at
+            && let Some(subscription) = &mut self.session_mut(&id).subscription
+        {
+            subscription.loss = None;
+        }
         if let Some(point) = point
             && let Some(replays) = &mut self.session_mut(&id).replays
         {

@@ -46,7 +46,7 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// - 6 lacks gateways and node ids.
 /// - 7 lacks the lineage.
 /// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
-/// - 9 lacks join replays.
+/// - 9 lacks join replays, and a subscriber's last resume and loss.
 ///
 /// Formats 5 to 9 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.

@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 use prost::Message;
 use roomcast_core::ids::Position;
-use roomcast_state::{Effect, EffectDetails, GroupState, OpResult, ReplayPoint, Verdict};
+use roomcast_state::{
+    Effect, EffectDetails, GroupState, OpResult, Refusal, ReplayPoint, ResumeRefusal, Verdict,
+};
 
 use crate::script;
 
@@ -179,6 +181,56 @@ fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
             log.details.takeovers.contains(&position),
             is_takeover,
             "{resume}"
+        );
+    }
+}
+
+#[test]
+fn an_attempt_that_arrived_before_the_last_resume_is_no_takeover() {
+    let mut log = Log::new("level=7");
+    let (connect, _) = log.run("connect s1 pid=p1 / name=mail");
+    let (resume, _) = log.run(&format!("resume - / name=mail seen={}", connect.index));
+    assert!(log.details.takeovers.contains(&resume));
+    log.state = GroupState::decode(&log.state.encode()).expect("its own snapshot");
+    let late = format!("name=mail seen={}", resume.index - 1);
+    let (_, result) = log.run(&format!("connect s2 pid=p2 / {late}"));
+    assert_eq!(result, OpResult::Refused(Refusal::Stale));
+    log.run(&format!("resume - / {late}"));
+    assert!(log.details.takeovers.is_empty());
+}
+
+#[test]
+fn a_loss_is_repeated_until_something_of_the_new_subscription_has_arrived() {
+    let mut log = Log::new("level=7");
+    let (old, _) = log.run("connect s1 pid=p1 / name=mail");
+    let (new, _) = log.run("connect s2 pid=p2 / name=mail");
+    log.state = GroupState::decode(&log.state.encode()).expect("its own snapshot");
+    for (operation, loss) in [
+        ("join s2#1 a".to_owned(), Some(ResumeRefusal::Dropped)),
+        (
+            "resume p2 / name=mail".to_owned(),
+            Some(ResumeRefusal::Dropped),
+        ),
+        (
+            format!("resume p2 / name=mail at=7:{old}"),
+            Some(ResumeRefusal::Dropped),
+        ),
+        (
+            format!("resume p2 / at=7:{new} moved=yes"),
+            Some(ResumeRefusal::Dropped),
+        ),
+        (format!("ack s2#1 7:{old}"), Some(ResumeRefusal::Dropped)),
+        (format!("ack s2#1 7:{new}"), None),
+        (format!("resume - / name=mail at=7:{new}"), None),
+        (format!("ack-all 10 through={}", new.next()), None),
+    ] {
+        let mut log = log.clone();
+        log.run(&operation);
+        let (resume, _) = log.run("resume - / name=mail");
+        assert_eq!(
+            log.details.losses.get(&resume).copied(),
+            loss,
+            "{operation}"
         );
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct ModelSession {
     pub(crate) status: Vec<u8>,
     pub(crate) recoverable: bool,
     pub(crate) connect: Position,
+    /// Its connect, or the last resume of a durable subscriber.
+    pub(crate) changed: Position,
     pub(crate) generation: u64,
     pub(crate) owner: u64,
     pub(crate) away_until_us: Option<u64>,

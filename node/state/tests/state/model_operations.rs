@@ -183,7 +183,7 @@ impl Model {
             self.subscriber(&key)
         });
         if let Some(replaced) = replaced.map(|id| &self.sessions[&id])
-            && (replaced.connect.index > connect.seen_index.unwrap_or(u64::MAX)
+            && (replaced.changed.index > connect.seen_index.unwrap_or(u64::MAX)
                 || ![0, replaced.generation].contains(&connect.seen_generation))
         {
             return Err(Refusal::Stale);
@@ -203,6 +203,7 @@ impl Model {
             status: Vec::new(),
             recoverable: connect.recoverable,
             connect: at,
+            changed: at,
             generation: 1,
             owner: incarnation,
             away_until_us: None,
@@ -489,7 +490,7 @@ impl Model {
     /// Whether a late resume would move the session, erase a membership or replace the token.
     fn is_stale(&self, id: SocketId, resume: &command::Resume) -> bool {
         let session = &self.sessions[&id];
-        let is_late = session.connect.index > resume.seen_index.unwrap_or(u64::MAX)
+        let is_late = session.changed.index > resume.seen_index.unwrap_or(u64::MAX)
             || ![0, session.generation].contains(&resume.generation);
         let erases = self.restricted(id, resume).intervals != session.intervals;
         is_late && (resume.moved || erases || resume.token != session.token)
@@ -530,6 +531,9 @@ impl Model {
         session.away_until_us = None;
         if !resume.moved {
             session.manual = resume.manual;
+            if session.subscriber.is_some() {
+                session.changed = at;
+            }
             if session.pid != resume.pid {
                 session.start = start;
             }

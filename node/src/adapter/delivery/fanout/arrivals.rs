@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roomcast_base::edge::is_planted;
 use roomcast_core::ids::{Incarnation, Position, SocketId};
-use roomcast_state::{OpResult, Verdict};
+use roomcast_state::{OpResult, ResumeRefusal, Verdict};
 
 use super::{Fanout, SocketHooks, deliver_to};
 use crate::adapter::delivery::encoded::Encoded;
@@ -25,12 +25,14 @@ impl<S: SocketHooks> Fanout<S> {
         })
     }
 
+    /// `loss` is an earlier verdict that a resumed durable subscriber may not have received.
     pub(super) fn attach(
         &mut self,
         attach: Attach,
         owner: Incarnation,
         position: Position,
         result: OpResult,
+        loss: Option<ResumeRefusal>,
     ) {
         match result {
             OpResult::Done => {
@@ -49,7 +51,7 @@ impl<S: SocketHooks> Fanout<S> {
                 let rooms = arrived
                     .map(|at| self.arriving.swap_remove(at).1)
                     .unwrap_or_default();
-                self.begin(attach, Arc::new(socket), rooms, None);
+                self.begin(attach, Arc::new(socket), rooms, None, None);
             }
             OpResult::Resume(Verdict::Recovered {
                 socket: id,
@@ -70,7 +72,7 @@ impl<S: SocketHooks> Fanout<S> {
                 {
                     socket.set_replayed(point);
                 }
-                self.begin(attach, Arc::new(socket), rooms, Some(start));
+                self.begin(attach, Arc::new(socket), rooms, Some(start), loss);
             }
             OpResult::Resume(Verdict::NotRecovered(reason)) => {
                 attach.finish(Attached::NotRecovered(reason));
@@ -90,6 +92,7 @@ impl<S: SocketHooks> Fanout<S> {
         socket: Arc<LocalSocket>,
         rooms: Vec<Arc<str>>,
         start: Option<Position>,
+        loss: Option<ResumeRefusal>,
     ) {
         let is_gated = matches!(attach.opening, Opening::Connect { is_gated: true, .. });
         match &attach.opening {
@@ -99,19 +102,19 @@ impl<S: SocketHooks> Fanout<S> {
                 has_marker,
                 ..
             } => {
-                let (epoch, resume) = (
-                    self.replica.epoch(),
-                    resume_rejection.map(Err).or(start.map(|_| Ok(()))),
-                );
-                let connect = socket.connect_frames(resume, *has_marker, epoch);
+                let epoch = self.replica.epoch();
+                let verdict = |loss| resume_rejection.or(loss).map(Err).or(start.map(|_| Ok(())));
+                // A client that has the `pid` has received an earlier CONNECT with the loss.
+                let unread_loss = loss.filter(|_| attach.pid != socket.pid);
+                let connect = socket.connect_frames(verdict(unread_loss), *has_marker, epoch);
                 match is_gated {
                     true => socket.gate(connect),
                     false => socket.send_now(&connect),
                 }
                 // Roomcast's own client reads CONNECT, and its releases would pass the event on.
-                let is_refused = *is_subscriber && start.is_none();
+                let is_refused = *is_subscriber && start.is_none() || loss.is_some();
                 if socket.meta.is_some() || is_refused && !socket.session.client().takes_codes() {
-                    socket.announce_session(resume, epoch);
+                    socket.announce_session(verdict(loss), epoch);
                 }
             }
             Opening::Moved {

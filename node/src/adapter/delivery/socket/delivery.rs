@@ -43,6 +43,8 @@ pub(super) struct Delivery {
     pub(super) mode: Mode,
     /// The socket's events up to here were put into the outbox. Never decreases.
     pub(super) delivered: Position,
+    /// The position directly before the last join, whose own replay may not have started yet.
+    pub(super) joined: Position,
     /// How far the latest join replay has come. See [`Self::within_replay`].
     pub(super) replayed: ReplayPoint,
     /// How much of `delivered` has reached the client.
@@ -99,6 +101,7 @@ impl Delivery {
         Self {
             mode,
             delivered,
+            joined: Position::ZERO,
             replayed: ReplayPoint::default(),
             receipt: Receipt::new(delivered, attached),
             ack_requests: OpenAckRequests::new(),
@@ -107,6 +110,12 @@ impl Delivery {
             quota: HELD,
             channel: None,
         }
+    }
+
+    /// Returns the position for the unlogged events of a live socket. It covers the events before
+    /// the last join, because a client that kept an older position would later ask for them.
+    pub(super) fn unlogged_position(&self) -> Position {
+        self.delivered.max(self.joined)
     }
 
     /// Returns the progress of a join replay that has begun and not ended.

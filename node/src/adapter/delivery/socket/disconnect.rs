@@ -13,11 +13,22 @@ use tokio::time::timeout;
 use super::delivery::{Backlog, Mode};
 use super::local::LocalSocket;
 
+/// How the server ends a socket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kick {
+    /// The session ends.
+    Socket,
+    /// The session ends, and its connection is closed.
+    Connection,
+    /// A durable subscriber continues on another connection.
+    Takeover,
+}
+
 /// Receives a socket's server-side disconnect. Implemented by the Socket.IO layer.
 pub(crate) trait DisconnectListener: fmt::Debug + Send + Sync + 'static {
-    /// Called when the server has disconnected the socket. With `close`, the connection must be
-    /// closed too. The fan-out calls this, so it must not block.
-    fn kicked(self: Arc<Self>, close: bool);
+    /// Called when the server has disconnected the socket. The fan-out calls this, so it must not
+    /// block.
+    fn kicked(self: Arc<Self>, kick: Kick);
 
     /// Returns the sockets of all namespaces of the socket's connection.
     fn connection_sockets(&self) -> Vec<Arc<LocalSocket>> {
@@ -34,7 +45,7 @@ pub(super) enum DisconnectState {
     /// The socket is open, and this listener is notified of a disconnect.
     Watched(Weak<dyn DisconnectListener>),
     /// The socket was disconnected. A listener that registers now is notified immediately.
-    Kicked { close: bool },
+    Kicked(Kick),
 }
 
 impl LocalSocket {
@@ -47,8 +58,8 @@ impl LocalSocket {
                 DisconnectState::Watched(Weak::clone(&listener)),
             )
         };
-        if let (DisconnectState::Kicked { close }, Some(listener)) = (before, listener.upgrade()) {
-            listener.kicked(close);
+        if let (DisconnectState::Kicked(kick), Some(listener)) = (before, listener.upgrade()) {
+            listener.kicked(kick);
         }
     }
 
@@ -65,14 +76,19 @@ impl LocalSocket {
 
     /// Disconnects the socket. DISCONNECT is the last packet that its client receives.
     pub(crate) fn kick(self: &Arc<Self>, close: bool) {
+        let kick = if close {
+            Kick::Connection
+        } else {
+            Kick::Socket
+        };
         self.open_gate();
         let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
         match self.stop_with_backlog(&disconnect) {
-            Some(backlog) => drop(tokio::spawn(Arc::clone(self).flush(backlog, close))),
+            Some(backlog) => drop(tokio::spawn(Arc::clone(self).flush(backlog, kick))),
             None => {
                 let last = (!self.is_stopped()).then_some(disconnect);
                 self.stop();
-                self.finish_with(last, close);
+                self.finish_with(last, kick);
             }
         }
     }
@@ -81,15 +97,15 @@ impl LocalSocket {
     pub(super) fn finish_with(
         self: &Arc<Self>,
         last: impl IntoIterator<Item = Arc<Frames>>,
-        close: bool,
+        kick: Kick,
     ) {
         let mut backlog = Backlog::default();
         let is_sent = |frames: &Arc<Frames>| self.session.try_push(frames) != Err(PushError::Full);
         backlog.acks.extend(last.into_iter().skip_while(is_sent));
         match backlog.acks.is_empty() {
-            true => drop(self.notify_kicked(close)),
+            true => drop(self.notify_kicked(kick)),
             false => drop(tokio::spawn(
-                Arc::clone(self).flush(Box::new(backlog), close),
+                Arc::clone(self).flush(Box::new(backlog), kick),
             )),
         }
     }
@@ -113,8 +129,9 @@ impl LocalSocket {
     }
 
     /// Sends the backlog at the client's pace. The client's events are ignored meanwhile.
-    async fn flush(self: Arc<Self>, mut backlog: Box<Backlog>, close: bool) {
-        let listener = self.notify_kicked(false);
+    async fn flush(self: Arc<Self>, mut backlog: Box<Backlog>, kick: Kick) {
+        let close = kick == Kick::Connection;
+        let listener = self.notify_kicked(if close { Kick::Socket } else { kick });
         let flushed = async {
             for frames in &backlog.acks {
                 self.push_when_possible(frames).await;
@@ -131,7 +148,7 @@ impl LocalSocket {
             self.session.close(CloseReason::SlowConsumer);
         } else if close {
             match listener {
-                Some(listener) => listener.kicked(true),
+                Some(listener) => listener.kicked(kick),
                 None => self.session.close(CloseReason::ServerClosed),
             }
         }
@@ -144,16 +161,16 @@ impl LocalSocket {
     }
 
     /// Notifies the listener, and returns it.
-    fn notify_kicked(&self, close: bool) -> Option<Arc<dyn DisconnectListener>> {
+    fn notify_kicked(&self, kick: Kick) -> Option<Arc<dyn DisconnectListener>> {
         let before = {
             let mut disconnect = self.disconnect.lock();
-            std::mem::replace(&mut *disconnect, DisconnectState::Kicked { close })
+            std::mem::replace(&mut *disconnect, DisconnectState::Kicked(kick))
         };
         let DisconnectState::Watched(listener) = before else {
             return None;
         };
         let listener = listener.upgrade()?;
-        Arc::clone(&listener).kicked(close);
+        Arc::clone(&listener).kicked(kick);
         Some(listener)
     }
 }

@@ -162,6 +162,11 @@ impl LocalSocket {
         delivery.leave_to_replay(position);
     }
 
+    /// Records that the fan-out has reached a join of this socket.
+    pub(crate) fn note_join(&self, position: Position) {
+        self.delivery.lock().joined = position.previous();
+    }
+
     /// Makes the catch-up deliver the events that the join at `position` replays.
     pub(crate) fn start_join_replay(self: &Arc<Self>, position: Position) {
         let delivery = &mut *self.delivery.lock();
@@ -213,7 +218,7 @@ impl LocalSocket {
         self.catch_ups.catch_up(Arc::clone(self), start);
     }
 
-    /// Delivers a volatile event, stamped with the socket's delivered position. Drops it if the
+    /// Delivers a volatile event, stamped with the socket's position. Drops it if the
     /// transport is not writable or the socket is catching up.
     /// (docs/internals/design.md, "Offsets on every event".)
     pub(crate) fn deliver_volatile(&self, event: &mut Stamped) -> bool {
@@ -221,7 +226,7 @@ impl LocalSocket {
         if !delivery.is_live() || !self.session.is_writable() {
             return false;
         }
-        let frames = event.frames_for(self, delivery.delivered);
+        let frames = event.frames_for(self, delivery.unlogged_position());
         self.session.try_push(&frames).is_ok()
     }
 
@@ -230,7 +235,7 @@ impl LocalSocket {
     pub(crate) fn deliver_transient(&self, event: &mut Stamped) -> bool {
         let delivery = &mut *self.delivery.lock();
         match &mut delivery.mode {
-            Mode::Live => self.push_transient(event, delivery.delivered),
+            Mode::Live => self.push_transient(event, delivery.unlogged_position()),
             Mode::CatchingUp(backlog) => {
                 backlog.transients.hold(event);
                 false

@@ -47,7 +47,7 @@ mod tests;
 pub(crate) use ack_requests::PendingAck;
 pub(crate) use channel::ChangedChannels;
 pub(crate) use delivery::Frozen;
-pub(crate) use disconnect::DisconnectListener;
+pub(crate) use disconnect::{DisconnectListener, Kick};
 pub use local::LocalSocket;
 pub(crate) use local::{CatchUps, SocketInfo};
 pub(crate) use notices::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};

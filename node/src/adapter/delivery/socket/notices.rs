@@ -8,6 +8,7 @@ use roomcast_proto::socketio::Outgoing;
 use roomcast_state::ResumeRefusal;
 use serde_json::{Value, json};
 
+use super::disconnect::Kick;
 use super::local::LocalSocket;
 use crate::adapter::delivery::encoded::connect_response;
 
@@ -80,7 +81,7 @@ impl LocalSocket {
         );
         self.finish_with(
             [notice, Frames::of(self.parser.disconnect(&self.namespace))],
-            false,
+            Kick::Takeover,
         );
     }
 

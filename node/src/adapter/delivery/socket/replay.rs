@@ -129,7 +129,7 @@ impl LocalSocket {
         self.deliver_held(delivery, Position::MAX)?;
         if let Mode::CatchingUp(mut backlog) = std::mem::replace(&mut delivery.mode, Mode::Live) {
             for mut event in backlog.transients.take() {
-                self.push_transient(&mut event, delivery.delivered);
+                self.push_transient(&mut event, delivery.unlogged_position());
             }
         }
         Ok(Advanced::Live)

@@ -13,7 +13,7 @@ use roomcast_proto::socketio::Parser;
 
 use super::ack_requests::PendingAck;
 use super::delivery::Frozen;
-use super::disconnect::DisconnectListener;
+use super::disconnect::{DisconnectListener, Kick};
 use super::local::LocalSocket;
 use super::replay::{Advanced, Interrupted};
 use crate::adapter::delivery::unlogged::Stamped;
@@ -305,8 +305,8 @@ fn a_replay_passes_the_questions_that_left_before_it_until_the_socket_freezes() 
 struct NotingHolder(parking_lot::Mutex<Vec<bool>>);
 
 impl DisconnectListener for NotingHolder {
-    fn kicked(self: Arc<Self>, close: bool) {
-        self.0.lock().push(close);
+    fn kicked(self: Arc<Self>, kick: Kick) {
+        self.0.lock().push(kick == Kick::Connection);
     }
 }
 
