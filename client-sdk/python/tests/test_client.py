@@ -177,6 +177,23 @@ async def test_a_subscriber_continues_by_its_name_until_it_is_taken_over(
     assert second.gaps == third.gaps == []
 
 
+async def test_a_subscribers_handled_loss_is_not_reported_again(namespace: str, tmp_path: Path) -> None:
+    with running(tmp_path, 1, "--retention-count=5", "--subscriber-events=5") as node:
+        await node.ready()
+        async with Listener(node, namespace, subscriber="mail") as first:
+            await first.join("live")
+        async with node.publisher(namespace) as publisher:
+            for number in range(20):
+                await publisher.publish("live", "n", number)
+            async with Listener(node, namespace, subscriber="mail") as second:
+                await second.join("live")
+                await until(lambda: second.gaps == [Gap("limit")])
+            async with Listener(node, namespace, subscriber="mail") as third:
+                await publisher.publish("live", "n", 20)
+                await third.expect(20)
+    assert third.gaps == []
+
+
 async def test_an_expiring_token_is_renewed_on_the_open_connection(
     cluster: Cluster, namespace: str, proxy: Proxy
 ) -> None:

@@ -52,6 +52,11 @@ impl SocketCore {
         }
     }
 
+    /// Returns the offset that confirms a reported loss, at most once.
+    pub(crate) fn take_loss_offset(&self) -> Option<String> {
+        self.lock().loss_offset.take()
+    }
+
     pub(crate) fn resume_token(&self) -> Option<ResumeToken> {
         self.lock().resume.token()
     }

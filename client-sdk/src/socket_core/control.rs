@@ -24,6 +24,9 @@ impl SocketCore {
             // metadata. Older nodes let clients publish the name, but no client knows the pid.
             "roomcast:session" if body["pid"].as_str() == state.resume.pid() => {
                 state.has_meta = args.len() > 1;
+                let is_loss = body["reason"] == "limit" || body["reason"] == "dropped";
+                let offset = args.get(1).and_then(|meta| meta["resume"].as_str());
+                state.loss_offset = offset.filter(|_| is_loss).map(str::to_owned);
             }
             "roomcast:disconnect" if body["reason"] == "taken_over" => {
                 state.server_reason = DisconnectReason::TakenOver;

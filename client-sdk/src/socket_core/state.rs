@@ -101,6 +101,8 @@ pub(super) struct State {
     pub(super) renewal: Option<FetchTask>,
     /// The offset for the next `ack` event. A later offset replaces an unsent one.
     pub(super) handled: Option<String>,
+    /// The session's first offset, if the node has reported a loss. Its `ack` confirms the loss.
+    pub(super) loss_offset: Option<String>,
     /// The receivers of presence diffs, by room.
     pub(super) presence: HashMap<String, broadcast::Sender<Value>>,
 }
@@ -140,6 +142,7 @@ impl SocketCore {
             server_reason: DisconnectReason::ServerDisconnect,
             renewal: None,
             handled: None,
+            loss_offset: None,
             presence: HashMap::new(),
         };
         Self {

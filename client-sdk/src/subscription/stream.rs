@@ -133,10 +133,13 @@ impl Subscription {
             saved.map_err(SubscriptionError::Store)?;
         }
         self.unsaved = 0;
-        if self.settings.sends_acks
-            && let (Some(session), Some(offset)) = (self.session, &self.checkpoint.offset)
-        {
-            self.socket.core().report_handled(session, offset);
+        if let Some(session) = self.session.filter(|_| self.settings.sends_acks) {
+            let core = self.socket.core();
+            let is_reported = self.checkpoint.is_joined() && !self.checkpoint.has_gap();
+            let confirmation = || is_reported.then(|| core.take_loss_offset()).flatten();
+            if let Some(offset) = self.checkpoint.offset.clone().or_else(confirmation) {
+                core.report_handled(session, &offset);
+            }
         }
         Poll::Ready(Ok(()))
     }

@@ -88,6 +88,42 @@ async fn a_second_subscriber_ends_the_first_and_gets_its_unhandled_events() {
 }
 
 #[tokio::test]
+async fn a_subscribers_loss_is_reported_until_the_application_has_handled_it() {
+    let spec = ClusterSpec::new(1)
+        .flag("--retention-count", "5")
+        .flag("--subscriber-events", "5");
+    let cluster = nodes(spec).await;
+    let connect = || client(cluster.clients()[0], Transports::WebSocket);
+    let subscribe = async || {
+        let (client, subscriber) = (connect(), Some("mail".to_owned()));
+        let options = SocketOptions {
+            subscriber,
+            ..SocketOptions::default()
+        };
+        let (socket, events) = ready(client.subscribe("/").rooms(["r"]).options(options)).await;
+        (client, socket, events)
+    };
+    subscribe().await.0.close().await;
+    let (writer, _) = ready(connect().subscribe("/")).await;
+    for _ in 0..20 {
+        say(&writer, "r", "lost").await;
+    }
+    for is_handled in [false, true] {
+        let (client, socket, mut events) = subscribe().await;
+        assert_eq!(gap(&mut events).await.reason, "limit");
+        if is_handled {
+            events.commit().await.unwrap();
+        }
+        // The node handles this after any `ack`.
+        say(&socket, "empty", "").await;
+        client.close().await;
+    }
+    let (_client, socket, mut events) = subscribe().await;
+    say(&socket, "r", "no gap").await;
+    assert_eq!(message(&mut events).await.args, ["no gap"]);
+}
+
+#[tokio::test]
 async fn presence_follows_random_changes_through_cuts() {
     let cluster = nodes(ClusterSpec::new(3)).await;
     let cutter = Cutter::start(cluster.clients(), 1).await;

@@ -6,6 +6,7 @@ import itertools
 import logging
 import random
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -185,7 +186,7 @@ class Session:
         # A durable subscriber's events end with an offset after the metadata.
         name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
         if name == "roomcast:session":
-            self._begin_session(args[0], epoch_of(meta["resume"]))
+            self._begin_session(args[0], meta["resume"])
         elif name == "roomcast:token_expiring":
             self._token_expiring.set()
         elif name == "roomcast:disconnect":
@@ -198,8 +199,8 @@ class Session:
                 reply = None if ack_id is None else partial(connection.acknowledge, ack_id)
                 self._inbox.add(event, meta.get("resume"), reply, size)
 
-    def _begin_session(self, session: dict[str, Any], epoch: str) -> None:
-        position = self._inbox.received
+    def _begin_session(self, session: dict[str, Any], start: str) -> None:
+        position, epoch = self._inbox.received, epoch_of(start)
         reason = None if session["reason"] == "new" else session["reason"]
         # A subscriber's name can recover a newer session than the one that this client knows.
         if not position.pid or session["pid"] != position.pid:
@@ -212,6 +213,9 @@ class Session:
         elif epoch != position.epoch:
             # A restored session has the rooms that it had in the backup.
             self._inbox.advance(position.with_repeats(epoch))
+        if reason in ("limit", "dropped") and not self._inbox.received.resume:
+            # An `ack` of this offset confirms the loss. It is sent only after the gap is handled.
+            self._inbox.advance(replace(self._inbox.received, resume=start))
         self.id = session["id"]
         self._has_session.set()
 
