@@ -34,12 +34,12 @@ pub(crate) fn requests_replay(event: &Event) -> bool {
     event.name == "join" && request::options(event).is_ok_and(|it: JoinOptions| it.after.is_some())
 }
 
-/// Closes the connection if a join with a starting point has failed temporarily, and returns
-/// whether it did. The client repeats such a join at every connect.
+/// Closes the connection if a backend has failed a join with a starting point temporarily, and
+/// returns whether it did. The client repeats such a join at every connect.
 pub(crate) fn retries_by_reconnect(socket: &Socket, event: &Event, refusal: &Refusal) -> bool {
     let is_temporary = matches!(
         refusal.code,
-        Code::Unavailable | Code::Overloaded | Code::UnknownOutcome
+        Code::Unavailable | Code::Overloaded | Code::UnknownOutcome | Code::Timeout
     );
     // Without metadata, `after` may be an option of the application's own `join`.
     let retries = is_temporary && socket.local.meta.is_some() && requests_replay(event);
@@ -55,7 +55,6 @@ impl Pubsub {
         let grants = self.grants(socket);
         let (operation, has_token) = match authorize(grants.as_deref(), socket, event).await {
             Ok(authorized) => authorized,
-            Err(refusal) if retries_by_reconnect(socket, event, &refusal) => return,
             Err(refusal) => return reply(ack, Err(refusal)),
         };
         let completed = in_order(operation, socket, ack);

@@ -36,6 +36,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::config::{Webhook as Hook, WebhookSecret, WebhooksConfig};
+use crate::pubsub::retries_by_reconnect;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Refusal,
     Rejection, Socket, Unadmitted,
@@ -211,6 +212,7 @@ impl Handler for Webhook {
         match outcome {
             Ok(Some(args)) => ack.send_raw(&args, Vec::new()),
             Ok(None) => {}
+            Err(refusal) if retries_by_reconnect(socket, &event, &refusal) => {}
             Err(refusal) => ack.refuse(&refusal),
         }
     }

@@ -16,14 +16,16 @@ use std::time::Duration;
 
 pub(super) use args::Args;
 use roomcast_base::process::EndSignals;
-use roomcast_client::{ErrorCode, Socket, Subscription};
+use roomcast_client::{Socket, Subscription};
 use tokio::time::{sleep, timeout};
 
 use super::Failure;
 
 /// How long the last event may take to be printed and saved.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Bounds the wait for the backlog, because a backend may never respond to `leave`.
+const BACKLOG_ATTEMPTS: usize = 3;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut signals = EndSignals::take()?;
@@ -84,14 +86,13 @@ async fn exchange(
 /// leaving a room that the socket is not in changes nothing.
 async fn wait_for_backlog(socket: &Socket) {
     let pubsub = socket.pubsub();
-    loop {
+    for _ in 0..BACKLOG_ATTEMPTS {
         match pubsub.leave("roomcast:none").await {
-            // A backend that has no handler for `leave` may never respond.
-            Err(error) if error.code == ErrorCode::Timeout => {
-                return output::report("WARNING: more events may be waiting; use --follow");
-            }
+            Ok(_) => return,
             Err(error) if error.is_temporary() => sleep(RETRY_PAUSE).await,
-            _ => return,
+            // An error is not sent in log order.
+            Err(_) => break,
         }
     }
+    output::report("WARNING: more events may be waiting; use --follow");
 }
