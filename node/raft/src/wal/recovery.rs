@@ -137,12 +137,20 @@ fn live_segments(
             None => Ok(BTreeSet::new()),
         };
     };
-    let mut live_segments = listed_segments(disk, options, newest)?;
-    if live_segments.is_empty() && newest.0 > 0 {
-        // The node crashed between creating the newest segment and its first write.
-        live_segments = listed_segments(disk, options, SegmentId(newest.0 - 1))?;
+    // A segment has no list if the node crashed before its first write. Every start creates a
+    // segment, so any number of them in a row can lack one.
+    let mut live_segments = BTreeSet::new();
+    for id in (0..=newest.0).rev().map(SegmentId) {
+        live_segments.insert(id);
+        if !present.contains(&id) {
+            break;
+        }
+        let listed = listed_segments(disk, options, id)?;
+        if !listed.is_empty() {
+            live_segments.extend(listed);
+            break;
+        }
     }
-    live_segments.insert(newest);
     if let Some(missing) = live_segments.difference(present).next() {
         let file = missing.name();
         return Err(OpenError::Missing { file });

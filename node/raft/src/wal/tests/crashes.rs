@@ -72,6 +72,27 @@ fn a_log_survives_a_kill_during_recovery_and_a_later_power_loss() {
 }
 
 #[test]
+fn a_log_survives_several_starts_in_a_row_that_crash() {
+    for script in [script(), Vec::new()] {
+        let whole = SimulatedDisk::default();
+        let (allowed, _) = run(&whole, &script);
+        for (operation, seed) in (0..20).flat_map(|at| (0..6).map(move |seed| (at, seed))) {
+            let context = format!("operation {operation}, seed {seed}");
+            let mut disk = whole.copy();
+            for start in 0..4 {
+                disk.crash_at(operation + start * seed % 3);
+                run(&disk, &[]);
+                disk = disk.reboot((seed + start) as u64);
+            }
+            let wal = open(&disk).unwrap_or_else(|error| panic!("{context}: {error}"));
+            assert_one_of(&wal, &allowed, &context);
+            assert!(!wal.has_loss(), "{context}");
+            accepts_appends(&wal, &disk, allowed[0].clone(), &context);
+        }
+    }
+}
+
+#[test]
 fn what_was_durable_survives_a_crash_at_any_operation() {
     let script = script();
     let whole = SimulatedDisk::default();
