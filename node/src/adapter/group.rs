@@ -183,6 +183,11 @@ impl Group {
         self.replica.with_state(at)
     }
 
+    /// The longest time for which an entry has recently locked the state.
+    pub(crate) fn longest_apply(&self) -> std::time::Duration {
+        self.replica.longest_apply()
+    }
+
     /// Subscribes to the applied index. A view taken after a notification includes that entry.
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.replica.applied()

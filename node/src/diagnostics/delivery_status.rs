@@ -31,7 +31,7 @@ impl ProgressReports {
     /// Queries the nodes of the first connected sessions. The queries run concurrently, so that an
     /// unresponsive node does not hold up the others.
     pub(super) async fn of(adapter: &Adapter, view: &GroupState, sessions: &[Session]) -> Self {
-        let connected = sessions.iter().filter(|session| session.is_connected());
+        let connected = sessions.iter().filter(|session| view.is_connected(session));
         let queries = connected.take(limits::EXPLAINED_ASKED_MAX);
         let queries = queries
             .map(|session| async { (session.id, query_progress(adapter, view, session).await) });
@@ -95,7 +95,7 @@ impl DeliveryStatus<'_> {
         let node = self.view.node_of(self.session);
         let state = match (self.session.presence, node) {
             (Presence::Connected, Some(node)) => format!("is connected to node {node}"),
-            (Presence::Connected, None) => "is connected".to_owned(),
+            (Presence::Connected, None) => "has just lost its node".to_owned(),
             (Presence::Away { expires_us }, _) => {
                 let log_time_us = self.view.log_time_at(self.now_ms);
                 let left = expires_us.saturating_sub(log_time_us) / 1_000_000;
@@ -135,7 +135,7 @@ impl DeliveryStatus<'_> {
             _ => format!("{missing} events"),
         };
         let (level, text) = match self.progress {
-            _ if !self.session.is_connected() => match self.view.is_lost(self.session) {
+            _ if !self.view.is_connected(self.session) => match self.view.is_lost(self.session) {
                 true => (
                     Severity::Error,
                     "cannot resume: events that it missed are no longer retained".into(),
@@ -185,7 +185,7 @@ impl DeliveryStatus<'_> {
         let not = |why: String| (Severity::Error, format!("did not receive the event: {why}"));
         let (level, text) = match fate {
             Fate::Owed { acknowledged: true } => confirmed(),
-            Fate::Owed { .. } if !self.session.is_connected() => self.away(),
+            Fate::Owed { .. } if !self.view.is_connected(self.session) => self.away(),
             Fate::Owed { .. } => match self.progress {
                 Ok(progress) => describe_progress(progress, event.position),
                 Err(why) => return self.unknown("the event", why),

@@ -115,6 +115,8 @@ fn states(adapter: &Adapter) {
         let view = group.view();
         let label = group.id.to_string();
         let counts = view.counts();
+        metrics::apply_longest_seconds(label.clone()).set(group.longest_apply().as_secs_f64());
+        metrics::backlog(label.clone()).set(f64::from(u8::from(view.has_backlog())));
         metrics::events_kept(label.clone()).set(counts.events as f64);
         metrics::events_kept_bytes(label.clone()).set(counts.event_bytes as f64);
         metrics::events_spared(label.clone()).set(counts.spared as f64);

@@ -6,7 +6,7 @@ use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
-use roomcast_state::{MembersPage, MembersQuery, Session};
+use roomcast_state::{GroupState, MembersPage, MembersQuery, Session};
 use serde_json::Value;
 
 use super::broadcast::Broadcast;
@@ -34,13 +34,13 @@ pub struct RemoteSocket {
 }
 
 impl RemoteSocket {
-    fn of(session: &Session) -> Self {
+    fn of(view: &GroupState, session: &Session) -> Self {
         Self {
             id: session.id.to_string(),
             identity: session.identity.as_deref().map(str::to_owned),
             data: plain::read(&session.data).ok(),
             rooms: session.rooms().map(ToString::to_string).collect(),
-            connected: session.is_connected(),
+            connected: view.is_connected(session),
         }
     }
 }
@@ -55,7 +55,10 @@ impl Broadcast {
     pub fn fetch_sockets(&self) -> Vec<RemoteSocket> {
         let (view, target) = (self.origin.group.view(), &self.target);
         let selected = view.targets(&self.origin.namespace, &target.rooms, &target.except);
-        selected.into_iter().map(RemoteSocket::of).collect()
+        selected
+            .into_iter()
+            .map(|it| RemoteSocket::of(&view, it))
+            .collect()
     }
 
     /// Returns one page of [`Broadcast::fetch_sockets`], and the `after` value for the next page if
@@ -92,7 +95,7 @@ impl Broadcast {
                 return (page, last);
             }
             last = Some(session.id);
-            page.push(RemoteSocket::of(session));
+            page.push(RemoteSocket::of(&view, session));
         }
         (page, None)
     }

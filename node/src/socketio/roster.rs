@@ -108,9 +108,10 @@ impl Roster<'_> {
     }
 
     /// Returns the sockets whose membership changed between `after` and the snapshot, or `None` if
-    /// those records are no longer retained.
+    /// those records are no longer retained or not yet written.
     pub(crate) fn changed_since(&self, after: Offset) -> Option<BTreeSet<SocketId>> {
-        if after.epoch != self.epoch {
+        let position = Position::new(after.index, after.op);
+        if after.epoch != self.epoch || self.view.has_unrecorded_detach(position) {
             return None;
         }
         let query = FollowQuery {
@@ -122,9 +123,7 @@ impl Roster<'_> {
             limit: usize::MAX - 1,
             bytes_max: 0,
         };
-        let cursor = self
-            .view
-            .follow_cursor(Position::new(after.index, after.op));
+        let cursor = self.view.follow_cursor(position);
         let FollowPage::Told { items, .. } = self.view.follow_page(&query, cursor) else {
             return None;
         };
@@ -168,7 +167,7 @@ impl Roster<'_> {
             |session: &&Session| *session.namespace == *self.namespace && session.is_in(self.room);
         let session = self.view.session_by_id(id).filter(is_member)?;
         Some(RosterMember {
-            member: session.as_member(),
+            member: self.view.as_member(session),
             status: session.status.clone(),
         })
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
+use crate::recipients::Recipients;
 use crate::subscribers::SubscriberLimit;
 
 /// One consequence of an entry. An operation's effects precede its [`Effect::Op`].
@@ -128,6 +129,25 @@ pub struct EffectDetails {
     pub takeovers: BTreeSet<Position>,
     /// The resumes of durable subscribers that may not know yet that they have lost events.
     pub losses: BTreeMap<Position, ResumeRefusal>,
+    /// The sockets that are expected to acknowledge each broadcast.
+    pub recipients: BTreeMap<Position, Recipients>,
+    /// Whether the entry has no command.
+    pub is_tick: bool,
+}
+
+impl EffectDetails {
+    /// Fills in [`AckRequest::expected`], which takes time in proportion to the rooms' sizes.
+    pub(super) fn list_recipients(&self, mut effects: Vec<Effect>) -> Vec<Effect> {
+        for effect in &mut effects {
+            if let Effect::Published(event) = effect
+                && let Some(recipients) = self.recipients.get(&event.position)
+                && let Some(request) = &mut Arc::make_mut(event).request
+            {
+                request.expected = recipients.to_vec().into();
+            }
+        }
+        effects
+    }
 }
 
 /// The outcome of a join that asked for a replay.
@@ -194,7 +214,7 @@ pub struct AckRequest {
     /// The requesting incarnation.
     pub incarnation: Incarnation,
     /// The sockets expected to acknowledge: the connected recipients at the event's position,
-    /// sorted by id, without duplicates.
+    /// sorted by id, without duplicates. Empty if [`EffectDetails::recipients`] has them.
     pub expected: Arc<[SocketId]>,
 }
 

@@ -8,6 +8,7 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::Publish;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::backlog::Budget;
 use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
 
 /// The publisher that a key belongs to (docs/internals/design.md, "P12: once in the log").
@@ -107,9 +108,10 @@ impl Keys {
         }
     }
 
-    /// Removes the keys that were first used at or before `at_us`.
-    pub(super) fn drop_until(&mut self, at_us: u64) {
-        while self.oldest_us().is_some_and(|oldest| oldest <= at_us) {
+    /// Removes the keys that were first used at or before `at_us`, within a budget.
+    pub(super) fn drop_until(&mut self, at_us: u64, budget: &mut Budget) {
+        while budget.has_work() && self.oldest_us().is_some_and(|oldest| oldest <= at_us) {
+            budget.spend(1);
             self.drop_oldest();
         }
     }

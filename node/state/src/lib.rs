@@ -17,6 +17,8 @@
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
 //! - `tombstones`, `age_map`: the last dropped positions of deleted rooms and namespaces.
 //! - `timers`: timers in log time.
+//! - `backlog`: work that is spread over entries, and the budget of one entry.
+//! - `recipients`: the sockets that are expected to acknowledge a broadcast.
 //! - `lineage`: the logs that a restored log continues.
 //! - `codec`, `encoding`: the snapshot format.
 //!
@@ -34,6 +36,7 @@
 
 mod age_map;
 mod allowed_rooms;
+mod backlog;
 mod bucket;
 mod codec;
 mod cursors;
@@ -49,6 +52,7 @@ mod namespace;
 mod overrides;
 mod positions;
 mod producer;
+mod recipients;
 mod records;
 mod revocations;
 mod room;
@@ -77,6 +81,7 @@ pub use group::{
 };
 pub use join_replays::ReplayPoint;
 pub use overrides::{RetentionOverride, RetentionOverrides};
+pub use recipients::Recipients;
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use revocations::{Revocation, Revoked};
 pub use room_grant::RoomGrant;

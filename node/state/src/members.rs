@@ -33,6 +33,10 @@ impl Members {
         }
     }
 
+    pub(super) fn contains(&self, id: &SocketId) -> bool {
+        self.only == Some(*id) || self.several.contains(id)
+    }
+
     pub(super) fn len(&self) -> usize {
         usize::from(self.only.is_some()) + self.several.len()
     }

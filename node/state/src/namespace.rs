@@ -4,9 +4,10 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_core::ids::{Position, SocketId};
 
+use crate::backlog::Budget;
 use crate::cursors::Cursors;
 use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
 use crate::idempotency::Keys;
@@ -56,6 +57,8 @@ pub(super) struct Namespace {
     pub(super) creator: Option<Arc<str>>,
     /// All sessions, including away ones.
     pub(super) sessions: Members,
+    /// The sessions that are marked as away.
+    pub(super) away: OrdSet<SocketId>,
     /// The cursors of all sessions except durable subscribers.
     pub(super) cursors: Cursors,
     /// Durable subscribers among the sessions.
@@ -105,6 +108,7 @@ impl Namespace {
             name,
             creator: None,
             sessions: Members::default(),
+            away: OrdSet::new(),
             cursors: Cursors::default(),
             subscribers: Subscribers::default(),
             rooms: OrdMap::new(),
@@ -266,15 +270,9 @@ impl Namespace {
         }
     }
 
-    /// Drops the events that were published at or before `at_us`.
-    pub(super) fn drop_until(&mut self, at_us: u64) {
-        while self
-            .events
-            .front()
-            .is_some_and(|event| event.at_us <= at_us)
-        {
-            self.drop_oldest();
-        }
+    /// Drops the events that were published at or before `at_us`, within a budget.
+    pub(super) fn drop_until(&mut self, at_us: u64, budget: &mut Budget) {
+        self.drop_acknowledged(None, at_us, budget);
     }
 
     /// Moves the oldest event out of retention. It may still be pinned for a durable subscriber.
@@ -320,12 +318,12 @@ impl Namespace {
     }
 
     /// Drops the oldest events that are acknowledged and were published at or before `until_us`,
-    /// while `work` remains. Returns true if the next event is old enough but not acknowledged.
+    /// within a budget. Returns true if the next event is old enough but not acknowledged.
     pub(super) fn drop_acknowledged(
         &mut self,
         acknowledged: Option<Position>,
         until_us: u64,
-        work: &mut usize,
+        budget: &mut Budget,
     ) -> bool {
         while let Some(event) = self.events.front()
             && event.at_us <= until_us
@@ -333,10 +331,10 @@ impl Namespace {
             if acknowledged.is_some_and(|acknowledged| event.position > acknowledged) {
                 return true;
             }
-            if *work == 0 {
+            if !budget.has_work() {
                 return false;
             }
-            *work = work.saturating_sub(1 + event.rooms.len());
+            budget.spend(1 + event.rooms.len());
             self.drop_oldest();
         }
         false

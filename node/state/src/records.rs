@@ -1,8 +1,8 @@
 //! Lifecycle records: the recent changes to sessions, in log order
 //! (docs/internals/design.md, "Lifecycle records").
 //!
-//! The records cannot be derived from the log later, because one entry can detach or expire
-//! thousands of sessions. Apply therefore writes a record along with each effect.
+//! The records cannot be derived from the log later, because a detach or an expiry does not name
+//! its sessions. Apply therefore writes a record along with each effect.
 //!
 //! Each group has one list. The oldest records are dropped by count, by bytes and, like events, by
 //! age. The records of one entry stay complete until the next entry, and an entry drops only a few

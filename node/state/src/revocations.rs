@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
+use crate::backlog::Budget;
 use crate::codec::{Reader, Writer};
 use crate::effect::Refusal;
 use crate::group::SnapshotError;
@@ -82,11 +83,13 @@ impl Revocations {
         Some(revocation)
     }
 
-    /// Removes the expired revocations.
-    pub(super) fn expire(&mut self, now_us: u64) {
-        while self.by_end.get_min().is_some_and(|(end, _)| *end <= now_us)
+    /// Removes the expired revocations, within a budget.
+    pub(super) fn expire(&mut self, now_us: u64, budget: &mut Budget) {
+        while budget.has_work()
+            && self.by_end.get_min().is_some_and(|(end, _)| *end <= now_us)
             && let Some((_, revoked)) = self.by_end.remove_min()
         {
+            budget.spend(1);
             self.of.remove(&revoked);
         }
     }

@@ -112,10 +112,17 @@ pub(super) struct ClosedInterval {
 }
 
 impl Session {
-    /// Whether the session's owner holds a transport.
+    /// Whether the session is marked as connected. The mark can outlast the owner's detach; see
+    /// [`crate::GroupState::is_connected`].
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.presence == Presence::Connected
+    }
+
+    /// Returns the cost of marking the session as away or of ending it; see [`crate::backlog`].
+    /// Part of the format.
+    pub(super) fn work(&self) -> usize {
+        4 + self.open.len()
     }
 
     /// Returns the incarnation whose cursor the session follows.

@@ -62,7 +62,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         groups: of(rng, &[1, 1, 2, 2, 3]),
         uses_seeds: rng.random(),
         founder_keeps_config: rng.random(),
-        feature_level: NEWEST_FEATURE_LEVEL - of(rng, &[3, 0, 0, 0]),
+        feature_level: NEWEST_FEATURE_LEVEL - of(rng, &[4, 0, 0, 0]),
         retention: of(rng, &[Everything, Everything, Unacknowledged, Short]),
         snapshot_every_entries: of(rng, &[100, 100, 100_000]),
         snapshots_eagerly: rng.random_ratio(1, 3),

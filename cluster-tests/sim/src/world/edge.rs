@@ -62,6 +62,7 @@ impl Simulator for Edge {
         value.min(match name {
             "snapshot_entries" => eagerly(20),
             "snapshot_check_ms" => eagerly(300),
+            "sweep_sessions_max" => 1,
             "transfer_rate" => eagerly(64 << 10),
             "log_segment_bytes" => plan().setup.log_segment_bytes,
             "log_cache_bytes" => plan().setup.log_cache_bytes,

@@ -338,6 +338,12 @@ metrics_table! {
         "Bytes of missing entries fetched from other nodes and stored";
     Counter entries_applied() "roomcast_entries_applied_total"
         "Raft log entries applied";
+    Gauge apply_longest_seconds(group) "roomcast_apply_longest_seconds"
+        "Longest time that one Raft log entry took to apply in the last one to two minutes, by \
+         group";
+    Gauge backlog(group) "roomcast_backlog"
+        "1 while a detach, an expiry or other cleanup is being spread over several entries, by \
+         group";
     Counter snapshots() "roomcast_snapshots_total"
         "Snapshots built";
     Counter snapshots_resumed() "roomcast_snapshots_resumed_total"

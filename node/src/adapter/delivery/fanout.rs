@@ -17,7 +17,7 @@ use roomcast_base::shares::Charge;
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_proto::socketio::Parser;
-use roomcast_state::{Effect, EffectDetails, Event, JoinOutcome, OpResult};
+use roomcast_state::{Effect, EffectDetails, Event, JoinOutcome, OpResult, Recipients};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
@@ -229,7 +229,12 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn effect(&mut self, effect: Effect, details: &EffectDetails, sources: &mut EntrySources) {
         match effect {
-            Effect::Published(event) => self.deliver(&event, sources),
+            Effect::Published(event) => {
+                if let Some(recipients) = details.recipients.get(&event.position) {
+                    self.expect_acks(&event, recipients);
+                }
+                self.deliver(&event, sources);
+            }
             Effect::Joined {
                 socket,
                 owner,
@@ -315,14 +320,18 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
-    fn deliver(&mut self, event: &Arc<Event>, sources: &mut EntrySources) {
-        let epoch = self.replica.epoch();
+    /// Only the requesting node lists the recipients of a broadcast with acknowledgements.
+    fn expect_acks(&mut self, event: &Arc<Event>, recipients: &Recipients) {
         if let Some(request) = &event.request
             && self.pending.incarnation() == request.incarnation
         {
-            self.requests.expect(request.number, &request.expected);
+            self.requests.expect(request.number, &recipients.to_vec());
         }
-        self.recent_requests.note(event);
+        self.recent_requests.note(event, recipients);
+    }
+
+    fn deliver(&mut self, event: &Arc<Event>, sources: &mut EntrySources) {
+        let epoch = self.replica.epoch();
         let mut encoded = Encoded::new(event, epoch, self.parser);
         let (mut delivered, mut source) = (0_u64, None);
         let view_of = self.index.meta_views(event);

@@ -1,6 +1,7 @@
 //! Delivers events from a group's Raft log to this node's sockets.
 //!
 //! - `replica`: the state machine, which applies entries and reports their effects.
+//! - `apply_time`: the longest time that an entry has recently taken.
 //! - `fanout`: delivers the effects to live sockets.
 //! - `encoded`: encodes an event once for all sockets.
 //! - `meta`: the metadata argument, and which sockets see senders.
@@ -12,6 +13,7 @@
 //! - `history`: reads events back from the log.
 //! - `unlogged`: transient, volatile and local events.
 
+mod apply_time;
 pub(super) mod replica;
 
 pub(super) mod fanout;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
-use roomcast_state::Event;
+use roomcast_state::{Event, Recipients};
 
 /// The maximum number of sockets to look up for each connecting client.
 const LOOKUPS_MAX: usize = 256;
@@ -18,23 +18,21 @@ const LOOKUPS_MAX: usize = 256;
 /// A bounded buffer of ack requests, oldest first.
 #[derive(Debug, Default)]
 pub(in crate::adapter) struct RecentRequests {
-    recent: VecDeque<Arc<Event>>,
+    recent: VecDeque<(Arc<Event>, Recipients)>,
     bytes: usize,
 }
 
 impl RecentRequests {
-    /// Retains the event if it is an ack request. Evicts the oldest requests when over the limit.
-    pub(in crate::adapter) fn note(&mut self, event: &Arc<Event>) {
-        if event.request.is_none() {
-            return;
-        }
+    /// Retains an ack request. Evicts the oldest requests when over the limit.
+    pub(in crate::adapter) fn note(&mut self, event: &Arc<Event>, recipients: &Recipients) {
         self.bytes += bytes(event);
-        self.recent.push_back(Arc::clone(event));
+        self.recent
+            .push_back((Arc::clone(event), recipients.clone()));
         while self.recent.len() > limits::QUESTIONS_KEPT_MAX
             || self.bytes > limits::QUESTIONS_KEPT_BYTES_MAX && self.recent.len() > 1
         {
             let oldest = self.recent.pop_front();
-            self.bytes -= oldest.map_or(0, |event| bytes(&event));
+            self.bytes -= oldest.map_or(0, |(event, _)| bytes(&event));
         }
     }
 
@@ -44,12 +42,11 @@ impl RecentRequests {
         &self,
         is_here: impl Fn(&SocketId) -> bool,
     ) -> bool {
-        let requests = self
-            .recent
-            .iter()
-            .filter_map(|event| event.request.as_ref());
-        let mut recipients = requests.flat_map(|request| request.expected.iter());
-        recipients.by_ref().take(LOOKUPS_MAX).any(|id| !is_here(id)) || recipients.next().is_some()
+        let mut lookups = 0;
+        self.recent.iter().any(|(_, recipients)| {
+            lookups += recipients.candidate_count();
+            lookups > LOOKUPS_MAX || !recipients.iter().all(&is_here)
+        })
     }
 
     /// The requests to `socket` after `start`, oldest first.
@@ -61,11 +58,9 @@ impl RecentRequests {
         let later = self
             .recent
             .iter()
-            .filter(move |event| event.position > start);
-        later.filter(move |event| {
-            let request = event.request.as_ref();
-            request.is_some_and(|request| request.expected.contains(&socket))
-        })
+            .filter(move |(event, _)| event.position > start);
+        let own = later.filter(move |(_, recipients)| recipients.contains(&socket));
+        own.map(|(event, _)| event)
     }
 }
 
@@ -75,20 +70,13 @@ fn bytes(event: &Event) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_state::AckRequest;
-
     use super::*;
     use crate::adapter::testing::{event, id};
 
-    fn question(index: u64, bytes: usize) -> Arc<Event> {
+    fn ask(recent_requests: &mut RecentRequests, index: u64, bytes: usize) {
         let mut event = event(Position::new(index, 0), &[], &[]);
         event.attachments = vec![vec![0; bytes].into()];
-        event.request = Some(AckRequest {
-            number: index,
-            incarnation: 1,
-            expected: [id(1)].into(),
-        });
-        Arc::new(event)
+        recent_requests.note(&Arc::new(event), &Recipients::from_iter([id(1)]));
     }
 
     fn kept(recent_requests: &RecentRequests, start: u64, socket: u8) -> Vec<u64> {
@@ -99,18 +87,17 @@ mod tests {
     #[test]
     fn a_socket_finds_what_it_alone_was_asked_and_the_oldest_is_forgotten() {
         let mut recent_requests = RecentRequests::default();
-        recent_requests.note(&Arc::new(event(Position::new(1, 0), &[], &[])));
-        (2..5).for_each(|index| recent_requests.note(&question(index, 0)));
+        (2..5).for_each(|index| ask(&mut recent_requests, index, 0));
         assert_eq!(kept(&recent_requests, 2, 1), [3, 4]);
         assert_eq!(kept(&recent_requests, 0, 2), [0; 0], "another socket");
-        recent_requests.note(&question(5, limits::QUESTIONS_KEPT_BYTES_MAX));
+        ask(&mut recent_requests, 5, limits::QUESTIONS_KEPT_BYTES_MAX);
         assert_eq!(
             kept(&recent_requests, 0, 1),
             [5],
             "a large one is kept alone"
         );
         let many = limits::QUESTIONS_KEPT_MAX as u64;
-        (6..=6 + many).for_each(|index| recent_requests.note(&question(index, 0)));
+        (6..=6 + many).for_each(|index| ask(&mut recent_requests, index, 0));
         assert_eq!(kept(&recent_requests, 0, 1).len() as u64, many);
     }
 }

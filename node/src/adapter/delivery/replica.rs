@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -14,12 +14,17 @@ use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
 use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
 use roomcast_state::{Effect, EffectDetails, GroupState};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, mpsc, watch};
 
+use super::apply_time::ApplyTime;
 use crate::adapter::maintenance::settings::Changes;
 
 /// The exit code when a committed entry cannot be applied (`EX_SOFTWARE`).
 const EXIT_CANNOT_APPLY: i32 = 70;
+
+/// After this much work, apply lets the other tasks of its thread run.
+const YIELD_AFTER: Duration = Duration::from_millis(2);
 
 /// A message to the fan-out. Messages are in log order.
 #[derive(Debug)]
@@ -59,6 +64,8 @@ pub(crate) struct Replica {
     changes: Changes,
     /// The index of the last applied entry.
     applied: watch::Sender<u64>,
+    ticked: Notify,
+    apply_time: ApplyTime,
 }
 
 impl std::fmt::Debug for Replica {
@@ -83,12 +90,24 @@ impl Replica {
             backfilled: AtomicU64::new(0),
             changes: Changes::default(),
             applied: watch::Sender::new(0),
+            ticked: Notify::new(),
+            apply_time: ApplyTime::new(),
         }
     }
 
     /// Subscribes to the applied index. A view taken after a notification includes that entry.
     pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
+    }
+
+    /// Returns a future that completes after the next tick is applied.
+    pub(crate) fn next_tick(&self) -> Notified<'_> {
+        self.ticked.notified()
+    }
+
+    /// The longest time for which an entry has locked the state in the last one or two minutes.
+    pub(crate) fn longest_apply(&self) -> Duration {
+        self.apply_time.longest(Instant::now())
     }
 
     /// Starts to report effects to the fan-out.
@@ -174,8 +193,20 @@ impl Replica {
 #[async_trait]
 impl StateMachine for Replica {
     async fn apply(&self, entries: Vec<Committed>) {
+        let mut busy = Duration::ZERO;
         for committed in entries {
+            if busy >= YIELD_AFTER {
+                busy = Duration::ZERO;
+                tokio::task::yield_now().await;
+            }
+            let began = Instant::now();
             let (effects, details) = self.apply_one(&committed);
+            let at = Instant::now();
+            busy += at - began;
+            self.apply_time.record(at - began);
+            if details.is_tick {
+                self.ticked.notify_waiters();
+            }
             self.applied.send_replace(committed.index);
             self.entries_applied.increment(1);
             let bytes = committed.command.len() as u64;
@@ -185,7 +216,7 @@ impl StateMachine for Replica {
                 index: committed.index,
                 effects,
                 details,
-                at: Instant::now(),
+                at,
             })
             .await;
         }

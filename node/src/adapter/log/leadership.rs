@@ -1,7 +1,7 @@
 //! The duties of a group's leader in addition to Raft.
 //!
 //! The leader stamps commands with log time, bootstraps the log, tracks the producers' leases in
-//! memory, and proposes a tick when a timer in the state is due.
+//! memory, and proposes ticks while a timer is due or the state has a backlog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,14 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_base::clock::unix_ms;
-use roomcast_base::edge::is_planted;
+use roomcast_base::edge::{is_planted, tuned};
+use roomcast_base::probe;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
 use roomcast_proto::command::{Command, Detach, Founding, RaiseLevel, Settings, command::Body};
 use roomcast_raft::{Consensus, ProposeError};
-use tokio::time::Instant;
+use roomcast_state::GroupState;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::lease_table::LeaseTable;
 use super::proposer::encode;
@@ -43,6 +46,8 @@ pub(crate) struct Leadership {
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
     lease_table: Mutex<LeaseTable>,
+    /// Signals that the state has a backlog.
+    backlog: Notify,
 }
 
 /// The leader's monotonic clock, which stops while the process is paused.
@@ -118,6 +123,7 @@ impl Leadership {
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
             lease_table: Mutex::default(),
+            backlog: Notify::new(),
         }
     }
 
@@ -165,6 +171,32 @@ impl Leadership {
 
     /// Runs until the task is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.run_checks() => {}
+            () = self.run_slices() => {}
+        }
+    }
+
+    /// Proposes one tick after the other while the state has a backlog.
+    async fn run_slices(&self) {
+        loop {
+            self.backlog.notified().await;
+            while self.replica.with_state(GroupState::has_backlog) {
+                let (began, applied) = (Instant::now(), self.replica.next_tick());
+                if self.propose(&encode_tick()).await.is_err()
+                    || timeout(REPEAT_AFTER, applied).await.is_err()
+                {
+                    break;
+                }
+                probe!("backlog continued by a tick");
+                // The pause leaves half of the time to clients, and lets slower nodes keep up.
+                sleep(began.elapsed().min(CHECK_INTERVAL)).await;
+            }
+        }
+    }
+
+    async fn run_checks(&self) {
         let mut interval = tokio::time::interval(CHECK_INTERVAL);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut acted = None;
@@ -181,6 +213,9 @@ impl Leadership {
                     return;
                 }
                 continue;
+            }
+            if self.replica.with_state(GroupState::has_backlog) {
+                self.backlog.notify_one();
             }
             if acted.is_some_and(|at: Duration| now < at + REPEAT_AFTER) {
                 continue;
@@ -226,7 +261,7 @@ impl Leadership {
         let ahead = self.clock.lock().elapsed(term);
         let log_time = view.log_time_us().saturating_add(ahead.as_micros() as u64);
         let due = view.next_due().is_some_and(|due| due <= log_time);
-        due.then(|| vec![encode_tick()])
+        (due && !view.has_backlog()).then(|| vec![encode_tick()])
     }
 
     /// The feature level to raise the group to, once every node supports a higher one.
@@ -250,7 +285,9 @@ impl Leadership {
     }
 
     fn bootstrap_command(&self) -> Founding {
+        let sweep_sessions_max = tuned("sweep_sessions_max", u64::MAX);
         Founding {
+            sweep_sessions_max: u32::try_from(sweep_sessions_max).unwrap_or(0),
             epoch: self.entropy.bits64(),
             group: self.group,
             table: roomcast_state::default_table(self.groups),

@@ -84,7 +84,7 @@ impl Updates {
         let mut through = Vec::new();
         for group in adapter.groups() {
             let view = group.view();
-            for session in view.sessions().filter(|session| session.is_connected()) {
+            for session in view.sessions().filter(|session| view.is_connected(session)) {
                 let socket = messages::socket(session);
                 bytes += socket.to_string().len();
                 let is_full = sockets.len() >= limits::ADMIN_UI_SOCKETS_MAX;

@@ -308,17 +308,25 @@ impl GroupState {
             all.iter().filter_map(|id| self.session_by_id(id)).collect();
         if self.settings.sessions_per_identity_policy == CrowdPolicy::Refuse {
             // Away sessions are still evicted: a page reload leaves one behind that never resumes.
-            sessions.retain(|session| !session.is_connected() && session.subscription.is_none());
+            sessions
+                .retain(|session| !self.is_connected(session) && session.subscription.is_none());
             if sessions.len() < excess {
                 return Err(Refusal::TooManySessions);
             }
         }
-        sessions.sort_unstable_by_key(|session| eviction_order(session));
+        sessions.sort_unstable_by_key(|session| self.eviction_order(session));
         Ok(sessions
             .iter()
             .take(excess)
             .map(|session| session.id)
             .collect())
+    }
+
+    /// The order of eviction: away sessions before connected ones. Durable subscribers go last,
+    /// because many events may be pending for them.
+    fn eviction_order(&self, session: &Session) -> (bool, bool, Position) {
+        let (is_subscriber, since) = (session.subscription.is_some(), session.connected_at);
+        (is_subscriber, self.is_connected(session), since)
     }
 
     /// Ends the given sessions and notifies their clients. A client that reconnected automatically
@@ -345,6 +353,13 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let token = self.check_token(resume.identity.as_deref(), resume.token.as_ref())?;
+        // A resume must not depend on whether the sweep has reached its session.
+        if !self.backlog.detached.is_empty()
+            && let Ok(session) = self.find_resumable(resume)
+            && self.is_orphan(session)
+        {
+            self.settle_orphan(ctx, &{ session.id }, effects);
+        }
         let (socket, (start, point), restricted) = match self.decide_resume(ctx.position, resume) {
             Ok(decision) => decision,
             Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
@@ -693,13 +708,6 @@ fn new_session(
         replays: None,
         lost_through: Position::ZERO,
     }
-}
-
-/// The order of eviction: away sessions before connected ones. Durable subscribers go last, because
-/// many events may be pending for them.
-fn eviction_order(session: &Session) -> (bool, bool, Position) {
-    let is_subscriber = session.subscription.is_some();
-    (is_subscriber, session.is_connected(), session.connected_at)
 }
 
 /// Whether the client presents the session's pid, and not only its subscriber name.

@@ -2,6 +2,7 @@
 //!
 //! - `connect`: the connect and resume operations.
 //! - `sessions`: how sessions go away and end, and their lifecycle records.
+//! - `detach`: detaching an incarnation, and marking its sessions as away.
 //! - `tokens`: token renewal, and the grants of room tokens.
 //! - `rooms`: join, leave, publish, and the server's operations on many sockets.
 //! - `join_replay`: joins with a starting point.
@@ -12,11 +13,12 @@
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
 //! - `snapshot`: encoding, decoding, and restoring from a backup.
 //!
-//! An entry is applied in this order: log time advances, due timers fire, the command runs,
-//! acknowledged events are dropped early, subscribers over their limits end, and the lifecycle
-//! records are stored. Each operation of a batch is applied whole or rejected whole.
+//! An entry is applied in this order: log time advances, due timers fire, the command runs, the
+//! backlog continues, acknowledged events are dropped early, subscribers over their limits end, and
+//! the lifecycle records are stored. Each operation of a batch is applied whole or rejected whole.
 
 mod connect;
+mod detach;
 mod join_replay;
 mod moderation;
 mod query;
@@ -41,11 +43,13 @@ pub use replay::{
 pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command;
+use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
 pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 pub use snapshot::SnapshotError;
 pub(crate) use snapshot::{FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS};
 
+use crate::backlog::{Backlog, Budget};
 use crate::bucket::{BUCKET_COUNT, default_table};
 use crate::effect::{Effect, EffectDetails, OpResult};
 use crate::lineage::Lineage;
@@ -64,7 +68,7 @@ use crate::tombstones::Tombstones;
 pub const COMMAND_VERSION: u32 = 1;
 
 /// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 7;
+pub const FEATURE_LEVEL: u32 = 8;
 
 /// The feature level that enables removing rooms on resume, token revocation and the limit on
 /// sessions per identity. Below it, apply ignores those fields, as older builds do.
@@ -89,16 +93,15 @@ pub const LEVEL_OF_UNTRUSTED_USERS: u32 = 6;
 /// The feature level at which a join can replay earlier events.
 pub const LEVEL_OF_JOIN_REPLAYS: u32 = 7;
 
+/// The feature level at which detaches, timers and reports spread their work over several entries.
+const LEVEL_OF_SLICES: u32 = 8;
+
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.
 pub const SERVER_TARGETS_MAX: usize = 16_384;
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
-
-/// The most detached incarnations that are remembered. A late `Register` must not revive one,
-/// because its old batches would then be applied again.
-const RETIRED_MAX: usize = 1024;
 
 /// The longest address of a gateway: a host name and a port. Part of the format.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
@@ -174,8 +177,10 @@ pub struct GroupState {
     ended_by_limit: EndedByLimit,
     /// Durable subscribers that have pinned events.
     pinning: OrdSet<SocketId>,
-    /// Durable subscribers that are over their limits. Empty between entries.
-    over_limit: OrdSet<SocketId>,
+    /// The work that later entries continue.
+    backlog: Backlog,
+    /// What the current entry may still do of that work. Zero between entries.
+    budget: Budget,
     /// Namespaces that have a session, a replayable event or a key, plus the dormant ones.
     namespaces: OrdMap<Arc<str>, Arc<Namespace>>,
     /// Empty namespaces that once had events, ordered by low-water mark; at most `DORMANT_MAX`.
@@ -255,7 +260,8 @@ impl GroupState {
             revocations: Revocations::default(),
             ended_by_limit: EndedByLimit::default(),
             pinning: OrdSet::new(),
-            over_limit: OrdSet::new(),
+            backlog: Backlog::default(),
+            budget: Budget::default(),
             namespaces: OrdMap::new(),
             dormant: OrdSet::new(),
             creators: OrdSet::new(),
@@ -272,10 +278,12 @@ impl GroupState {
     /// # Errors
     /// If this build cannot interpret the entry. The node must then stop.
     pub fn apply_encoded(&mut self, index: u64, entry: &Bytes) -> Result<Vec<Effect>, ApplyError> {
-        Ok(self.apply_with_details(index, entry)?.0)
+        let (effects, details) = self.apply_with_details(index, entry)?;
+        Ok(details.list_recipients(effects))
     }
 
-    /// Like [`Self::apply_encoded`], but also returns the details of the effects.
+    /// Like [`Self::apply_encoded`], but also returns the details of the effects. The sockets that
+    /// are expected to acknowledge a broadcast are only in the details.
     ///
     /// # Errors
     /// As for [`Self::apply_encoded`].
@@ -301,9 +309,8 @@ impl GroupState {
         index: u64,
         command: &command::Command,
     ) -> Result<Vec<Effect>, ApplyError> {
-        let effects = self.apply_command(index, command);
-        self.details = EffectDetails::default();
-        effects
+        let effects = self.apply_command(index, command)?;
+        Ok(std::mem::take(&mut self.details).list_recipients(effects))
     }
 
     fn apply_command(
@@ -311,7 +318,6 @@ impl GroupState {
         index: u64,
         command: &command::Command,
     ) -> Result<Vec<Effect>, ApplyError> {
-        use command::command::Body;
         if command.version != COMMAND_VERSION {
             return Err(ApplyError::UnknownVersion(command.version));
         }
@@ -345,35 +351,55 @@ impl GroupState {
             incarnation: 0,
             wall_ms: command.wall_ms,
         };
+        self.budget = match self.feature_level >= LEVEL_OF_SLICES {
+            true => Budget::of_entry(batch.as_ref().map(|batch| batch.ops.len())),
+            false => Budget::UNLIMITED,
+        };
+        self.details.is_tick = command.body.is_none();
         self.run_timers(ctx, &mut effects);
-        if let Some(Body::Founding(bootstrap)) = &command.body
-            && self.epoch().is_none()
-        {
-            self.bootstrap(bootstrap, &mut effects);
-            return Ok(effects);
+        match (self.epoch(), &command.body) {
+            (Some(_), body) => {
+                self.run_body(ctx, body.as_ref(), batch, &mut effects);
+                self.finish_entry(ctx, &mut effects);
+            }
+            (None, Some(Body::Founding(bootstrap))) => self.bootstrap(bootstrap, &mut effects),
+            (None, _) => {}
         }
-        if self.epoch().is_none() {
-            return Ok(effects);
-        }
-        match &command.body {
+        self.budget = Budget::default();
+        Ok(effects)
+    }
+
+    fn run_body(
+        &mut self,
+        ctx: OpContext,
+        body: Option<&Body>,
+        batch: Option<command::Batch>,
+        effects: &mut Vec<Effect>,
+    ) {
+        match body {
             None | Some(Body::Founding(_) | Body::Kept(_)) => {}
-            Some(Body::Register(register)) => self.register(ctx, register, &mut effects),
-            Some(Body::Detach(detach)) => self.detach(ctx, detach.incarnation, &mut effects),
+            Some(Body::Register(register)) => self.register(ctx, register, effects),
+            Some(Body::Detach(detach)) => self.detach(ctx, detach.incarnation, effects),
             Some(Body::Configure(configure)) => {
                 self.configure(configure);
-                self.run_timers(ctx, &mut effects);
+                self.run_timers(ctx, effects);
             }
             Some(Body::RaiseLevel(raise)) => self.raise_level(raise.feature_level),
             Some(Body::GiveNode(give)) => self.assign_node_id(*give),
             Some(Body::Batch(_)) => {
-                let batch = batch.expect("the batch was decoded above");
-                self.apply_batch(ctx, batch, &mut effects);
+                let batch = batch.expect("the caller has decoded the batch");
+                self.apply_batch(ctx, batch, effects);
             }
         }
+    }
+
+    fn finish_entry(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
+        let position = self.position();
+        self.sweep(OpContext { position, ..ctx }, effects);
+        self.release_acknowledged();
         self.run_early_drops();
-        self.end_over_limit(ctx, &mut effects);
+        self.end_over_limit(ctx, effects);
         self.commit_records();
-        Ok(effects)
     }
 
     fn bootstrap(&mut self, bootstrap: &command::Founding, effects: &mut Vec<Effect>) {
@@ -405,6 +431,9 @@ impl GroupState {
                 .of_level(bootstrap.feature_level);
         }
         self.feature_level = bootstrap.feature_level;
+        if self.feature_level >= LEVEL_OF_SLICES {
+            self.backlog.sweep_sessions_max = bootstrap.sweep_sessions_max;
+        }
         effects.push(Effect::Founded {
             epoch: bootstrap.epoch,
             group: bootstrap.group,
@@ -465,7 +494,8 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         let (node, incarnation) = (register.node_id, register.incarnation);
-        if self.retired.contains(&incarnation) {
+        let has_orphans = self.backlog.detached.contains_key(&incarnation);
+        if has_orphans || self.retired.contains(&incarnation) {
             return;
         }
         if !self.producers.contains_key(&incarnation) {
@@ -488,27 +518,6 @@ impl GroupState {
             self.producers.insert(incarnation, producer);
         }
         effects.push(Effect::Registered { node, incarnation });
-    }
-
-    fn detach(&mut self, ctx: OpContext, incarnation: Incarnation, effects: &mut Vec<Effect>) {
-        let Some(producer) = self.producers.get(&incarnation) else {
-            return;
-        };
-        let (node, sessions): (NodeId, _) = (producer.node, producer.sessions.clone());
-        self.retired.push_back(incarnation);
-        if self.retired.len() > RETIRED_MAX {
-            self.retired.pop_front();
-        }
-        for socket in &sessions {
-            self.lose_transport(ctx, socket, "node lost", effects);
-        }
-        // Remove the producer last: its sessions had to copy its cursor first.
-        self.producers.remove(&incarnation);
-        effects.push(Effect::Detached {
-            position: ctx.position,
-            node,
-            incarnation,
-        });
     }
 
     fn apply_batch(&mut self, ctx: OpContext, batch: command::Batch, effects: &mut Vec<Effect>) {
@@ -642,7 +651,6 @@ fn reject_unknown_body(entry: &Bytes) -> Result<(), ApplyError> {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_proto::command::command::Body;
     use roomcast_proto::command::{Command, Founding, GiveNode, RaiseLevel};
 
     use super::*;

@@ -17,6 +17,7 @@ use super::{GivenNode, GroupState};
 use crate::idempotency::body_digest;
 use crate::members::Members;
 use crate::namespace::Namespace;
+use crate::recipients::Recipients;
 use crate::records::{CompactRecord, LifecycleRecord};
 use crate::room::Room;
 use crate::session::Session;
@@ -183,7 +184,14 @@ impl GroupState {
     #[must_use]
     pub fn next_due(&self) -> Option<u64> {
         let due = [self.timers.next_due_us(), self.drop_checks.next_due_us()];
-        due.into_iter().flatten().min()
+        let backlog = (!self.backlog.is_empty()).then_some(self.log_time_us);
+        due.into_iter().flatten().chain(backlog).min()
+    }
+
+    /// Whether the last entry has left work that was due. The leader then writes further ticks.
+    #[must_use]
+    pub fn has_backlog(&self) -> bool {
+        self.next_due().is_some_and(|due| due <= self.log_time_us)
     }
 
     /// Returns a session, connected or away.
@@ -349,13 +357,11 @@ impl GroupState {
         };
         let listed = |id: &SocketId| {
             let session = self.sessions.get(id)?;
-            (query.include_away || session.is_connected()).then_some(session)
+            (query.include_away || self.is_connected(session)).then_some(session)
         };
-        let room = query.room.and_then(|room| self.room(query.namespace, room));
-        page.count = match room {
-            _ if query.include_away => ids.len(),
-            Some(room) if !room.private => ids.len() - room.away.len(),
-            _ => ids.iter().filter_map(listed).count(),
+        page.count = match query.include_away {
+            true => ids.len(),
+            false => self.count_connected(query.namespace, query.room),
         };
         if query.limit == 0 {
             return page;
@@ -365,9 +371,64 @@ impl GroupState {
                 page.next = page.members.last().map(|member| member.id);
                 break;
             }
-            page.members.push(session.as_member());
+            page.members.push(self.as_member(session));
         }
         page
+    }
+
+    /// Returns a session as an entry of a member list.
+    #[must_use]
+    pub fn as_member(&self, session: &Session) -> Member {
+        Member {
+            connected: self.is_connected(session),
+            ..session.as_member()
+        }
+    }
+
+    /// Counts the connected members of a room or a namespace. It visits them only in a private
+    /// room, and while a detach is being swept.
+    fn count_connected(&self, namespace: &str, room: Option<&str>) -> usize {
+        let sets = match room {
+            None => self
+                .namespaces
+                .get(namespace)
+                .map(|it| (&it.sessions, &it.away)),
+            Some(room) => {
+                let room = self.room(namespace, room).filter(|room| !room.private);
+                room.map(|room| (&room.members, &room.away))
+            }
+        };
+        match sets.filter(|_| self.backlog.detached.is_empty()) {
+            Some((all, away)) => all.len() - away.len(),
+            None => self
+                .recipients(namespace, room.as_slice(), &[""; 0])
+                .iter()
+                .count(),
+        }
+    }
+
+    /// Captures the connected sockets among [`GroupState::targets`].
+    pub(super) fn recipients(
+        &self,
+        namespace: &str,
+        rooms: &[impl AsRef<str>],
+        except: &[impl AsRef<str>],
+    ) -> Recipients {
+        let Some(namespace) = self.namespaces.get(namespace) else {
+            return Recipients::default();
+        };
+        let members = |room: &str| Some(namespace.rooms.get(room)?.members.clone());
+        let everyone = rooms.is_empty().then(|| namespace.sessions.clone());
+        let targets = rooms.iter().filter_map(|room| members(room.as_ref()));
+        let orphans = self.backlog.detached.values().map(|(_, of)| &of.sessions);
+        Recipients {
+            targets: targets.chain(everyone).collect(),
+            except: except
+                .iter()
+                .filter_map(|it| members(it.as_ref()))
+                .collect(),
+            absent: orphans.chain([&namespace.away]).cloned().collect(),
+        }
     }
 
     /// Returns the connected sockets among [`GroupState::targets`].
@@ -378,9 +439,7 @@ impl GroupState {
         rooms: &[impl AsRef<str>],
         except: &[impl AsRef<str>],
     ) -> Vec<SocketId> {
-        let matching = self.targets(namespace, rooms, except).into_iter();
-        let connected = matching.filter(|session| session.is_connected());
-        connected.map(|session| session.id).collect()
+        self.recipients(namespace, rooms, except).to_vec()
     }
 
     /// Returns the sessions, connected or away, that are in any of `rooms` and in none of `except`,
@@ -652,9 +711,7 @@ impl GroupState {
     pub fn namespace_counts(&self) -> impl Iterator<Item = NamespaceCounts> {
         self.namespaces.values().map(|namespace| {
             let sessions = namespace.sessions.len();
-            let ids = namespace.sessions.iter();
-            let connected = ids.filter_map(|id| self.session_by_id(id));
-            let connected = connected.filter(|session| session.is_connected()).count();
+            let connected = self.count_connected(&namespace.name, None);
             NamespaceCounts {
                 name: Arc::clone(&namespace.name),
                 connected,

@@ -180,7 +180,7 @@ impl GroupState {
         limit: usize,
     ) -> Option<Owed> {
         let session = self.sessions.get(socket)?;
-        if session.generation != generation || !session.is_connected() {
+        if session.generation != generation || !self.is_connected(session) {
             return None;
         }
         let namespace = self.namespaces.get(&session.namespace)?;

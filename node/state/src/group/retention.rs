@@ -19,6 +19,7 @@ use roomcast_core::ids::{Incarnation, Position, SocketId};
 use roomcast_proto::command;
 
 use super::{GroupState, LEVEL_OF_SAFE_RESUMES, OpContext};
+use crate::backlog::Budget;
 use crate::effect::{Effect, OpResult, Refusal};
 use crate::namespace::{EventMeta, Namespace};
 use crate::session::Session;
@@ -42,32 +43,51 @@ const EARLY_DROP_WORK_MAX: usize = 2_048;
 pub const ACKNOWLEDGE_EXCEPT_MAX: usize = 1_000;
 
 impl GroupState {
-    /// Fires all timers that are due at the current log time.
+    /// Fires the timers that are due at the current log time, within the entry's budget.
     pub(super) fn run_timers(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
-        self.revocations.expire(self.log_time_us);
+        let now_us = self.log_time_us;
+        self.revocations.expire(now_us, &mut self.budget);
         let expiry = Position::new(ctx.position.index, u32::MAX);
-        while let Some(key) = self.timers.pop_due(self.log_time_us) {
+        while self.budget.has_work()
+            && let Some(key) = self.timers.pop_due(now_us)
+        {
             match key {
                 TimerKey::Session(socket) => self.expire(expiry, &socket, effects),
-                TimerKey::Retention(name) => {
-                    let now_us = self.log_time_us;
-                    self.change_namespace(&name, |namespace| {
-                        namespace.retention_due_us = None;
-                        if let Some(until) = now_us.checked_sub(namespace.retention.max_us) {
-                            namespace.drop_until(until);
-                        }
-                    });
-                }
+                TimerKey::Retention(name) => self.take_turn(&name, |namespace, budget| {
+                    namespace.retention_due_us = None;
+                    if let Some(until) = now_us.checked_sub(namespace.retention.max_us) {
+                        namespace.drop_until(until, budget);
+                    }
+                }),
                 TimerKey::Keys(name) => {
-                    let until = self.log_time_us.checked_sub(self.settings.key_window_us());
-                    self.change_namespace(&name, |namespace| {
+                    let until = now_us.checked_sub(self.settings.key_window_us());
+                    self.take_turn(&name, |namespace, budget| {
                         namespace.keys_due_us = None;
                         if let Some(until) = until {
-                            namespace.keys.drop_until(until);
+                            namespace.keys.drop_until(until, budget);
                         }
                     });
                 }
             }
+            self.budget.spend(1);
+        }
+    }
+
+    /// Lets a namespace use part of the budget. Its timer stays due if it has more to do.
+    fn take_turn(&mut self, name: &str, change: impl FnOnce(&mut Namespace, &mut Budget)) {
+        if let Some(namespace) = self.namespaces.get_mut(name) {
+            let mut turn = self.budget.take_turn();
+            change(Arc::make_mut(namespace), &mut turn);
+            self.budget.refund(turn);
+            self.reconcile_namespace(name);
+        }
+    }
+
+    /// Charges the entry for pinning or unpinning. Early drops had a budget before slices, and that
+    /// budget did not count these.
+    fn spend_on_pins(&mut self, count: usize) {
+        if self.budget.is_sliced {
+            self.budget.spend(count);
         }
     }
 
@@ -170,24 +190,26 @@ impl GroupState {
         }
     }
 
-    /// Runs the early-drop checks that are due, within the budget of one entry.
+    /// Runs the early-drop checks that are due. They have a budget of their own.
     pub(super) fn run_early_drops(&mut self) {
-        let mut work = EARLY_DROP_WORK_MAX;
-        while work > 0
+        let others = self.budget;
+        self.budget = others.with_work(EARLY_DROP_WORK_MAX);
+        while self.budget.has_work()
             && let Some(name) = self.drop_checks.pop_due(self.log_time_us)
         {
-            work -= 1;
-            self.drop_early(&name, &mut work);
+            self.budget.spend(1);
+            self.drop_early(&name);
         }
+        self.budget = others;
     }
 
-    fn drop_early(&mut self, name: &Arc<str>, work: &mut usize) {
+    fn drop_early(&mut self, name: &Arc<str>) {
         let acknowledged = self.acknowledged(name);
         let now_us = self.log_time_us;
-        self.change_namespace(name, |namespace| {
+        self.take_turn(name, |namespace, budget| {
             namespace.check_due_us = None;
             if let Some(until_us) = now_us.checked_sub(namespace.retention.min_us)
-                && namespace.drop_acknowledged(acknowledged, until_us, work)
+                && namespace.drop_acknowledged(acknowledged, until_us, budget)
             {
                 let intervals = now_us / DROP_CHECK_INTERVAL_US + 1;
                 namespace.check_after_us = intervals.saturating_mul(DROP_CHECK_INTERVAL_US);
@@ -236,7 +258,7 @@ impl GroupState {
     }
 
     pub(super) fn cursor_of(&self, incarnation: Incarnation) -> Position {
-        let producer = self.producers.get(&incarnation);
+        let producer = self.owner(incarnation);
         producer.map_or(Position::ZERO, |producer| producer.cursor)
     }
 
@@ -272,7 +294,7 @@ impl GroupState {
     /// Registers a held session with the incarnation that it will follow.
     pub(super) fn hold(&mut self, id: &SocketId, held_by: Option<(Incarnation, Position)>) {
         if let Some((incarnation, at)) = held_by
-            && let Some(producer) = self.producers.get_mut(&incarnation)
+            && let Some(producer) = self.owner_mut(incarnation)
         {
             producer.held.insert((at, *id));
         }
@@ -281,7 +303,7 @@ impl GroupState {
     /// Reverses [`Self::hold`].
     pub(super) fn unhold(&mut self, id: &SocketId, held_by: Option<(Incarnation, Position)>) {
         if let Some((incarnation, at)) = held_by
-            && let Some(producer) = self.producers.get_mut(&incarnation)
+            && let Some(producer) = self.owner_mut(incarnation)
         {
             producer.held.remove(&(at, *id));
         }
@@ -363,13 +385,38 @@ impl GroupState {
             return;
         }
         producer.cursor = through;
-        while let Some(producer) = self.producers.get(&incarnation)
-            && let Some(&(at, id)) = producer.held.get_min()
-            && at < through
-        {
-            self.change_session(&id, |session| session.held = None);
+        self.backlog.releases.insert(incarnation);
+        self.release_acknowledged();
+    }
+
+    /// Releases the held sessions and the pinned events that cursors have passed, within the
+    /// entry's budget. Until then a held session's cursor lags, which is always safe.
+    pub(super) fn release_acknowledged(&mut self) {
+        while self.budget.has_work() {
+            if let Some(&incarnation) = self.backlog.releases.get_min() {
+                self.release_next(incarnation);
+            } else if let Some(id) = self.backlog.unpins.remove_min() {
+                self.unpin_acknowledged(&id);
+            } else {
+                return;
+            }
+            self.budget.spend(2);
         }
-        self.unpin_for_followers(incarnation);
+    }
+
+    /// Releases an incarnation's next held session. After the last one, it queues the durable
+    /// subscribers that follow the incarnation.
+    fn release_next(&mut self, incarnation: Incarnation) {
+        if let Some(producer) = self.producers.get(&incarnation)
+            && let Some(&(at, id)) = producer.held.get_min()
+            && at < producer.cursor
+        {
+            return self.change_session(&id, |session| session.held = None);
+        }
+        self.backlog.releases.remove(&incarnation);
+        let follows = |id: &&SocketId| self.sessions[*id].follows() == Some(incarnation);
+        let followers = self.pinning.iter().filter(follows).copied();
+        self.backlog.unpins.extend(followers);
     }
 
     /// Pins or drops each event that has just left retention. It must run after every change to a
@@ -385,6 +432,7 @@ impl GroupState {
         let mut before_pinned = Vec::new();
         for event in leaving {
             let pending = self.pending_subscribers(name, &event);
+            self.spend_on_pins(pending.len());
             let (position, bytes) = (event.position, u64::from(event.bytes));
             let Some(namespace) = self.namespaces.get_mut(name).map(Arc::make_mut) else {
                 return;
@@ -415,7 +463,7 @@ impl GroupState {
                     self.record_earlier_drops(&id);
                 }
                 if self.exceeded_limit(&id).is_some() {
-                    self.over_limit.insert(id);
+                    self.backlog.over_limit.insert(id);
                 }
             }
         }
@@ -520,19 +568,6 @@ impl GroupState {
         }
     }
 
-    /// Calls [`Self::unpin_acknowledged`] for all sessions that follow an incarnation whose cursor
-    /// has moved.
-    fn unpin_for_followers(&mut self, incarnation: Incarnation) {
-        let follows = |id: &&SocketId| {
-            let session = self.sessions.get(*id);
-            session.is_some_and(|session| session.follows() == Some(incarnation))
-        };
-        let followers: Vec<SocketId> = self.pinning.iter().filter(follows).copied().collect();
-        for id in &followers {
-            self.unpin_acknowledged(id);
-        }
-    }
-
     /// Unpins a session's events up to a position.
     pub(super) fn unpin_through(&mut self, id: &SocketId, through: Position) {
         let Some(subscription) = &mut self.session_mut(id).subscription else {
@@ -554,6 +589,7 @@ impl GroupState {
 
     /// Unpins events that were just removed from a session's list.
     fn unpin_events(&mut self, id: &SocketId, released: Vec<Position>) {
+        self.spend_on_pins(released.len());
         let session = &self.sessions[id];
         let name = Arc::clone(&session.namespace);
         let subscription = session.subscription.as_ref();
@@ -608,15 +644,19 @@ impl GroupState {
     pub(super) fn mark_over_limit(&mut self) {
         let beyond = |id: &&SocketId| self.exceeded_limit(id).is_some();
         let beyond: Vec<SocketId> = self.pinning.iter().filter(beyond).copied().collect();
-        self.over_limit.extend(beyond);
+        self.backlog.over_limit.extend(beyond);
     }
 
-    /// Ends the durable subscribers that exceeded their limits during this entry. It runs at the
-    /// end of the entry.
+    /// Ends the durable subscribers that have exceeded their limits, within the entry's budget.
     pub(super) fn end_over_limit(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
         let position = Position::new(ctx.position.index, u32::MAX);
-        for id in std::mem::take(&mut self.over_limit) {
+        while self.budget.has_work()
+            && let Some(id) = self.backlog.over_limit.remove_min()
+        {
+            self.budget
+                .spend(self.sessions.get(&id).map_or(1, |it| it.work()));
             // The subscriber may have acknowledged enough events in the meantime.
+            self.unpin_acknowledged(&id);
             if let Some(limit) = self.exceeded_limit(&id) {
                 self.end_at_limit(position, &id, limit, effects);
             }

@@ -42,8 +42,7 @@ const TAG_BYTES: u64 = 3;
 pub const KEY_BYTES_MAX: usize = 256;
 
 /// The most memberships that one operation may change, or sessions that it may end. Every replica
-/// pauses while it runs. It equals the sessions of a full node, which a detach also touches. Part
-/// of the format.
+/// pauses while it runs. It equals the sessions of a full node. Part of the format.
 pub(super) const AFFECTED_MAX: usize = 100_000;
 
 /// The most bytes of a session's data, which every replica stores and member lists show. Part of
@@ -279,10 +278,14 @@ impl GroupState {
             namespace.enforce_size(capacity, has_shares.then_some(CHARGE_RATE * displaced));
         }
         self.reconcile_namespace(&name);
-        let request = publish.request.map(|number| AckRequest {
-            number,
-            incarnation: ctx.incarnation,
-            expected: self.connected_members(&name, &rooms, &except).into(),
+        let request = publish.request.map(|number| {
+            let recipients = self.recipients(&name, &rooms, &except);
+            self.details.recipients.insert(position, recipients);
+            AckRequest {
+                number,
+                incarnation: ctx.incarnation,
+                expected: Arc::default(),
+            }
         });
         effects.push(Effect::Published(Arc::new(Event {
             position,

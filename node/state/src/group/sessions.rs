@@ -96,17 +96,17 @@ impl GroupState {
 
     /// Unregisters a session from its former owner.
     pub(super) fn disown(&mut self, owner: Incarnation, id: &SocketId) {
-        if let Some(session) = self.sessions.get(id)
-            && let Some(producer) = self.producers.get_mut(&owner)
+        if let Some(session) = self.sessions.get(id).cloned()
+            && let Some(producer) = self.owner_mut(owner)
         {
-            producer.disown(session);
+            producer.disown(&session);
         }
     }
 
     /// Returns the gateway that owns a session, if any.
     pub(super) fn gateway_of(&mut self, session: &Session) -> Option<&mut Gateway> {
         let owner = Some(session.owner).filter(|_| session.is_connected())?;
-        self.producers.get_mut(&owner)?.gateway.as_mut()
+        self.owner_mut(owner)?.gateway.as_mut()
     }
 
     pub(super) fn away(
@@ -243,6 +243,8 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         let session = self.sessions.get(socket);
+        self.budget
+            .spend(session.map_or(0, |session| session.work()));
         if session.is_some_and(|session| session.subscription.is_some()) {
             return self.end_at_limit(position, socket, SubscriberLimit::Window, effects);
         }
@@ -320,12 +322,16 @@ impl GroupState {
         true
     }
 
-    /// Updates a session's rooms with whether it is away.
+    /// Updates a session's namespace and rooms with whether it is away.
     pub(super) fn mark_presence(&mut self, socket: &SocketId) {
         let Some(session) = self.sessions.get(socket).cloned() else {
             return;
         };
         let namespace = self.namespace_mut(&session.namespace);
+        match session.is_connected() {
+            true => namespace.away.remove(socket),
+            false => namespace.away.insert(*socket),
+        };
         for name in session.rooms() {
             let shared = namespace.rooms.get(name).is_some_and(|room| !room.private);
             if let Some(room) = namespace.rooms.get_mut(name).filter(|_| shared) {
@@ -355,7 +361,7 @@ impl GroupState {
         if let Presence::Away { expires_us } = session.presence {
             self.timers.cancel(expires_us, TimerKey::Session(*socket));
         }
-        if let Some(producer) = self.producers.get_mut(&session.owner) {
+        if let Some(producer) = self.owner_mut(session.owner) {
             producer.disown(&session);
         }
         self.unhold(socket, session.held_by());
@@ -363,6 +369,7 @@ impl GroupState {
         let rooms: Vec<Arc<str>> = session.rooms().cloned().collect();
         self.change_namespace(&name, |namespace| {
             namespace.sessions.remove(socket);
+            namespace.away.remove(socket);
             namespace
                 .cursors_mut(session.subscription.is_some())
                 .remove(session.cursor_key());
@@ -397,7 +404,7 @@ impl GroupState {
             limit,
         });
         if !matches!(ending, Ending::Disconnected(_))
-            && !session.is_connected()
+            && !self.is_connected(&session)
             && let Some(runner) = self.expiry_runner(owner)
         {
             effects.push(Effect::Expired {

@@ -18,8 +18,9 @@ use xxhash_rust::xxh3::Xxh3;
 use self::events::{read_events, write_events};
 use super::{
     FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS,
-    LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, LOG_TIME_MAX_US, OpContext,
+    LEVEL_OF_RIGHTS, LEVEL_OF_SLICES, LEVEL_OF_UNTRUSTED_USERS, LOG_TIME_MAX_US, OpContext,
 };
+use crate::backlog::{Backlog, Budget};
 use crate::codec::{Reader, Writer};
 use crate::encoding::{
     read_identity, read_key, read_producer, read_session, read_settings, read_tombstones,
@@ -47,13 +48,17 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// - 7 lacks the lineage.
 /// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
 /// - 9 lacks join replays, and a subscriber's last resume and loss.
+/// - 10 lacks the backlog.
 ///
-/// Formats 5 to 9 are still written until the feature level is raised. Until then there is nothing
+/// Formats 5 to 10 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.
 ///
 /// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
 /// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
-const VERSION: u8 = 10;
+const VERSION: u8 = 11;
+
+/// The first format with the state of [`LEVEL_OF_SLICES`].
+const FORMAT_OF_SLICES: u8 = 11;
 
 /// The first format with the state of [`LEVEL_OF_JOIN_REPLAYS`].
 pub(crate) const FORMAT_OF_JOIN_REPLAYS: u8 = 10;
@@ -115,7 +120,8 @@ impl GroupState {
     /// Returns the newest format that every node of the cluster can read.
     fn format(&self) -> u8 {
         match self.feature_level {
-            LEVEL_OF_JOIN_REPLAYS.. => FORMAT_OF_JOIN_REPLAYS,
+            LEVEL_OF_SLICES.. => FORMAT_OF_SLICES,
+            LEVEL_OF_JOIN_REPLAYS => FORMAT_OF_JOIN_REPLAYS,
             LEVEL_OF_UNTRUSTED_USERS => FORMAT_OF_UNTRUSTED_USERS,
             _ if self.is_restored() => VERSION_WITH_LINEAGE,
             ..LEVEL_OF_RIGHTS => VERSION_WITHOUT_RIGHTS,
@@ -154,6 +160,9 @@ impl GroupState {
         }
         if self.format() > VERSION_WITHOUT_LINEAGE {
             self.lineage.write(out);
+        }
+        if self.format() >= FORMAT_OF_SLICES {
+            self.backlog.write(out, self.format());
         }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
@@ -214,6 +223,9 @@ impl GroupState {
         }
         if version > VERSION_WITHOUT_LINEAGE {
             state.lineage = Lineage::read(&mut from, version)?;
+        }
+        if version >= FORMAT_OF_SLICES {
+            state.backlog = Backlog::read(&mut from, version)?;
         }
         for _ in 0..from.count()? {
             state.read_namespace(&mut from, version)?;
@@ -336,12 +348,15 @@ impl GroupState {
         self.restore_subscriber(namespace, &mut session)?;
         match session.presence {
             Presence::Connected => {
-                if let Some(producer) = self.producers.get_mut(&session.owner) {
+                if let Some(producer) = self.owner_mut(session.owner) {
                     producer.own(&session);
                 }
                 self.hold(&id, session.held_by());
             }
-            Presence::Away { expires_us } => self.timers.arm(expires_us, TimerKey::Session(id)),
+            Presence::Away { expires_us } => {
+                namespace.away.insert(id);
+                self.timers.arm(expires_us, TimerKey::Session(id));
+            }
         }
         if let Some(pid) = session.pid {
             self.pids.insert(pid, id);
@@ -401,11 +416,14 @@ impl GroupState {
         };
         // No fan-out is running yet, so the effects are discarded.
         let mut effects = Vec::new();
+        self.budget = Budget::UNLIMITED;
+        self.sweep(ctx, &mut effects);
         let producers: Vec<Incarnation> = self.producers.keys().copied().collect();
         for incarnation in producers {
             self.detach(ctx, incarnation, &mut effects);
         }
         self.end_over_limit(ctx, &mut effects);
+        self.budget = Budget::default();
         self.commit_records();
     }
 

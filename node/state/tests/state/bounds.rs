@@ -6,63 +6,12 @@ use prost::Message;
 use roomcast_core::ids::Position;
 use roomcast_proto::command::{self, command::Body, op::Kind};
 use roomcast_state::{
-    ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Effect, GroupState, HistoryFrom, OpResult,
+    ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, GroupState, HistoryFrom, OpResult,
     Refusal, ResumeRefusal, Verdict,
 };
 
+use crate::group::Group;
 use crate::script;
-
-/// A bootstrapped group that applies consecutive batches of producer 10.
-struct Group {
-    state: GroupState,
-    index: u64,
-    sequence: u64,
-}
-
-impl Group {
-    fn new() -> Self {
-        let mut group = Self {
-            state: GroupState::new(),
-            index: 0,
-            sequence: 0,
-        };
-        group.line("found epoch=7");
-        group.line("register 10 node=1");
-        group
-    }
-
-    fn line(&mut self, line: &str) {
-        let command = script::command(line, &[]).expect("a command");
-        self.index += 1;
-        self.state
-            .apply(self.index, &command)
-            .expect("a known command");
-    }
-
-    fn batch(&mut self, ops: Vec<command::Op>) -> Vec<OpResult> {
-        self.index += 1;
-        self.sequence += 1;
-        let body = Some(Body::Batch(script::batch(10, self.sequence, ops)));
-        let command = command::Command {
-            version: COMMAND_VERSION,
-            body,
-            ..command::Command::default()
-        };
-        let effects = self
-            .state
-            .apply(self.index, &command)
-            .expect("a known command");
-        let result = |effect| match effect {
-            Effect::Op { result, .. } => Some(result),
-            _ => None,
-        };
-        effects.into_iter().filter_map(result).collect()
-    }
-
-    fn ops(&mut self, lines: &[&str]) -> Vec<OpResult> {
-        self.batch(lines.iter().map(|line| script::operation(line)).collect())
-    }
-}
 
 fn recovered(result: &OpResult) -> bool {
     matches!(result, OpResult::Resume(Verdict::Recovered { .. }))

@@ -18,7 +18,7 @@ impl World {
             .model
             .sessions
             .values()
-            .filter(|s| s.away_until_us.is_some())
+            .filter(|s| !self.model.is_connected(s))
             .count();
         assert_eq!(self.state.away_count(), away);
         assert_eq!(self.state.connected_count(), sessions.len() - away);
@@ -62,9 +62,7 @@ impl World {
         let spared = |event: &&ModelEvent| event.beyond && !event.dropped;
         let spared = self.model.events.iter().filter(spared).count();
         assert_eq!(self.state.counts().spared, spared);
-        if let Some(due) = self.state.next_due() {
-            assert!(due > self.state.log_time_us(), "what is due was done");
-        }
+        assert_eq!(self.state.has_backlog(), !self.model.orphans().is_empty());
     }
 
     fn check_payloads(&self, salt: u64) {
@@ -101,7 +99,7 @@ impl World {
             assert!(!owed, "dropped before it was acknowledged: {event:?}");
         }
         let owed = self.state.owed(id, model.generation, after, 4);
-        assert_eq!(owed.is_some(), model.away_until_us.is_none());
+        assert_eq!(owed.is_some(), self.model.is_connected(model));
         assert_eq!(self.state.owed(id, model.generation - 1, after, 4), None);
         let Some(mut owed) = owed else { return };
         assert_eq!(owed.lost, self.model.lost(model, after));
@@ -199,11 +197,15 @@ impl World {
             let listed = self.model.sessions.iter().filter(|(_, session)| {
                 session.namespace == "/"
                     && session.rooms().contains(room)
-                    && (include_away || session.away_until_us.is_none())
+                    && (include_away || self.model.is_connected(session))
             });
             let expected: Vec<SocketId> = listed.map(|(id, _)| *id).collect();
             assert_eq!(ids, expected);
             assert_eq!(count, expected.len());
+            for member in page.members {
+                let session = &self.model.sessions[&member.id];
+                assert_eq!(member.connected, self.model.is_connected(session));
+            }
             if !include_away {
                 let none: [&str; 0] = [];
                 assert_eq!(self.state.connected_members("/", &[room], &none), expected);

@@ -189,7 +189,11 @@ impl Model {
         let sessions = self.sessions.iter();
         self.backed_up = Some(sessions.map(|(id, of)| (*id, of.connect)).collect());
         let incarnations: Vec<u64> = self.producers.keys().copied().collect();
-        incarnations.into_iter().for_each(|of| self.detach(of));
+        self.sweep(Position::new(self.index, 0), usize::MAX);
+        for incarnation in incarnations {
+            self.detach(incarnation);
+            self.sweep(Position::new(self.index, 0), usize::MAX);
+        }
         self.epoch += 1;
     }
 
@@ -445,16 +449,36 @@ impl Model {
             return;
         }
         self.retired.insert(incarnation);
-        let model = self.clone();
-        self.sessions.retain(|_, session| {
-            let lost = session.owner == incarnation && session.away_until_us.is_none();
-            if lost {
-                session.away_until_us = Some(model.now_us + model.window_us(session));
-            }
-            !lost || session.recoverable
-        });
-        let at = Position::new(self.index, 0);
-        self.note(at, &model.sessions, "disconnected (node lost)");
+    }
+
+    /// Whether a registered node holds the session.
+    pub(crate) fn is_connected(&self, session: &ModelSession) -> bool {
+        session.away_until_us.is_none() && self.producers.contains_key(&session.owner)
+    }
+
+    /// Returns the sessions of detached nodes that are not marked as away, in the sweep's order.
+    pub(crate) fn orphans(&self) -> Vec<SocketId> {
+        let all = self.sessions.iter();
+        let all = all.filter(|(_, it)| it.away_until_us.is_none() && !self.is_connected(it));
+        let all: BTreeSet<_> = all.map(|(id, session)| (session.owner, *id)).collect();
+        all.into_iter().map(|(_, id)| id).collect()
+    }
+
+    pub(crate) fn sweep(&mut self, at: Position, count_max: usize) {
+        for id in self.orphans().into_iter().take(count_max) {
+            self.settle(at, id);
+        }
+    }
+
+    /// Marks an orphan as away, or ends it.
+    pub(crate) fn settle(&mut self, at: Position, id: SocketId) {
+        let before = self.sessions.clone();
+        let until_us = self.now_us + self.window_us(&before[&id]);
+        self.sessions.get_mut(&id).expect("an orphan").away_until_us = Some(until_us);
+        if !before[&id].recoverable {
+            self.sessions.remove(&id);
+        }
+        self.note(at, &before, "disconnected (node lost)");
     }
 
     /// Whether an event addressed to the session after `start` was dropped. It includes the

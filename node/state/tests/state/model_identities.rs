@@ -98,7 +98,7 @@ impl Model {
                 && session.identity == connect.identity
                 && Some(*id) != replaced;
             if is_own {
-                let is_connected = session.away_until_us.is_none();
+                let is_connected = self.is_connected(session);
                 let rank = (session.subscriber.is_some(), is_connected, session.connect);
                 own.push((rank, *id));
             }

@@ -16,6 +16,9 @@ type Key = (String, Option<String>, String);
 impl Model {
     /// One operation of an accepted batch.
     pub(crate) fn operate(&mut self, incarnation: u64, at: Position, op: &command::Op) -> OpResult {
+        if let Some(Kind::Resume(resume)) = &op.kind {
+            self.settle_resumed(at, resume);
+        }
         let before = self.sessions.clone();
         let outcome = match op.kind.as_ref().expect("a kind") {
             Kind::Connect(connect) => self.connect(incarnation, at, connect),
@@ -78,6 +81,17 @@ impl Model {
         self.note(at, &before, &ending(op));
         self.judge();
         outcome.unwrap_or_else(OpResult::Refused)
+    }
+
+    /// A resume finds an orphan as the sweep would have left it.
+    fn settle_resumed(&mut self, at: Position, resume: &command::Resume) {
+        if self.check_token(&resume.identity, &resume.token).is_ok()
+            && let Ok(id) = self.wanted(resume)
+            && self.sessions[&id].namespace == resume.namespace
+            && self.orphans().contains(&id)
+        {
+            self.settle(at, id);
+        }
     }
 
     fn disconnect(

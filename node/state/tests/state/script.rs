@@ -403,6 +403,7 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
             group: words.number("group").unwrap_or(0),
             table: Vec::new(),
             feature_level: words.number("level").unwrap_or(1),
+            sweep_sessions_max: 0,
             settings: Some(settings(&mut words)),
         })),
         "configure" => Some(Body::Configure(command::Configure {

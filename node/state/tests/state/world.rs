@@ -13,6 +13,9 @@ use crate::model::Model;
 use crate::script;
 use crate::steps::{Act, EPOCH, SETTINGS, Step};
 
+/// So few that most detaches leave orphans for the next entries.
+const SWEEP_SESSIONS_MAX: u32 = 1;
+
 /// The state and everything that it is compared with.
 #[derive(Debug)]
 pub(crate) struct World {
@@ -62,6 +65,7 @@ impl World {
                 table: Vec::new(),
                 settings,
                 feature_level: FEATURE_LEVEL,
+                sweep_sessions_max: SWEEP_SESSIONS_MAX,
             })),
         );
         world.step(&Step::Register {
@@ -149,6 +153,8 @@ impl World {
         let index = self.index;
         self.entry(step);
         if self.index > index {
+            let end = Position::new(self.index, u32::MAX);
+            self.model.sweep(end, SWEEP_SESSIONS_MAX as usize);
             self.model.drop_early();
             self.model.end_over_limit();
             self.model.commit_records();
@@ -271,6 +277,7 @@ impl World {
         let mut ticked = self.state.clone();
         let tick = command::Command {
             version: COMMAND_VERSION,
+            wall_ms: 1_000_000 + self.index + 1,
             ..command::Command::default()
         };
         ticked.apply(self.index + 1, &tick).expect("a tick");
@@ -289,6 +296,8 @@ impl World {
             match effect {
                 Effect::Op { position, .. } => assert!(known && position.index < self.index),
                 Effect::UnknownProducer { .. } => assert!(!known),
+                // The sweep continues in any entry.
+                Effect::Left { .. } | Effect::Ended { .. } | Effect::Expired { .. } => {}
                 other => panic!("a repeat has no other effects: {other:?}"),
             }
         }

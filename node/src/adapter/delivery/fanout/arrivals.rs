@@ -21,7 +21,7 @@ impl<S: SocketHooks> Fanout<S> {
             let state = state.get_or_init(|| self.replica.view());
             state
                 .session_by_id(id)
-                .is_some_and(|session| session.is_connected())
+                .is_some_and(|session| state.is_connected(session))
         })
     }
 

@@ -140,12 +140,21 @@ fn published(index: u64, op: u32, room: &str) -> Effect {
 }
 
 fn entry(fanout: &mut Fanout<Noted>, index: u64, effects: Vec<Effect>) {
+    let mut details = EffectDetails::default();
+    for effect in &effects {
+        if let Effect::Published(event) = effect
+            && let Some(request) = &event.request
+        {
+            let recipients = request.expected.iter().copied().collect();
+            details.recipients.insert(event.position, recipients);
+        }
+    }
     fanout.applied(Applied::Entry {
         command: bytes::Bytes::new(),
         index,
         effects,
         at: Instant::now(),
-        details: EffectDetails::default(),
+        details,
     });
 }
 

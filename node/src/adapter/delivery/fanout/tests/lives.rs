@@ -78,6 +78,7 @@ impl World {
             table: roomcast_state::default_table(1),
             settings: Some(Settings::default()),
             feature_level: 1,
+            ..Founding::default()
         };
         world.entry(encode(Body::Founding(founding))).await;
         world

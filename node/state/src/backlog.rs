@@ -1,0 +1,132 @@
+//! The work that no client waits for, and the budget of one entry for it
+//! (docs/internals/design.md, "Bounded work").
+
+use imbl::{OrdMap, OrdSet};
+use roomcast_core::ids::{Incarnation, Position, SocketId};
+
+use crate::codec::{Reader, Writer};
+use crate::encoding::{read_producer, write_producer};
+use crate::group::SnapshotError;
+use crate::producer::Producer;
+
+/// The budget of an entry that is not a batch. One unit is about the cost of ending one room
+/// membership. Part of the format.
+const SLICE_WORK: usize = 2_048;
+
+/// The budget of an empty batch. It is smaller, because clients wait for a batch. Part of the
+/// format.
+const BATCH_WORK: usize = 512;
+
+/// What each operation adds to the budget of its batch, so that expiry keeps up with the load. Part
+/// of the format.
+const OPERATION_WORK: usize = 4;
+
+/// The most work that one namespace does before the others get a turn. Pinning its events is
+/// charged after each turn. Part of the format.
+const TURN_WORK: usize = 32;
+
+/// The work that the current entry may still do. A step may start while any work is left.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Budget {
+    work: usize,
+    /// False below the feature level of slices.
+    pub(super) is_sliced: bool,
+}
+
+/// Unfinished work, which later entries continue. Due timers are unfinished work too.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Backlog {
+    /// Detached incarnations whose sessions are not all marked as away yet, with the position of
+    /// the detach.
+    pub(super) detached: OrdMap<Incarnation, (Position, Producer)>,
+    /// The most sessions of `detached` that one entry marks; 0 leaves that to the budget.
+    pub(super) sweep_sessions_max: u32,
+    /// Incarnations whose cursor may have passed held sessions.
+    pub(super) releases: OrdSet<Incarnation>,
+    /// Durable subscribers whose cursor may have passed pinned events.
+    pub(super) unpins: OrdSet<SocketId>,
+    /// Durable subscribers that were found to be over their limits.
+    pub(super) over_limit: OrdSet<SocketId>,
+}
+
+impl Budget {
+    pub(super) const UNLIMITED: Self = Self {
+        work: usize::MAX,
+        is_sliced: false,
+    };
+
+    /// Returns the budget of an entry. `operations` is the size of its batch, if it is one.
+    pub(super) fn of_entry(operations: Option<usize>) -> Self {
+        let work = operations.map_or(SLICE_WORK, |count| BATCH_WORK + OPERATION_WORK * count);
+        Self {
+            work: work.min(SLICE_WORK),
+            is_sliced: true,
+        }
+    }
+
+    /// Returns a separate budget under the same rules.
+    pub(super) fn with_work(self, work: usize) -> Self {
+        Self { work, ..self }
+    }
+
+    pub(super) fn has_work(self) -> bool {
+        self.work > 0
+    }
+
+    pub(super) fn spend(&mut self, work: usize) {
+        self.work = self.work.saturating_sub(work);
+    }
+
+    /// Takes out the budget for one namespace's turn. [`Self::refund`] puts the rest back.
+    pub(super) fn take_turn(&mut self) -> Self {
+        let work = match self.is_sliced {
+            true => self.work.min(TURN_WORK),
+            false => self.work,
+        };
+        self.spend(work);
+        self.with_work(work)
+    }
+
+    pub(super) fn refund(&mut self, turn: Self) {
+        self.work += turn.work;
+    }
+}
+
+impl Backlog {
+    pub(super) fn is_empty(&self) -> bool {
+        self.detached.is_empty()
+            && self.releases.is_empty()
+            && self.unpins.is_empty()
+            && self.over_limit.is_empty()
+    }
+
+    pub(super) fn write(&self, out: &mut Writer, version: u8) {
+        out.count(self.detached.len());
+        for (position, producer) in self.detached.values() {
+            out.position(*position);
+            write_producer(out, version, producer);
+        }
+        out.int(u64::from(self.sweep_sessions_max));
+        out.count(self.releases.len());
+        self.releases.iter().for_each(|owner| out.int(*owner));
+        for sockets in [&self.unpins, &self.over_limit] {
+            out.count(sockets.len());
+            sockets.iter().for_each(|id| out.raw(&id.0));
+        }
+    }
+
+    pub(super) fn read(from: &mut Reader<'_>, version: u8) -> Result<Self, SnapshotError> {
+        let detached = from.list(|from| {
+            let (position, producer) = (from.position()?, read_producer(from, version)?);
+            Ok((producer.incarnation, (position, producer)))
+        })?;
+        let socket = |from: &mut Reader<'_>| Ok(SocketId(from.array()?));
+        Ok(Self {
+            detached: detached.into_iter().collect(),
+            sweep_sessions_max: from.int32()?,
+            releases: from.list(Reader::int)?.into_iter().collect(),
+            unpins: from.list(socket)?.into_iter().collect(),
+            over_limit: from.list(socket)?.into_iter().collect(),
+        })
+    }
+}

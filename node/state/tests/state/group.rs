@@ -1,0 +1,58 @@
+//! Drives one state with transcript lines, for tests that need too many operations for a transcript.
+
+use roomcast_proto::command::{self, command::Body};
+use roomcast_state::{COMMAND_VERSION, Effect, GroupState, OpResult};
+
+use crate::script;
+
+/// A bootstrapped group that applies consecutive batches of producer 10.
+pub(crate) struct Group {
+    pub(crate) state: GroupState,
+    pub(crate) index: u64,
+    sequence: u64,
+}
+
+impl Group {
+    pub(crate) fn new() -> Self {
+        let mut group = Self {
+            state: GroupState::new(),
+            index: 0,
+            sequence: 0,
+        };
+        group.line("found epoch=7");
+        group.line("register 10 node=1");
+        group
+    }
+
+    pub(crate) fn line(&mut self, line: &str) {
+        let command = script::command(line, &[]).expect("a command");
+        self.index += 1;
+        self.state
+            .apply(self.index, &command)
+            .expect("a known command");
+    }
+
+    pub(crate) fn batch(&mut self, ops: Vec<command::Op>) -> Vec<OpResult> {
+        self.index += 1;
+        self.sequence += 1;
+        let body = Some(Body::Batch(script::batch(10, self.sequence, ops)));
+        let command = command::Command {
+            version: COMMAND_VERSION,
+            body,
+            ..command::Command::default()
+        };
+        let effects = self
+            .state
+            .apply(self.index, &command)
+            .expect("a known command");
+        let result = |effect| match effect {
+            Effect::Op { result, .. } => Some(result),
+            _ => None,
+        };
+        effects.into_iter().filter_map(result).collect()
+    }
+
+    pub(crate) fn ops(&mut self, lines: &[&str]) -> Vec<OpResult> {
+        self.batch(lines.iter().map(|line| script::operation(line)).collect())
+    }
+}

@@ -1,0 +1,180 @@
+//! Tests that large amounts of due work are spread over entries, and that the result is the same as
+//! without slices.
+
+use bytes::Bytes;
+use roomcast_core::ids::SocketId;
+use roomcast_proto::command::{self, op::Kind};
+use roomcast_state::{FEATURE_LEVEL, GroupState, MembersQuery, OpResult, Verdict};
+
+use crate::group::Group;
+
+const SESSIONS: usize = 3_000;
+/// The most sessions, events or keys that one entry may handle: its budget, and that of early drops.
+const SLICE_MAX: usize = 2_048;
+
+fn id(number: usize) -> Bytes {
+    Bytes::copy_from_slice(&(number as u128).to_be_bytes())
+}
+
+fn group_at(level: u32, settings: &str) -> Group {
+    let mut group = Group::new();
+    group.line(&format!("level {level}"));
+    group.line(&format!("configure {settings}"));
+    group
+}
+
+fn each(group: &mut Group, count: usize, kind: impl Fn(usize) -> Kind) -> Vec<OpResult> {
+    let numbers: Vec<usize> = (0..count).collect();
+    let op = |number: &usize| command::Op {
+        kind: Some(kind(*number)),
+    };
+    let batches = numbers.chunks(500).map(|it| it.iter().map(op).collect());
+    batches.flat_map(|ops| group.batch(ops)).collect()
+}
+
+fn connect(number: usize) -> command::Connect {
+    command::Connect {
+        id: id(number),
+        pid: id(number),
+        namespace: "/".to_owned(),
+        recoverable: true,
+        rooms: vec!["hall".to_owned()],
+        ..command::Connect::default()
+    }
+}
+
+fn resume(number: usize) -> Kind {
+    Kind::Resume(command::Resume {
+        pid: id(number),
+        namespace: "/".to_owned(),
+        ..command::Resume::default()
+    })
+}
+
+/// Applies `line`, and then ticks until the backlog is empty. Checks that no entry lowers `left` by
+/// more than `step_max`, and that a snapshot preserves each intermediate state.
+fn drain(group: &mut Group, line: &str, step_max: usize, left: impl Fn(&GroupState) -> usize) {
+    let mut before = left(&group.state);
+    for line in std::iter::once(line).chain(["tick"; 200]) {
+        group.line(line);
+        let after = left(&group.state);
+        assert!(before - after <= step_max, "from {before} to {after}");
+        assert!(GroupState::decode(&group.state.encode()).unwrap() == group.state);
+        if !group.state.has_backlog() {
+            return assert_eq!(after, 0);
+        }
+        before = after;
+    }
+    panic!("the backlog does not end");
+}
+
+fn count_marked_connected(state: &GroupState) -> usize {
+    state.sessions().filter(|it| it.is_connected()).count()
+}
+
+#[test]
+fn a_detach_and_the_expiry_after_it_take_many_entries() {
+    let mut group = group_at(FEATURE_LEVEL, "resume_window_ms=1000");
+    each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
+    drain(&mut group, "detach 10", 400, count_marked_connected);
+    drain(&mut group, "tick +1000", 400, |it| it.sessions().count());
+}
+
+#[test]
+fn below_the_level_of_slices_one_entry_does_everything() {
+    let mut group = group_at(7, "resume_window_ms=1000");
+    each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
+    group.line("detach 10");
+    assert_eq!(count_marked_connected(&group.state), 0);
+    group.line("tick +1000");
+    assert_eq!(group.state.sessions().count(), 0);
+}
+
+#[test]
+fn sessions_are_shown_as_away_from_the_detach_on() {
+    let mut group = group_at(FEATURE_LEVEL, "resume_window_ms=1000");
+    each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
+    let before = group.state.position();
+    group.line("detach 10");
+    let state = &group.state;
+    assert!(count_marked_connected(state) > 0);
+    assert!(state.has_unrecorded_detach(before) && !state.has_unrecorded_detach(state.position()));
+    for room in [None, Some("hall")] {
+        let page = state.members(&MembersQuery {
+            namespace: "/",
+            room,
+            after: None,
+            limit: SESSIONS,
+            include_away: false,
+        });
+        assert_eq!((page.count, page.members.len()), (0, 0));
+    }
+    assert_eq!(state.connected_members("/", &["hall"], &[""; 0]), []);
+    assert_eq!((state.connected_count(), state.away_count()), (0, SESSIONS));
+}
+
+#[test]
+fn events_and_keys_expire_in_slices() {
+    let mut group = group_at(FEATURE_LEVEL, "retention_ms=1000 key_window_ms=2000");
+    each(&mut group, 3 * SLICE_MAX, |number| {
+        Kind::Publish(command::Publish {
+            namespace: "/".to_owned(),
+            key: Some(number.to_string()),
+            ..command::Publish::default()
+        })
+    });
+    drain(&mut group, "tick +1000", SLICE_MAX, |it| it.counts().events);
+    drain(&mut group, "tick +1000", SLICE_MAX, |it| it.counts().keys);
+}
+
+#[test]
+fn a_report_releases_resumed_sessions_in_slices() {
+    let mut group = group_at(FEATURE_LEVEL, "resume_window_ms=1000");
+    each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
+    let results = each(&mut group, SESSIONS, resume);
+    let is_recovered = |it| matches!(it, OpResult::Resume(Verdict::Recovered { .. }));
+    assert!(results.into_iter().all(is_recovered));
+    let through = group.state.position();
+    group.ops(&[&format!("ack-all 10 through={}.max", through.index)]);
+    let count_held = |state: &GroupState| {
+        let is_held = |id: &SocketId| state.cursor(id) < Some(through);
+        state.sessions().filter(|it| is_held(&it.id)).count()
+    };
+    assert!(count_held(&group.state) > SESSIONS - 400);
+    drain(&mut group, "tick", SLICE_MAX / 2, count_held);
+}
+
+/// Returns a group in which 100 subscribers have each pinned 199 events.
+fn group_with_pins() -> Group {
+    let mut group = group_at(FEATURE_LEVEL, "retention_ms=1000");
+    each(&mut group, 100, |number| {
+        Kind::Connect(command::Connect {
+            subscriber: Some(number.to_string()),
+            ..connect(number)
+        })
+    });
+    group.ops(&["publish server / to=hall x"; 199]);
+    let count_unpinned = |state: &GroupState| 100 * 199 - count_pins(state);
+    drain(&mut group, "tick +1000", 2 * SLICE_MAX, count_unpinned);
+    group
+}
+
+fn count_pins(state: &GroupState) -> usize {
+    state.sessions().map(|it| it.spared_count()).sum()
+}
+
+#[test]
+fn a_report_unpins_events_in_slices() {
+    let mut group = group_with_pins();
+    group.ops(&[&format!("ack-all 10 through={}.0", group.index)]);
+    assert!(count_pins(&group.state) > 90 * 199);
+    drain(&mut group, "tick", SLICE_MAX + 199, count_pins);
+    assert_eq!(group.state.counts().subscribers, 100);
+}
+
+#[test]
+fn subscribers_over_their_limit_end_in_slices() {
+    let mut group = group_with_pins();
+    let line = "configure subscriber_events=100";
+    drain(&mut group, line, 12, |it| it.counts().subscribers);
+}
