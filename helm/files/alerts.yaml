@@ -234,6 +234,22 @@ groups:
         annotations:
           summary: "requests to the API port are being rejected: token {{ $labels.token }}, {{ $labels.reason }}"
           description: "give the API client a token with the scope that it needs; see docs/reference/http.md#tokens"
+      - alert: RoomcastResumeWindowCut
+        expr: "increase(roomcast_resume_window_cuts_total[5m]) > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a retention limit evicts events that are younger than resume-window: clients in the busiest rooms may fail to recover their sessions"
+          description: "raise retention-count and retention-bytes, or shorten resume-window; the server log names the namespace; see docs/guides/sizing.md#retention"
+      - alert: RoomcastKeyWindowCut
+        expr: "increase(roomcast_key_window_cuts_total[5m]) > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "keys-max evicts idempotency keys that are younger than key-window: a late retry can publish an event twice"
+          description: "raise keys-max, or shorten key-window; the server log names the namespace; see docs/guides/sizing.md#retention"
       - alert: RoomcastHandlerPanics
         expr: "increase(roomcast_handler_panics_total[5m]) > 0 or (roomcast_handler_panics_total unless roomcast_handler_panics_total offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 1m

@@ -13,7 +13,7 @@ use roomcast_base::logging::with_causes;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 
-use crate::plan::{Retention, Setup};
+use crate::plan::{NEWEST_FEATURE_LEVEL, Retention, Setup};
 use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
 use crate::world::{self, clock, fail, note};
@@ -345,6 +345,8 @@ impl Cluster {
     }
 }
 
+const ROOM_RULES: &str = "/*#*=last:2";
+
 fn fixed_flags(setup: &Setup) -> Flags {
     let (retention, retention_min, resume_window) = match setup.retention {
         Retention::Everything => ("1h", "1h", "1h"),
@@ -365,7 +367,12 @@ fn fixed_flags(setup: &Setup) -> Flags {
         ("http-idle-timeout", "20s"),
         ("outbox-frames-max", &outbox_frames),
     ];
-    flags.map(|(name, value)| (name, value.to_owned())).into()
+    let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
+    // These rules make events leave retention out of order.
+    if setup.retention == Retention::Short && setup.feature_level == NEWEST_FEATURE_LEVEL {
+        flags.push(("retention-by-room", ROOM_RULES.to_owned()));
+    }
+    flags
 }
 
 /// What `roomcast serve` does.

@@ -16,9 +16,10 @@ const SOON: Duration = Duration::from_secs(20);
 const COMPARISONS: u32 = 5;
 
 /// Every cluster setting with two values that make a difference within seconds.
-const SETTINGS: [(&str, &str, &str); 13] = [
+const SETTINGS: [(&str, &str, &str); 14] = [
     ("--retention", "1s", "10m"),
     ("--retention-by-namespace", "/a=1s,/*=5m", "/b=1s"),
+    ("--retention-by-room", "/*#*=last:1", "/a#r*=1h"),
     ("--retention-min", "1s", "10m"),
     ("--retention-bytes", "64MB", "20kB"),
     ("--retention-count", "20", "100000"),

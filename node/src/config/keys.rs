@@ -168,6 +168,9 @@ keys_table! {
     Cluster "retention-by-namespace" "NAME=TIME,…"
         "Retention for specific namespaces, as PATTERN=RETENTION or PATTERN=RETENTION/MINIMUM, \
          where MINIMUM overrides --retention-min. Example: /chat*=5m,/audit=7d/7d";
+    Cluster "retention-by-room" "NAMESPACE#ROOM=RULE,…"
+        "Longer retention for specific rooms. RULE is a time, last:COUNT for each room's newest \
+         events without a time limit, or TIME/last:COUNT. Example: /#inbox:*=7d,/#gauge:*=last:1";
     Cluster "retention-min" "TIME" = "2m"
         "How long an event is retained even if every client has acknowledged it. Other retention \
          limits can remove it sooner";

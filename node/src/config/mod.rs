@@ -11,7 +11,7 @@
 //! - `pairs`, [`parse`]: parsers for lists, durations and sizes.
 //! - `serve`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
 //! - `node_id`, `role`, `identity`: the node's ID and role, and how it discovers its cluster.
-//! - `sections`, `overrides`, `replicated`: the `[cluster]` and `[engine]` sections.
+//! - `sections`, `overrides`, `room_rules`, `replicated`: the `[cluster]` and `[engine]` sections.
 //! - `http`, `proxies`, `rates`, `tls`: ports, trusted proxies, rate limits and certificates.
 //! - `backends`, `webhooks`: namespaces that applications serve.
 //! - `jwt`: verification of client tokens.
@@ -49,6 +49,7 @@ mod offline;
 mod serve;
 
 mod engine;
+mod room_rules;
 mod sections;
 
 mod overrides;

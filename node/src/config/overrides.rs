@@ -17,11 +17,18 @@ const FORM: &str =
 /// Retention overrides, keyed by a namespace name or by a prefix that ends in `*`. Each has a
 /// retention and, optionally, its own `retention-min`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetentionByNamespace(BTreeMap<String, (Duration, Option<Duration>)>);
+pub struct RetentionByNamespace {
+    namespaces: BTreeMap<String, (Duration, Option<Duration>)>,
+    /// `retention-by-room`. It is stored here because `ClusterSettings` cannot gain fields.
+    pub(super) rooms: Vec<command::RoomRetention>,
+}
 
 impl RetentionByNamespace {
     /// No overrides.
-    pub(super) const NONE: Self = Self(BTreeMap::new());
+    pub(super) const NONE: Self = Self {
+        namespaces: BTreeMap::new(),
+        rooms: Vec::new(),
+    };
 
     pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
         let mut overrides = BTreeMap::new();
@@ -34,8 +41,8 @@ impl RetentionByNamespace {
                 Some((max, min)) => (max.trim_end(), Some(min.trim_start())),
                 None => (time, None),
             };
-            let max = duration(name, max)?;
-            let min = min.map(|min| duration(name, min)).transpose()?;
+            let max = duration(name, max, FORM)?;
+            let min = min.map(|min| duration(name, min, FORM)).transpose()?;
             if overrides.insert(name.to_owned(), (max, min)).is_some() {
                 return reject(format!("lists {name} twice"));
             }
@@ -48,7 +55,10 @@ impl RetentionByNamespace {
                 format!("at most {max}; use NAME* to match several namespaces"),
             ));
         }
-        Ok(Self(overrides))
+        Ok(Self {
+            namespaces: overrides,
+            rooms: Vec::new(),
+        })
     }
 
     /// Converts the overrides to the form that is proposed to the Raft log.
@@ -63,21 +73,21 @@ impl RetentionByNamespace {
             }
         };
         command::RetentionOverrides {
-            overrides: self.0.iter().map(one).collect(),
+            overrides: self.namespaces.iter().map(one).collect(),
         }
     }
 }
 
-fn duration(name: &str, text: &str) -> Result<Duration, Invalid> {
+pub(super) fn duration(name: &str, text: &str, form: &str) -> Result<Duration, Invalid> {
     let Some(time) = parse::duration(text) else {
         let problem = format!("has `{text}` for {name}, which is not a valid duration");
-        return Err((problem, FORM.to_owned()));
+        return Err((problem, form.to_owned()));
     };
     let time = within(time, &RETENTION, parse::show_duration);
     time.map_err(|(problem, expected)| (format!("for {name}: {problem}"), expected))
 }
 
-fn is_pattern(text: &str) -> bool {
+pub(super) fn is_pattern(text: &str) -> bool {
     let name = text.strip_suffix('*').unwrap_or(text);
     let fits = name.len() <= limits::NAMESPACE_NAME_BYTES_MAX;
     fits && name.starts_with('/') && !name.contains('*')

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roomcast_proto::command::{CrowdPolicy, Settings};
+use roomcast_proto::command::{CrowdPolicy, RoomRetention, Settings};
 
 use super::parse;
 
@@ -23,6 +23,8 @@ enum Unit {
     Count,
     /// Retention overrides. The numeric value is their count.
     Namespaces,
+    /// Room rules. The numeric value is their count.
+    Rooms,
     /// The numeric value is that of the protobuf enum.
     CrowdPolicy,
 }
@@ -51,6 +53,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
         copy: |to, from| {
             to.retention_overrides.clone_from(&from.retention_overrides);
         },
+    },
+    Setting {
+        flag: "retention-by-room",
+        unit: Unit::Rooms,
+        get: |settings| room_rules(settings).len() as u64,
+        copy: |to, from| to.room_retentions.clone_from(&from.room_retentions),
     },
     number!("retention-min", Milliseconds, retention_min_ms),
     number!("retention-bytes", Bytes, retention_bytes),
@@ -106,6 +114,7 @@ impl Setting {
             Unit::Bytes => parse::show_bytes(number),
             Unit::Count => number.to_string(),
             Unit::Namespaces => by_namespace(settings),
+            Unit::Rooms => super::room_rules::show(room_rules(settings)),
             Unit::CrowdPolicy => match settings.sessions_per_identity_policy() {
                 CrowdPolicy::Refuse => "refuse".to_owned(),
                 CrowdPolicy::OldestOut | CrowdPolicy::Unchanged => "oldest-out".to_owned(),
@@ -121,6 +130,11 @@ impl Setting {
 
 fn show_ms(ms: u64) -> String {
     parse::show_duration(Duration::from_millis(ms))
+}
+
+fn room_rules(settings: &Settings) -> &[RoomRetention] {
+    let all = settings.room_retentions.as_ref();
+    all.map_or(&[], |all| &all.rules)
 }
 
 fn by_namespace(settings: &Settings) -> String {

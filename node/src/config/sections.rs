@@ -92,16 +92,22 @@ impl ClusterSettings {
             sessions_per_identity_policy: self.sessions_per_identity_policy.into(),
             lifecycle_records: Some(self.lifecycle_records),
             retention_overrides: Some(self.retention_by_namespace.to_proto()),
+            room_retentions: Some(command::RoomRetentions {
+                rules: self.retention_by_namespace.rooms.clone(),
+            }),
         }
     }
 
     pub(crate) fn read(reader: &mut Reader) -> Self {
         let second = Duration::from_secs(1);
         let by_namespace = reader.optional("retention-by-namespace", RetentionByNamespace::parse);
+        let mut overrides = by_namespace.unwrap_or(RetentionByNamespace::NONE);
+        let by_room = reader.optional("retention-by-room", super::room_rules::parse);
+        overrides.rooms = by_room.unwrap_or_default();
         let event_bytes_max = reader.bytes("event-bytes-max", 1 << 10..=4_000_000);
         Self {
             retention: reader.duration("retention", RETENTION),
-            retention_by_namespace: by_namespace.unwrap_or(RetentionByNamespace::NONE),
+            retention_by_namespace: overrides,
             retention_min: reader.duration("retention-min", second..=365 * DAY),
             retention_bytes: reader.bytes("retention-bytes", 1 << 10..=1 << 40),
             retention_count: reader.number("retention-count", 1..=100_000_000),

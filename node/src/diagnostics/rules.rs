@@ -410,6 +410,31 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
+        what: "a retention limit evicts events that are younger than resume-window: clients in \
+             the busiest rooms may fail to recover their sessions",
+        help: "raise retention-count and retention-bytes, or shorten resume-window; the server \
+             log names the namespace",
+        see: "guides/sizing.md#retention",
+        ..rule(
+            "ResumeWindowCut",
+            "roomcast_resume_window_cuts_total",
+            Condition::Increased(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
+        what: "keys-max evicts idempotency keys that are younger than key-window: a late retry \
+             can publish an event twice",
+        help: "raise keys-max, or shorten key-window; the server log names the namespace",
+        see: "guides/sizing.md#retention",
+        ..rule(
+            "KeyWindowCut",
+            "roomcast_key_window_cuts_total",
+            Condition::Increased(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
         what: "an application handler panicked: {handler}",
         help: "look up the panic message in the node's server log",
         see: "guides/rust.md",

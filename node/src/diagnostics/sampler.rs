@@ -115,7 +115,6 @@ fn states(adapter: &Adapter) {
         let view = group.view();
         let label = group.id.to_string();
         let counts = view.counts();
-        metrics::apply_longest_seconds(label.clone()).set(group.longest_apply().as_secs_f64());
         metrics::backlog(label.clone()).set(f64::from(u8::from(view.has_backlog())));
         metrics::events_kept(label.clone()).set(counts.events as f64);
         metrics::events_kept_bytes(label.clone()).set(counts.event_bytes as f64);
@@ -134,6 +133,7 @@ fn groups(adapter: &Adapter, leaders: &mut [Option<u64>]) {
         let status = adapter.consensus().status(group.id);
         let label = group.id.to_string();
         metrics::applied_index(label.clone()).set(status.applied as f64);
+        metrics::apply_longest_seconds(label.clone()).set(group.longest_apply().as_secs_f64());
         metrics::log_first_index(label.clone()).set(status.first as f64);
         metrics::leading(label.clone()).set(f64::from(u8::from(status.leading)));
         if status.leader.is_some() && status.leader != *known {

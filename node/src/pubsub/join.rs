@@ -1,7 +1,9 @@
 //! The `join` and `leave` events.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
+use roomcast_proto::command::ReplayRequest;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -19,6 +21,17 @@ struct JoinOptions {
     /// `null` is read as an empty text, so that the acknowledgement still has `complete`.
     #[serde(deserialize_with = "null_as_empty")]
     after: Option<String>,
+    last: Option<NonZeroU32>,
+}
+
+impl JoinOptions {
+    fn replay(&self) -> Result<Option<ReplayRequest>, Refusal> {
+        let mut request = replay_request(self.after.as_deref())?;
+        if let Some(last) = self.last {
+            request.get_or_insert_default().last = last.get();
+        }
+        Ok(request)
+    }
 }
 
 #[derive(Deserialize, Default)]
@@ -31,7 +44,8 @@ fn null_as_empty<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D
 
 /// Whether an event is a `join` that reads earlier events.
 pub(crate) fn requests_replay(event: &Event) -> bool {
-    event.name == "join" && request::options(event).is_ok_and(|it: JoinOptions| it.after.is_some())
+    let replays = |options: JoinOptions| options.after.is_some() || options.last.is_some();
+    event.name == "join" && request::options(event).is_ok_and(replays)
 }
 
 /// Closes the connection if a backend has failed a join with a starting point temporarily, and
@@ -97,8 +111,8 @@ async fn authorize(
         .iter()
         .try_for_each(|room| request::check_not_private(socket, room))?;
     request::check_lengths(socket, &rooms)?;
-    let JoinOptions { token, after } = request::options(event)?;
-    let (token, replay) = (grants.and(token), replay_request(after.as_deref())?);
+    let options: JoinOptions = request::options(event)?;
+    let (replay, token) = (options.replay()?, grants.and(options.token));
     let (operation, rights) = match &token {
         Some(token) => Box::pin(with_room_token(socket, &rooms, token)).await?,
         None => {

@@ -46,6 +46,7 @@ impl Socket {
     ) -> Result<Joined, OperationError> {
         let request = command::ReplayRequest {
             after: Some(command_offset(after)),
+            last: 0,
         };
         let (result, joined) = self
             .join(rooms)
@@ -66,7 +67,7 @@ pub(crate) fn replay_request(
         .transpose();
     let after = after.map_err(|_| Refusal::invalid("after is not a valid offset"))?;
     let after = after.map(|after| command_offset(after.event()));
-    Ok(Some(command::ReplayRequest { after }))
+    Ok(Some(command::ReplayRequest { after, last: 0 }))
 }
 
 /// Splits an offset into the two fields that a command has for it.

@@ -133,6 +133,30 @@ pub struct EffectDetails {
     pub recipients: BTreeMap<Position, Recipients>,
     /// Whether the entry has no command.
     pub is_tick: bool,
+    /// What the size limits have evicted too early.
+    pub cuts: WindowCuts,
+}
+
+/// The evictions of one entry that shorten the resume window or the key window.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WindowCuts {
+    /// Evicted events that were younger than the resume window.
+    pub events: usize,
+    /// Evicted idempotency keys.
+    pub keys: usize,
+    /// One of their namespaces; `None` if there were no such evictions.
+    pub namespace: Option<Arc<str>>,
+}
+
+impl WindowCuts {
+    pub(super) fn add(&mut self, namespace: &Arc<str>, events: usize, keys: usize) {
+        self.events += events;
+        self.keys += keys;
+        if events + keys > 0 {
+            self.namespace.get_or_insert_with(|| Arc::clone(namespace));
+        }
+    }
 }
 
 impl EffectDetails {

@@ -131,7 +131,12 @@ pub(super) fn read_settings(from: &mut Reader<'_>, version: u8) -> Result<Settin
         ..Settings::DEFAULT
     };
     // Timers add these durations to a log time.
-    if settings.retention_ms.max(settings.key_window_ms) > *RETENTION_MS.end() {
+    if settings
+        .retention_ms
+        .max(settings.retention_min_ms)
+        .max(settings.key_window_ms)
+        > *RETENTION_MS.end()
+    {
         return Err(SnapshotError::Invalid("setting"));
     }
     if version < 4 {

@@ -1,20 +1,20 @@
-//! A bounded queue in log order in which no publisher can displace the others
+//! A bounded queue in log order in which no room and no publisher can displace the others
 //! (docs/internals/design.md, "Shares").
 //!
 //! The newest items, up to half of each limit, form a plain list and are never evicted. Items that
-//! overflow from that list are *charged* to their owners. At a limit, the owner with the highest
-//! charge loses its oldest item. A queue that is less than half full therefore keeps no accounts,
-//! and a queue with one owner evicts strictly by age.
+//! overflow from that list are *charged* to the [`Accounts`], which choose the item to evict. A
+//! queue that is less than half full therefore needs no accounts.
 
-use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdMap, Vector};
 use roomcast_core::ids::Position;
 
-/// The account that an item is charged to: an identity, the empty name for all clients without an
-/// identity, or `None` for the server.
+use crate::accounts::Accounts;
+
+/// An item's publisher: an identity, the empty name for all clients without an identity, or `None`
+/// for the server.
 pub(super) type Owner = Option<Arc<str>>;
 
 /// An item of a [`FairQueue`]. These values must not change while the item is in a queue.
@@ -22,6 +22,8 @@ pub(super) trait Item: Clone {
     fn position(&self) -> Position;
     fn bytes(&self) -> u64;
     fn owner(&self) -> Owner;
+    /// The room that the item is charged to, if any.
+    fn room(&self) -> Option<Arc<str>>;
 }
 
 /// The limits of a queue.
@@ -31,7 +33,14 @@ pub(super) struct Capacity {
     pub(super) bytes: u64,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+impl Capacity {
+    /// Returns the bytes that use as much of the byte limit as one item uses of the count limit.
+    fn unit(self) -> u64 {
+        (self.bytes / self.count.max(1)).clamp(1, u32::MAX.into())
+    }
+}
+
+#[derive(Debug, Clone)]
 pub(super) struct FairQueue<T: Item> {
     /// These items precede all of `recent`.
     charged: OrdMap<Position, T>,
@@ -41,63 +50,34 @@ pub(super) struct FairQueue<T: Item> {
     recent_bytes: u64,
 }
 
-/// An account's size and its oldest item. Among equal accounts, the oldest item ranks highest.
-type Rank = (u64, Reverse<Position>);
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Accounts {
-    by_owner: OrdMap<Owner, Account>,
-    by_count: OrdSet<Rank>,
-    by_bytes: OrdSet<Rank>,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Account {
-    positions: OrdSet<Position>,
-    bytes: u64,
-}
-
-impl Account {
-    /// Returns the ranks by count and by bytes, unless the account is empty.
-    fn ranks(&self) -> Option<(Rank, Rank)> {
-        let oldest = Reverse(*self.positions.get_min()?);
-        Some(((self.positions.len() as u64, oldest), (self.bytes, oldest)))
+/// The accounts are derived from the items.
+impl<T: Item + PartialEq> PartialEq for FairQueue<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.charged == other.charged
+            && self.recent == other.recent
+            && (self.charged_bytes, self.recent_bytes) == (other.charged_bytes, other.recent_bytes)
     }
 }
 
-impl Accounts {
-    fn change(&mut self, owner: &Owner, change: impl FnOnce(&mut Account)) {
-        let account = match self.by_owner.get_mut(owner) {
-            Some(account) => account,
-            None => self.by_owner.entry(owner.clone()).or_default(),
-        };
-        if let Some((count, bytes)) = account.ranks() {
-            self.by_count.remove(&count);
-            self.by_bytes.remove(&bytes);
-        }
-        change(account);
-        if let Some((count, bytes)) = account.ranks() {
-            self.by_count.insert(count);
-            self.by_bytes.insert(bytes);
-        } else {
-            self.by_owner.remove(owner);
-        }
-    }
-}
+impl<T: Item + Eq> Eq for FairQueue<T> {}
 
 impl<T: Item> Default for FairQueue<T> {
     fn default() -> Self {
-        Self {
-            charged: OrdMap::new(),
-            charged_bytes: 0,
-            accounts: Accounts::default(),
-            recent: Vector::new(),
-            recent_bytes: 0,
-        }
+        Self::new(Capacity { count: 1, bytes: 1 })
     }
 }
 
 impl<T: Item> FairQueue<T> {
+    pub(super) fn new(capacity: Capacity) -> Self {
+        Self {
+            charged: OrdMap::new(),
+            charged_bytes: 0,
+            accounts: Accounts::new(capacity.unit()),
+            recent: Vector::new(),
+            recent_bytes: 0,
+        }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.charged.len() + self.recent.len()
     }
@@ -121,16 +101,22 @@ impl<T: Item> FairQueue<T> {
         }
     }
 
+    /// Returns the item after a charged one. It is cheaper than [`Self::after`].
+    pub(super) fn first_after_charged(&self, position: Position) -> Option<&T> {
+        let charged = self.charged.get_next(&position.next());
+        charged
+            .map(|(_, item)| item)
+            .or_else(|| self.recent.front())
+    }
+
     pub(super) fn back(&self) -> Option<&T> {
         let charged = || self.charged.get_max().map(|(_, item)| item);
         self.recent.back().or_else(charged)
     }
 
     pub(super) fn get(&self, position: Position) -> Option<&T> {
-        match self.find_recent(position) {
-            Ok(index) => self.recent.get(index),
-            Err(_) => self.charged.get(&position),
-        }
+        let recent = || self.recent.get(self.find_recent(position).ok()?);
+        self.charged.get(&position).or_else(recent)
     }
 
     pub(super) fn get_mut(&mut self, position: Position) -> Option<&mut T> {
@@ -173,6 +159,11 @@ impl<T: Item> FairQueue<T> {
         }
     }
 
+    /// Removes an item that is charged, or that is the oldest of the others.
+    pub(super) fn remove_old(&mut self, position: Position) -> Option<T> {
+        self.remove_charged(position).or_else(|| self.pop_recent())
+    }
+
     /// Removes the items that fail a test. It visits every item.
     pub(super) fn retain(&mut self, stays: impl Fn(&T) -> bool) {
         for item in self.charged.clone().values().filter(|item| !stays(item)) {
@@ -193,16 +184,20 @@ impl<T: Item> FairQueue<T> {
         }
     }
 
-    /// Charges the next `count` items to their owners, or as many as there are.
+    /// Charges the items up to and including a position.
+    pub(super) fn charge_through(&mut self, last: Position) {
+        while self.recent.front().is_some_and(|it| it.position() <= last) {
+            self.charge(1);
+        }
+    }
+
+    /// Charges the next `count` items, or as many as there are.
     pub(super) fn charge(&mut self, count: usize) {
         for _ in 0..count {
             let Some(item) = self.pop_recent() else {
                 return;
             };
-            self.accounts.change(&item.owner(), |account| {
-                account.positions.insert(item.position());
-                account.bytes += item.bytes();
-            });
+            self.accounts.add(&item);
             self.charged_bytes += item.bytes();
             self.charged.insert(item.position(), item);
         }
@@ -211,15 +206,17 @@ impl<T: Item> FairQueue<T> {
     /// Removes one item if the queue exceeds its capacity. If no item is charged, that is the
     /// oldest item.
     pub(super) fn evict(&mut self, capacity: Capacity) -> Option<T> {
-        let ranks = if self.bytes() > capacity.bytes {
-            &self.accounts.by_bytes
-        } else if self.len() as u64 > capacity.count {
-            &self.accounts.by_count
-        } else {
+        if self.accounts.unit() != capacity.unit() {
+            self.accounts = Accounts::new(capacity.unit());
+            self.charged
+                .values()
+                .for_each(|item| self.accounts.add(item));
+        }
+        if self.bytes() <= capacity.bytes && self.len() as u64 <= capacity.count {
             return None;
-        };
-        match ranks.get_max() {
-            Some(&(_, Reverse(position))) => self.remove_charged(position),
+        }
+        match self.accounts.victim() {
+            Some(position) => self.remove_charged(position),
             None => self.pop_recent(),
         }
     }
@@ -238,10 +235,7 @@ impl<T: Item> FairQueue<T> {
     fn remove_charged(&mut self, position: Position) -> Option<T> {
         let item = self.charged.remove(&position)?;
         self.charged_bytes -= item.bytes();
-        self.accounts.change(&item.owner(), |account| {
-            account.positions.remove(&position);
-            account.bytes -= item.bytes();
-        });
+        self.accounts.remove(&item);
         Some(item)
     }
 }

@@ -60,11 +60,15 @@ impl Item for QueuedKey {
     }
 
     fn bytes(&self) -> u64 {
-        0
+        1
     }
 
     fn owner(&self) -> Owner {
         self.1.scope.owner()
+    }
+
+    fn room(&self) -> Option<Arc<str>> {
+        None
     }
 }
 
@@ -88,24 +92,25 @@ impl Keys {
     }
 
     /// Evicts the server's keys beyond `keys_max`, and the clients' keys beyond `keys_max`.
-    /// `charges_max` is `None` in a group without shares, where all keys count together.
-    pub(super) fn shrink(&mut self, keys_max: u32, charges_max: Option<usize>) {
-        let Some(charges_max) = charges_max else {
+    /// `charges_max` is `None` in a group without shares, where all keys count together. Returns
+    /// the number of evicted keys.
+    pub(super) fn shrink(&mut self, keys_max: u32, charges_max: Option<usize>) -> usize {
+        let before = self.len();
+        if let Some(charges_max) = charges_max {
+            let (count, bytes) = (keys_max.into(), keys_max.into());
+            let capacity = Capacity { count, bytes };
+            self.of_clients.charge_overflow(capacity, charges_max);
+            for queue in [&mut self.of_server, &mut self.of_clients] {
+                while let Some((_, name)) = queue.evict(capacity) {
+                    self.by_name.remove(&name);
+                }
+            }
+        } else {
             while self.len() > keys_max as usize {
                 self.drop_oldest();
             }
-            return;
-        };
-        let capacity = Capacity {
-            count: keys_max.into(),
-            bytes: u64::MAX,
-        };
-        self.of_clients.charge_overflow(capacity, charges_max);
-        for queue in [&mut self.of_server, &mut self.of_clients] {
-            while let Some((_, name)) = queue.evict(capacity) {
-                self.by_name.remove(&name);
-            }
         }
+        before - self.len()
     }
 
     /// Removes the keys that were first used at or before `at_us`, within a budget.

@@ -2,7 +2,7 @@
 //!
 //! - `group`: [`GroupState`] and all its methods. Start here.
 //! - `effect`: what applying an entry reports.
-//! - `settings`, `overrides`: the replicated settings.
+//! - `settings`, `overrides`, `room_rules`: the replicated settings.
 //! - `bucket`: maps namespaces to groups.
 //! - `namespace`, `room`, `members`, `positions`: namespaces, their rooms and their events.
 //! - `session`, `session_index`: sessions, and their index by identity and token.
@@ -12,7 +12,7 @@
 //! - `cursors`: how far sessions have acknowledged events.
 //! - `subscribers`: durable subscribers.
 //! - `idempotency`: idempotency keys.
-//! - `fair_queue`: holds events and keys, and chooses which of them to evict.
+//! - `fair_queue`, `accounts`: hold events and keys, and choose which of them to evict.
 //! - `records`: lifecycle records.
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
 //! - `tombstones`, `age_map`: the last dropped positions of deleted rooms and namespaces.
@@ -34,6 +34,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod accounts;
 mod age_map;
 mod allowed_rooms;
 mod backlog;
@@ -57,6 +58,7 @@ mod records;
 mod revocations;
 mod room;
 mod room_grant;
+mod room_rules;
 mod session;
 mod session_index;
 mod settings;
@@ -70,7 +72,7 @@ mod costs;
 pub use bucket::{BUCKET_COUNT, bucket_of, default_table};
 pub use effect::{
     AckRequest, Effect, EffectDetails, Event, ExpiredSession, JoinOutcome, OpResult, Refusal,
-    ResumeRefusal, Verdict,
+    ResumeRefusal, Verdict, WindowCuts,
 };
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,

@@ -1,15 +1,20 @@
-//! Per-namespace overrides of the retention settings.
+//! Overrides of the retention settings for some namespaces and rooms.
 
 use std::sync::Arc;
 
 use roomcast_core::limits;
 use roomcast_proto::command;
 
+use crate::room_rules::RoomRules;
 use crate::settings::RETENTION_MS;
 
 /// Retention overrides, sorted by pattern. There are none by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetentionOverrides(Option<Arc<[RetentionOverride]>>);
+pub struct RetentionOverrides {
+    namespaces: Option<Arc<[RetentionOverride]>>,
+    /// The room rules are stored here because [`crate::Settings`] cannot gain fields.
+    pub(super) rooms: RoomRules,
+}
 
 /// The retention of the namespaces that match a pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +29,10 @@ pub struct RetentionOverride {
 
 impl RetentionOverrides {
     /// No overrides.
-    pub const NONE: Self = Self(None);
+    pub const NONE: Self = Self {
+        namespaces: None,
+        rooms: RoomRules::NONE,
+    };
 
     /// Converts the overrides of a command. Returns `None` if one is invalid, if two have the same
     /// pattern, or if there are too many.
@@ -47,9 +55,9 @@ impl RetentionOverrides {
         {
             return None;
         }
-        Some(match overrides.is_empty() {
-            true => Self::NONE,
-            false => Self(Some(overrides.into())),
+        Some(Self {
+            namespaces: (!overrides.is_empty()).then(|| overrides.into()),
+            rooms: RoomRules::NONE,
         })
     }
 
@@ -67,14 +75,14 @@ impl RetentionOverrides {
 
     /// Iterates over the overrides, sorted by pattern.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &RetentionOverride> {
-        self.0.as_deref().unwrap_or_default().iter()
+        self.namespaces.as_deref().unwrap_or_default().iter()
     }
 
     /// Returns the most specific override that matches a namespace.
     pub(super) fn of_namespace(&self, namespace: &str) -> Option<&RetentionOverride> {
         let matching = self
             .iter()
-            .filter_map(|one| Some((one.specificity(namespace)?, one)));
+            .filter_map(|one| Some((specificity(&one.namespaces, namespace)?, one)));
         matching
             .max_by_key(|(specificity, _)| *specificity)
             .map(|(_, one)| one)
@@ -83,21 +91,22 @@ impl RetentionOverrides {
 
 impl RetentionOverride {
     fn is_valid(&self) -> bool {
-        let prefix = self.namespaces.strip_suffix('*');
-        let name = prefix.unwrap_or(&self.namespaces);
-        name.starts_with('/')
-            && !name.contains('*')
-            && name.len() <= limits::NAMESPACE_NAME_BYTES_MAX
+        is_namespace_pattern(&self.namespaces)
             && RETENTION_MS.contains(&self.retention_ms)
             && (self.retention_min_ms == 0 || RETENTION_MS.contains(&self.retention_min_ms))
     }
+}
 
-    /// Returns how specifically the pattern matches a namespace, or `None` if it does not match.
-    fn specificity(&self, namespace: &str) -> Option<usize> {
-        match self.namespaces.strip_suffix('*') {
-            Some(prefix) => namespace.starts_with(prefix).then_some(prefix.len()),
-            None => (*self.namespaces == *namespace).then_some(usize::MAX),
-        }
+pub(super) fn is_namespace_pattern(pattern: &str) -> bool {
+    let name = pattern.strip_suffix('*').unwrap_or(pattern);
+    name.starts_with('/') && !name.contains('*') && name.len() <= limits::NAMESPACE_NAME_BYTES_MAX
+}
+
+/// Returns how specifically a pattern matches a name, or `None` if it does not match.
+pub(super) fn specificity(pattern: &str, name: &str) -> Option<usize> {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix).then_some(prefix.len()),
+        None => (pattern == name).then_some(usize::MAX),
     }
 }
 

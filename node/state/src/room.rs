@@ -110,6 +110,17 @@ impl Track {
         self.positions.as_ref()?.readable.get(index)
     }
 
+    /// Returns the events that have exactly `count` readable events after them.
+    pub(super) fn displaced(&self, count: usize) -> Vec<Position> {
+        let (Some(events), Some(index)) = (&self.positions, self.len().checked_sub(count)) else {
+            return Vec::new();
+        };
+        let readable = index.checked_sub(1).and_then(|index| self.get(index));
+        let between = readable.unwrap_or_default()..self.get(index).unwrap_or_default();
+        let deleted = events.deleted.range(between).copied();
+        readable.into_iter().chain(deleted).collect()
+    }
+
     fn newest(&self) -> Option<Position> {
         let events = self.positions.as_ref()?;
         events

@@ -7,8 +7,9 @@ use std::ops::RangeInclusive;
 use roomcast_proto::command;
 
 use crate::fair_queue::Capacity;
-use crate::group::LEVEL_OF_RIGHTS;
+use crate::group::{LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
 use crate::overrides::RetentionOverrides;
+use crate::room_rules::RoomRules;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -166,7 +167,10 @@ impl Settings {
     }
 
     /// Resets the settings that a feature level does not support to their defaults.
-    pub(super) fn of_level(self, level: u32) -> Self {
+    pub(super) fn of_level(mut self, level: u32) -> Self {
+        if level < LEVEL_OF_ROOM_RULES {
+            self.retention_overrides.rooms = RoomRules::NONE;
+        }
         if level >= LEVEL_OF_RIGHTS {
             return self;
         }
@@ -178,10 +182,15 @@ impl Settings {
     }
 
     fn with_overrides(self, proposed: &command::Settings) -> Self {
+        let rooms = proposed.room_retentions.as_ref();
+        let rooms = rooms.and_then(|rooms| RoomRules::of(rooms.rules.clone()));
+        let rooms = rooms.unwrap_or_else(|| self.retention_overrides.rooms.clone());
         let proposed = proposed.retention_overrides.as_ref();
         let taken = proposed.and_then(RetentionOverrides::of_command);
+        let mut retention_overrides = taken.unwrap_or(self.retention_overrides);
+        retention_overrides.rooms = rooms;
         Self {
-            retention_overrides: taken.unwrap_or(self.retention_overrides),
+            retention_overrides,
             ..self
         }
     }
@@ -234,6 +243,9 @@ impl Settings {
             subscribers_max: self.subscribers_max,
             lifecycle_records: Some(self.lifecycle_records),
             retention_overrides: Some(self.retention_overrides.to_command()),
+            room_retentions: Some(command::RoomRetentions {
+                rules: self.retention_overrides.rooms.all().to_vec(),
+            }),
             sessions_per_identity_max: Some(self.sessions_per_identity_max),
             sessions_per_identity_policy: match self.sessions_per_identity_policy {
                 CrowdPolicy::OldestOut => command::CrowdPolicy::OldestOut,
@@ -256,6 +268,11 @@ impl Settings {
             max_us: max_ms.saturating_mul(1000),
             min_us: min_ms.saturating_mul(1000),
         }
+    }
+
+    /// Returns the room rules of a namespace.
+    pub(super) fn room_rules_of(&self, namespace: &str) -> RoomRules {
+        self.retention_overrides.rooms.of_namespace(namespace)
     }
 
     /// Returns the limits on the events of a namespace.

@@ -367,6 +367,11 @@ metrics_table! {
         "Retained events that can be replayed, by group";
     Gauge events_kept_bytes(group) "roomcast_events_kept_bytes"
         "Bytes of retained events, as counted toward retention limits, by group";
+    Counter resume_window_cuts() "roomcast_resume_window_cuts_total"
+        "Events that retention-count or retention-bytes evicted before they were as old as \
+         resume-window";
+    Counter key_window_cuts() "roomcast_key_window_cuts_total"
+        "Idempotency keys that keys-max evicted before they were as old as key-window";
     Gauge subscribers(group) "roomcast_subscribers"
         "Durable subscribers, by group";
     Gauge events_spared(group) "roomcast_events_spared"
@@ -386,6 +391,8 @@ metrics_table! {
     Counter presence_diffs(kind) "roomcast_presence_diffs_total"
         "Presence updates sent to sockets, by kind: full, or more (the client must reload the \
          list)";
+    Counter presence_encodings() "roomcast_presence_encodings_total"
+        "Presence diffs and member lists that were encoded; all of their recipients share one";
     Gauge lifecycle_records(group) "roomcast_lifecycle_records"
         "Retained session lifecycle records that stream consumers can read, by group";
     Counter subscribers_ended(limit) "roomcast_subscribers_ended_total"

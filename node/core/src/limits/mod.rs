@@ -307,9 +307,12 @@ pub const AUTH_BYTES_KEPT_MAX: usize = 16 * 1024;
 pub const SELDOM_SUBJECTS_MAX: usize = 64;
 /// Bytes of a configuration, token or secret file. A larger file is rejected.
 pub const CONFIG_FILE_BYTES_MAX: u64 = 1024 * 1024;
-/// Per-namespace retention overrides. A longer list is rejected in the configuration and ignored in
-/// a proposal. Part of the replicated format.
+/// Retention overrides for namespaces, and again for rooms. A longer list is rejected in the
+/// configuration and ignored in a proposal. Part of the replicated format.
 pub const RETENTION_OVERRIDES_MAX: usize = 64;
+/// Bytes of the room pattern in such an override: the longest room name and `*`. Part of the
+/// replicated format.
+pub const ROOM_PATTERN_BYTES_MAX: usize = 1_025;
 /// Events queued for a socket's handler. Above this, reading from the client pauses.
 pub const SOCKET_EVENTS_QUEUED_MAX: usize = 256;
 /// Bytes of those events, with the same policy. The count alone would allow a quarter of a gigabyte
@@ -363,8 +366,9 @@ pub const PRESENCE_ROOMS_PER_SOCKET_MAX: usize = 32;
 pub const PRESENCE_REQUESTS_MAX: usize = 4096;
 /// How long a room's changes are collected before its members are notified.
 pub const PRESENCE_INTERVAL: Duration = Duration::from_millis(100);
-/// Members per presence diff. With more, the diff tells the client to reload the list.
-pub const PRESENCE_DIFF_MAX: usize = 500;
+/// Members per presence diff. With more, or above [`PAGE_BYTES_MAX`], the diff tells the client to
+/// reload the list.
+pub const PRESENCE_DIFF_MAX: usize = 10_000;
 /// How long a `presence` request waits for pending joins if the client may watch only the rooms
 /// that it is in.
 pub const PRESENCE_JOIN_DEADLINE: Duration = Duration::from_secs(2);

@@ -205,6 +205,7 @@ impl<S: SocketHooks> Fanout<S> {
                     self.effect(effect, &details, &mut sources);
                 }
                 self.latency.end();
+                super::window_cuts::report(&details.cuts);
                 self.arriving.clear();
                 self.progress.set(Position::new(index, u32::MAX));
             }

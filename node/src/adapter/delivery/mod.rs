@@ -2,6 +2,7 @@
 //!
 //! - `replica`: the state machine, which applies entries and reports their effects.
 //! - `apply_time`: the longest time that an entry has recently taken.
+//! - `window_cuts`: reports evictions that shorten a window.
 //! - `fanout`: delivers the effects to live sockets.
 //! - `encoded`: encodes an event once for all sockets.
 //! - `meta`: the metadata argument, and which sockets see senders.
@@ -15,6 +16,7 @@
 
 mod apply_time;
 pub(super) mod replica;
+mod window_cuts;
 
 pub(super) mod fanout;
 

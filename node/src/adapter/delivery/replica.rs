@@ -28,6 +28,10 @@ const YIELD_AFTER: Duration = Duration::from_millis(2);
 
 /// A message to the fan-out. Messages are in log order.
 #[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly every message is an entry"
+)]
 pub(crate) enum Applied {
     /// One entry and its effects.
     Entry {

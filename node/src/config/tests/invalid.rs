@@ -36,6 +36,7 @@ page-dir | src | is only allowed in development mode => page-dir unset
 retention | 10 | `10` is not a valid duration => a whole number and a unit (ms
 retention | 0s | `0ms` is out of range => 1s to 365d
 retention-min | 366d | `366d` is out of range => 1s to 365d
+retention-by-room | /#a | has `/#a` without a retention => NAMESPACE#ROOM=TIME
 retention-by-namespace | /a | has `/a` without a duration => NAME=TIME or NAME=TIME/MIN
 retention-bytes | 1 | `1B` is out of range => 1KiB to 1024GiB
 retention-count | -1 | `-1` is not a valid integer => 1 to 100000000

@@ -47,6 +47,8 @@ async fn a_replay_obeys_permissions_and_exclusions() {
             "forbidden",
         ),
         (json!("live"), json!({ "after": null }), "forbidden"),
+        (json!("live"), json!({ "last": 1 }), "forbidden"),
+        (json!("open:a"), json!({ "last": 0 }), "invalid"),
         (json!(["open:a", "secret"]), json!({}), "forbidden"),
         (json!(["open:a", ada.id]), json!({}), "forbidden"),
         (
@@ -117,6 +119,30 @@ async fn the_verdict_precedes_the_replay() {
     assert_eq!(next_json(&mut wire).await[1], 2);
     // A repeated join must not move the client's offset back.
     assert_ne!(wire.ask(&join).await["offset"], expected["offset"]);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn last_applies_unless_the_client_has_a_starting_point() {
+    let node = node().await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let first = io.to("a").emit("e", 1).await.unwrap().to_string();
+    for (room, value) in [("a", 2), ("b", 3), ("a", 4)] {
+        io.to(room).emit("e", value).await.unwrap();
+    }
+    for (options, expected) in [
+        (json!({ "last": 1 }), &[3, 4][..]),
+        (json!({ "last": 1, "after": null }), &[3, 4]),
+        (json!({ "last": 1, "after": first }), &[2, 3, 4]),
+        (json!({ "last": 9 }), &[1, 2, 3, 4]),
+    ] {
+        let mut wire = node.joined().await;
+        let join = json!(["join", ["a", "b", "empty"], options]).to_string();
+        assert_eq!(wire.ask(&join).await["complete"], true, "{options}");
+        for value in expected {
+            assert_eq!(next_json(&mut wire).await[1], *value, "{options}");
+        }
+    }
     node.end().await;
 }
 

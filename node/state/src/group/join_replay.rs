@@ -9,7 +9,7 @@ use roomcast_proto::command;
 use super::replay::{Owed, Run, merge_runs};
 use super::retention::checked_position;
 use super::rooms::distinct;
-use super::{GroupState, LEVEL_OF_JOIN_REPLAYS, OpContext};
+use super::{GroupState, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_ROOM_RULES, OpContext};
 use crate::effect::{Event, JoinOutcome, OpResult, Refusal};
 use crate::join_replays::{ReplayPoint, ReplayedInterval};
 use crate::namespace::{EventMeta, Namespace};
@@ -31,17 +31,23 @@ impl GroupState {
             .filter(|after| is_enabled && self.has_offset(after.epoch, after.index))
             .map(|after| Position::new(after.index, after.op))
             .filter(|after| *after < join);
+        let has_last = request.after.is_none() && self.feature_level >= LEVEL_OF_ROOM_RULES;
+        let last_count = Some(request.last as usize).filter(|count| has_last && *count > 0);
         let rooms = distinct(rooms, |_| true);
         let mut outcome = JoinOutcome {
             start: join,
-            complete: after.is_some(),
+            complete: after.is_some() || last_count.is_some(),
             replaying: Vec::new(),
         };
         for id in sessions.iter().filter(|_| is_enabled) {
             let session = &self.sessions[id];
             let namespace = &self.namespaces[&session.namespace];
+            let start_of = |room: &str| match last_count {
+                Some(count) => Some(before_last(namespace, room, count)),
+                None => after,
+            };
             let has_gap = |room: &str| {
-                after.is_none_or(|after| {
+                start_of(room).is_none_or(|after| {
                     Some(after) < session.member_since(room)
                         && after < namespace.complete_after(room)
                 })
@@ -50,10 +56,12 @@ impl GroupState {
             let intervals = rooms.iter().filter_map(|room| {
                 let seen = session.seen_after(room, join)?;
                 let last = last_event(namespace, room, seen);
-                let events = after.zip(last).filter(|(after, last)| after < last);
+                let events = start_of(room)
+                    .zip(last)
+                    .filter(|(after, last)| after < last);
                 // The client gets no acknowledgement of the server's join.
                 let gap = (by_server && has_gap(room)).then_some((seen, ReplayPoint::GAP_NOTICE));
-                outcome.start = events.map_or(outcome.start, |(after, _)| after);
+                outcome.start = events.map_or(outcome.start, |(after, _)| after.min(outcome.start));
                 let ((after, last), room) = (events.or(gap)?, namespace.intern(room));
                 Some(ReplayedInterval {
                     room,
@@ -275,6 +283,13 @@ fn is_lost(interval: &ReplayedInterval, namespace: &Namespace, point: ReplayPoin
             < interval
                 .last_due
                 .min(namespace.last_dropped(&interval.room))
+}
+
+/// Returns the position before a room's last `count` events, or zero if the room has fewer.
+fn before_last(namespace: &Namespace, room: &str, count: usize) -> Position {
+    let track = namespace.rooms.get(room).map(|room| &room.track);
+    let first = track.and_then(|track| track.get(track.len().checked_sub(count)?));
+    first.map_or(Position::ZERO, Position::previous)
 }
 
 /// Returns a room's last retained event at or before a position.

@@ -96,6 +96,10 @@ pub const LEVEL_OF_JOIN_REPLAYS: u32 = 7;
 /// The feature level at which detaches, timers and reports spread their work over several entries.
 const LEVEL_OF_SLICES: u32 = 8;
 
+/// The feature level at which rooms can have their own retention, and a join can replay a room's
+/// last events.
+pub(crate) const LEVEL_OF_ROOM_RULES: u32 = 8;
+
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.
 pub const SERVER_TARGETS_MAX: usize = 16_384;
@@ -459,7 +463,9 @@ impl GroupState {
                 let namespace = Arc::make_mut(namespace);
                 namespace.retention = settings.retention_of(&name);
                 let charges_max = has_shares.then_some(usize::MAX);
-                namespace.enforce_size(settings.event_capacity(), charges_max);
+                namespace.set_room_rules(settings.room_rules_of(&name));
+                // The operator has asked for these evictions, so they raise no alert.
+                namespace.enforce_size(settings.event_capacity(), charges_max, u64::MAX);
                 namespace.keys.shrink(settings.keys_max, charges_max);
             }
             self.reconcile_namespace(&name);

@@ -55,9 +55,7 @@ impl GroupState {
                 TimerKey::Session(socket) => self.expire(expiry, &socket, effects),
                 TimerKey::Retention(name) => self.take_turn(&name, |namespace, budget| {
                     namespace.retention_due_us = None;
-                    if let Some(until) = now_us.checked_sub(namespace.retention.max_us) {
-                        namespace.drop_until(until, budget);
-                    }
+                    namespace.expire(now_us, budget);
                 }),
                 TimerKey::Keys(name) => {
                     let until = now_us.checked_sub(self.settings.key_window_us());
@@ -134,8 +132,7 @@ impl GroupState {
         let Some(namespace) = self.namespaces.get(name) else {
             return;
         };
-        let retention = namespace.events.front();
-        let retention = retention.map(|event| event.at_us + namespace.retention.max_us);
+        let retention = namespace.next_expiry_us();
         let keys = namespace.keys.oldest_us();
         let keys = keys.map(|at_us| at_us + self.settings.key_window_us());
         let next_check = namespace.next_check_us();
@@ -208,8 +205,7 @@ impl GroupState {
         let now_us = self.log_time_us;
         self.take_turn(name, |namespace, budget| {
             namespace.check_due_us = None;
-            if let Some(until_us) = now_us.checked_sub(namespace.retention.min_us)
-                && namespace.drop_acknowledged(acknowledged, until_us, budget)
+            if namespace.drop_acknowledged(acknowledged, namespace.retention.min_us, now_us, budget)
             {
                 let intervals = now_us / DROP_CHECK_INTERVAL_US + 1;
                 namespace.check_after_us = intervals.saturating_mul(DROP_CHECK_INTERVAL_US);

@@ -239,7 +239,9 @@ impl GroupState {
         let has_shares = self.has_shares();
         let owner = if has_shares { scope.owner() } else { None };
         let at_us = self.log_time_us;
+        let window_start_us = at_us.saturating_sub(self.settings.resume_window_us());
         let position = ctx.position;
+        let (mut cut_events, mut cut_keys) = (0, 0);
         let namespace = self.namespace_mut(&publish.namespace);
         if let Some(key) = &publish.key {
             let name = KeyName {
@@ -254,7 +256,7 @@ impl GroupState {
             if let Some(first) = remember_key(namespace, name, record)? {
                 return Ok(OpResult::Duplicate { first });
             }
-            namespace
+            cut_keys = namespace
                 .keys
                 .shrink(keys_max, has_shares.then_some(CHARGE_RATE));
         }
@@ -265,7 +267,10 @@ impl GroupState {
             let names = rooms.iter().chain(&except);
             let bytes = payload_bytes(&publish) + publish.sender.len() as u64 + charge(names);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            let rooms: Arc<[Arc<str>]> = rooms.as_slice().into();
+            let rooms = match has_shares {
+                true => namespace.busiest_first(&rooms),
+                false => rooms.as_slice().into(),
+            };
             namespace.record(EventMeta {
                 position,
                 at_us,
@@ -275,18 +280,14 @@ impl GroupState {
                 is_deleted: false,
             });
             let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
-            namespace.enforce_size(capacity, has_shares.then_some(CHARGE_RATE * displaced));
+            let charges_max = has_shares.then_some(CHARGE_RATE * displaced);
+            cut_events = namespace.enforce_size(capacity, charges_max, window_start_us);
         }
+        self.details.cuts.add(&name, cut_events, cut_keys);
         self.reconcile_namespace(&name);
-        let request = publish.request.map(|number| {
-            let recipients = self.recipients(&name, &rooms, &except);
-            self.details.recipients.insert(position, recipients);
-            AckRequest {
-                number,
-                incarnation: ctx.incarnation,
-                expected: Arc::default(),
-            }
-        });
+        let targets = (&rooms[..], &except[..]);
+        let request = publish.request;
+        let request = request.map(|number| self.request_acks(ctx, number, &name, targets));
         effects.push(Effect::Published(Arc::new(Event {
             position,
             namespace: name,
@@ -298,6 +299,23 @@ impl GroupState {
             request,
         })));
         Ok(OpResult::Done)
+    }
+
+    /// Captures the recipients of a broadcast with acknowledgements.
+    fn request_acks(
+        &mut self,
+        ctx: OpContext,
+        number: u64,
+        namespace: &str,
+        (rooms, except): (&[Arc<str>], &[Arc<str>]),
+    ) -> AckRequest {
+        let recipients = self.recipients(namespace, rooms, except);
+        self.details.recipients.insert(ctx.position, recipients);
+        AckRequest {
+            number,
+            incarnation: ctx.incarnation,
+            expected: Arc::default(),
+        }
     }
 
     fn check_targets(&self, publish: &command::Publish) -> Result<(), Refusal> {

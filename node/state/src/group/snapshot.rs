@@ -31,6 +31,7 @@ use crate::namespace::{EventMeta, Namespace};
 use crate::records::Records;
 use crate::revocations::Revocations;
 use crate::room::{Room, Track};
+use crate::room_rules::RoomRules;
 use crate::session::{Presence, Session};
 use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
@@ -48,7 +49,7 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// - 7 lacks the lineage.
 /// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
 /// - 9 lacks join replays, and a subscriber's last resume and loss.
-/// - 10 lacks the backlog.
+/// - 10 lacks the backlog and room rules.
 ///
 /// Formats 5 to 10 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.
@@ -57,7 +58,7 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
 const VERSION: u8 = 11;
 
-/// The first format with the state of [`LEVEL_OF_SLICES`].
+/// The first format with the state of [`LEVEL_OF_SLICES`], and with room rules.
 const FORMAT_OF_SLICES: u8 = 11;
 
 /// The first format with the state of [`LEVEL_OF_JOIN_REPLAYS`].
@@ -163,6 +164,7 @@ impl GroupState {
         }
         if self.format() >= FORMAT_OF_SLICES {
             self.backlog.write(out, self.format());
+            self.settings.retention_overrides.rooms.write(out);
         }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
@@ -226,6 +228,7 @@ impl GroupState {
         }
         if version >= FORMAT_OF_SLICES {
             state.backlog = Backlog::read(&mut from, version)?;
+            state.settings.retention_overrides.rooms = RoomRules::read(&mut from)?;
         }
         for _ in 0..from.count()? {
             state.read_namespace(&mut from, version)?;
@@ -258,6 +261,9 @@ impl GroupState {
             out.count(namespace.events.charged_count());
             out.count(namespace.keys.of_clients.charged_count());
             out.option(namespace.creator.as_deref(), Writer::text);
+        }
+        if self.format() >= FORMAT_OF_SLICES {
+            namespace.extended.write(out);
         }
         out.count(namespace.sessions.len());
         for session in namespace
@@ -302,6 +308,9 @@ impl GroupState {
             namespace.events.charge(from.count()?);
             namespace.keys.of_clients.charge(from.count()?);
             namespace.creator = from.option(Reader::text)?;
+        }
+        if version >= FORMAT_OF_SLICES {
+            namespace.read_extended(from)?;
         }
         if let Some(creator) = namespace.creator.clone() {
             self.creators.insert((creator, Arc::clone(&name)));
@@ -459,6 +468,7 @@ impl GroupState {
         }
         self.change_namespace(name, |namespace| {
             for event in &lost {
+                namespace.extended.remove(event.position);
                 if namespace.pinned.remove(&event.position).is_some() {
                     namespace.pinned_bytes -= u64::from(event.bytes);
                 }

@@ -1,5 +1,7 @@
 //! Tests join replays against retention, acknowledgements, lost permissions and snapshots.
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 use prost::Message;
 use roomcast_core::ids::Position;
@@ -96,24 +98,52 @@ proptest! {
         let mut log = Log::new("level=7 retention_count=8");
         let all: Vec<_> = targets.iter().map(|rooms| log.publish(rooms)).collect();
         let after = after.index(all.len());
-        let is_retained = |number: &usize, later| all.len() + later - number <= 8;
+        let is_retained = |number: &usize, log: &Log| log.state.is_kept("/", all[*number]);
         let mut wanted: Vec<_> = (after + 1..all.len()).filter(|n| targets[*n] != "c").collect();
         log.run("connect s1 pid=p1 /");
         let (join, _) = log.run(&format!("join s1#1 a b after=7:{}", all[after]));
         let complete = log.details.joins[&join].complete;
-        prop_assert_eq!(complete, wanted.iter().all(|number| is_retained(number, 0)));
-        wanted.retain(|number| is_retained(number, 0));
+        prop_assert_eq!(complete, wanted.iter().all(|number| is_retained(number, &log)));
+        wanted.retain(|number| is_retained(number, &log));
         for _ in 0..later {
             log.publish("c");
         }
         for count in 0..=wanted.len() {
             let (read, rest) = wanted.split_at(count);
             let at = read.last().map(|last| format!("at=7:{join} replayed={}", all[*last]));
-            let kept = rest.iter().filter(|number| is_retained(number, later));
+            let kept = rest.iter().filter(|number| is_retained(number, &log));
             let kept: Vec<_> = kept.map(|number| all[*number]).collect();
             let expected = (!complete || kept.len() == rest.len()).then_some(kept);
             prop_assert_eq!(log.resume(&format!("p1 / {}", at.unwrap_or_default())), expected);
         }
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_join_with_last_replays_the_newest_retained_events_of_each_room(
+        targets in prop::collection::vec(prop::sample::select(&["a", "b", "a,b", "c"][..]), 0..16),
+        last in 1..4usize,
+    ) {
+        let mut log = Log::new("level=8 retention_count=8");
+        let all: Vec<_> = targets.iter().map(|rooms| (log.publish(rooms), *rooms)).collect();
+        let newest = |only_retained: bool| {
+            let of_room = |room| {
+                let events = all.iter().rev().filter(move |(_, rooms)| rooms.contains(room));
+                let is_listed = |at: &Position| !only_retained || log.state.is_kept("/", *at);
+                events.map(|(at, _)| *at).filter(is_listed).take(last).collect::<Vec<_>>()
+            };
+            ["a", "b"].map(of_room)
+        };
+        let (retained, published) = (newest(true), newest(false));
+        log.run("connect s1 pid=p1 /");
+        let (join, _) = log.run(&format!("join s1#1 a b last={last}"));
+        prop_assert_eq!(log.details.joins[&join].complete, retained == published);
+        let expected: BTreeSet<_> = retained.into_iter().flatten().collect();
+        prop_assert!(expected.iter().all(|at| *at > log.details.joins[&join].start));
+        prop_assert_eq!(log.resume("p1 /"), Some(Vec::from_iter(expected)));
+        let (again, _) = log.run(&format!("join s1#1 a b last={last}"));
+        prop_assert_eq!(log.state.next_join_replay(&script::socket_id(1), join), None, "{}", again);
     }
 }
 

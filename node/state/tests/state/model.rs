@@ -59,6 +59,8 @@ pub(crate) struct ModelEvent {
     pub(crate) dropped: bool,
     /// It left retention by an early drop.
     pub(crate) early: bool,
+    /// It has outlived its namespace's retention. A room rule may still retain it.
+    pub(crate) aged: bool,
     /// It has left retention.
     pub(crate) beyond: bool,
     /// The durable subscribers that pin it.
@@ -86,6 +88,7 @@ pub(crate) struct Model {
     pub(crate) settings: Settings,
     /// Retention overrides: the pattern and its retention times.
     pub(crate) overrides: Vec<(String, u64, u64)>,
+    pub(crate) room_rules: Vec<command::RoomRetention>,
     pub(crate) now_us: u64,
     /// The node and last sequence number of each incarnation.
     pub(crate) producers: BTreeMap<u64, (u64, u64)>,
@@ -163,6 +166,7 @@ impl Model {
             backed_up: None,
             settings,
             overrides: Vec::new(),
+            room_rules: Vec::new(),
             now_us: 0,
             producers: BTreeMap::new(),
             reported: BTreeMap::new(),
@@ -393,7 +397,9 @@ impl Model {
             let (min, max) = self.retention_us(namespace);
             let acknowledged = self.acknowledged(namespace);
             let look_after = self.check_after_us.entry(namespace.to_owned()).or_default();
-            let of_it = |event: &&mut ModelEvent| event.namespace == namespace && !event.beyond;
+            let of_it = |event: &&mut ModelEvent| {
+                event.namespace == namespace && !event.beyond && !event.aged
+            };
             let mut kept = self.events.iter_mut().filter(of_it).peekable();
             let due = |event: &ModelEvent| (event.at_us + min).max(*look_after);
             let looks =
@@ -409,10 +415,10 @@ impl Model {
                     *look_after = (now / LOOK_EVERY_US + 1) * LOOK_EVERY_US;
                     break;
                 }
-                (event.beyond, event.early) = (true, true);
+                (event.aged, event.early) = (true, true);
             }
         }
-        self.judge();
+        self.release_aged();
     }
 
     /// Drops what is outside the limits.
@@ -422,10 +428,10 @@ impl Model {
         for namespace in crate::steps::NAMESPACES {
             let (_, retention_us) = self.retention_us(namespace);
             for event in &mut self.events {
-                event.beyond |= event.namespace == namespace && event.at_us + retention_us <= now;
+                event.aged |= event.namespace == namespace && event.at_us + retention_us <= now;
             }
         }
-        self.judge();
+        self.release_aged();
         let window_us = self.settings.key_window_ms * 1000;
         self.keys.retain(|key| key.at_us + window_us > now);
     }

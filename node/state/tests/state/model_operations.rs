@@ -352,6 +352,7 @@ impl Model {
         self.create(&publish.namespace, None);
         let charge = Charge {
             owner,
+            room: String::new(),
             is_charged: false,
         };
         if let Some(key) = &publish.key {
@@ -384,13 +385,17 @@ impl Model {
             let distinct = |names: &[String]| names.iter().cloned().collect::<BTreeSet<_>>();
             let rooms = distinct(&publish.rooms).into_iter();
             let names = rooms.chain(distinct(&publish.except));
+            let count = |room: &&String| self.readable(&publish.namespace, room).count();
+            let room = publish.rooms.iter().rev().max_by_key(count).cloned();
+            let room = room.unwrap_or_default();
             self.events.push(ModelEvent {
                 position: at,
                 namespace: publish.namespace.clone(),
                 rooms: publish.rooms.clone(),
                 except: publish.except.clone(),
                 at_us: self.now_us,
-                charge,
+                charge: Charge { room, ..charge },
+                aged: false,
                 deleted: false,
                 bytes: bytes
                     + publish.sender.len() as u64
@@ -402,6 +407,7 @@ impl Model {
                 pinned_by: None,
             });
         }
+        self.release_aged();
         self.enforce();
         Ok(OpResult::Done)
     }

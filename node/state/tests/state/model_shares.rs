@@ -1,4 +1,4 @@
-//! The reference model of the identities' shares of events, keys and durable subscribers.
+//! The reference model of the rooms' and identities' shares of events, keys and durable subscribers.
 
 use std::cmp::Reverse;
 
@@ -9,6 +9,7 @@ use crate::steps::NAMESPACES;
 #[derive(Debug, Clone)]
 pub(crate) struct Charge {
     pub(crate) owner: String,
+    pub(crate) room: String,
     pub(crate) is_charged: bool,
 }
 
@@ -25,15 +26,25 @@ fn victim(
         charge.is_charged |= count > count_max / 2 || bytes > bytes_max / 2;
     }
     items.retain(|(.., charge)| charge.is_charged && (count > count_max || bytes > bytes_max));
-    let held_by = |owner: &str| -> u64 {
-        let own = items.iter().filter(|(.., charge)| charge.owner == owner);
-        own.map(|(_, size, _)| if bytes > bytes_max { *size } else { 1 })
+    let weight_of = |is_part: &dyn Fn(&Charge) -> bool| -> u64 {
+        let part = items.iter().filter(|(.., charge)| is_part(charge));
+        part.map(|(_, size, _)| (bytes_max / count_max).max(*size).max(1))
             .sum()
     };
-    let ranks = items
-        .iter()
-        .map(|(index, _, charge)| (Reverse(held_by(&charge.owner)), *index));
-    ranks.min().map(|(_, index)| index)
+    // Each account proposes the oldest item of its heaviest share.
+    let proposal = |is_part: &dyn Fn(&Charge) -> bool| {
+        let part = items.iter().filter(|(.., charge)| is_part(charge));
+        let shares = part.map(|(index, _, of)| {
+            let weight = weight_of(&|it| it.owner == of.owner && it.room == of.room);
+            (Reverse(weight), *index)
+        });
+        Some((Reverse(weight_of(is_part)), shares.min()?.1))
+    };
+    let proposals = items.iter().flat_map(|(.., of)| {
+        let of_identity = proposal(&|it| it.owner == of.owner && it.owner != "server");
+        [proposal(&|it| it.room == of.room), of_identity]
+    });
+    proposals.flatten().min().map(|(_, index)| index)
 }
 
 impl Model {

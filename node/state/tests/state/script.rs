@@ -105,8 +105,9 @@ fn offset(text: &str) -> command::Offset {
 }
 
 fn replay(words: &mut Words<'_>) -> Option<command::ReplayRequest> {
-    let after = Some(offset(words.value("after")?));
-    Some(command::ReplayRequest { after })
+    let after = words.value("after").map(offset);
+    let last = words.number("last").unwrap_or(0);
+    (after.is_some() || last > 0).then_some(command::ReplayRequest { after, last })
 }
 
 fn named_position(words: &mut Words<'_>, key: &str) -> Option<command::Position> {
@@ -139,6 +140,7 @@ fn settings(words: &mut Words<'_>) -> command::Settings {
         subscribers_max: words.number("subscribers_max").unwrap_or(0),
         lifecycle_records: words.number("lifecycle_records"),
         retention_overrides: words.value("retention_overrides").map(overrides),
+        room_retentions: words.value("room_rules").map(room_rules),
         sessions_per_identity_max: words.number("sessions_max"),
         sessions_per_identity_policy: match words.value("policy") {
             None => command::CrowdPolicy::Unchanged,
@@ -164,6 +166,23 @@ fn overrides(text: &str) -> command::RetentionOverrides {
     let all = text.split(',').filter(|_| text != "none");
     command::RetentionOverrides {
         overrides: all.map(one).collect(),
+    }
+}
+
+/// `namespaces:rooms:ms:last`, separated by commas, or `none`.
+pub(crate) fn room_rules(text: &str) -> command::RoomRetentions {
+    let one = |text: &str| {
+        let words: Vec<&str> = text.split(':').collect();
+        command::RoomRetention {
+            namespaces: words[0].to_owned(),
+            rooms: words[1].to_owned(),
+            retention_ms: words[2].parse().expect("milliseconds"),
+            last: words[3].parse().expect("a count"),
+        }
+    };
+    let all = text.split(',').filter(|_| text != "none");
+    command::RoomRetentions {
+        rules: all.map(one).collect(),
     }
 }
 

@@ -59,7 +59,7 @@ fn drain(group: &mut Group, line: &str, step_max: usize, left: impl Fn(&GroupSta
         group.line(line);
         let after = left(&group.state);
         assert!(before - after <= step_max, "from {before} to {after}");
-        assert!(GroupState::decode(&group.state.encode()).unwrap() == group.state);
+        assert!(GroupState::decode(&group.state.encode()).as_ref() == Ok(&group.state));
         if !group.state.has_backlog() {
             return assert_eq!(after, 0);
         }

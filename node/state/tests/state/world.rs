@@ -56,7 +56,12 @@ impl World {
             entries: Vec::new(),
             told: BTreeMap::new(),
         };
-        let settings = Some(SETTINGS.to_command());
+        let rules = script::room_rules("/:a:0:1,/:b:20000:2");
+        world.model.room_rules.clone_from(&rules.rules);
+        let settings = Some(command::Settings {
+            room_retentions: Some(rules),
+            ..SETTINGS.to_command()
+        });
         world.apply(
             0,
             Some(Body::Founding(command::Founding {
@@ -81,7 +86,7 @@ impl World {
 
     fn apply(&mut self, elapsed_ms: u64, body: Option<Body>) -> Vec<Effect> {
         self.index += 1;
-        let elapsed_us = elapsed_ms * 1000;
+        let elapsed_us = self.model.unambiguous_ms(elapsed_ms) * 1000;
         let wall_ms = 1_000_000 + self.index;
         let entry = command::Command {
             version: COMMAND_VERSION,
@@ -258,6 +263,7 @@ impl World {
             subscriber_bytes: bytes / 2,
             subscriber_window_ms: ms / 3,
             retention_overrides: overrides(count + bytes, ms),
+            room_retentions: Some(script::room_rules(&room_rules(ms))),
             sessions_per_identity_max: Some((count % 4) as u32),
             sessions_per_identity_policy: (bytes % 3) as i32,
             ..command::Settings::default()
@@ -269,6 +275,7 @@ impl World {
         self.apply(0, Some(Body::Configure(configure)));
         self.model.settings = self.model.settings.clone().with(&proposed);
         self.model.overrides(proposed.retention_overrides);
+        self.model.room_rules = proposed.room_retentions.expect("rules").rules;
         self.model.enforce();
     }
 
@@ -406,4 +413,14 @@ fn overrides(pick: u64, ms: u64) -> Option<command::RetentionOverrides> {
     Some(command::RetentionOverrides {
         overrides: overrides.collect(),
     })
+}
+
+/// Returns no rules, or rules by time, by count or by both. Some of them overlap.
+fn room_rules(ms: u64) -> String {
+    match ms % 5 {
+        0 | 1 => "none".to_owned(),
+        2 => format!("/:a:{}:0,/*:b:0:2", 1 + 2 * ms),
+        3 => format!("/*:*:{}:1,/x:c:0:3,/:a*:{}:0", 1 + 3 * ms, 1 + ms / 2),
+        _ => "/*:*:0:1".to_owned(),
+    }
 }

@@ -1,5 +1,9 @@
 //! One namespace: its sessions, rooms, replayable events and idempotency keys. Retention has one
 //! low-water mark per namespace: no event after it has left retention.
+//!
+//! - `aging`: takes old events out of retention, unless a room rule extends them.
+
+mod aging;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -7,12 +11,13 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_core::ids::{Position, SocketId};
 
-use crate::backlog::Budget;
+use self::aging::Extended;
 use crate::cursors::Cursors;
 use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
 use crate::idempotency::Keys;
 use crate::members::Members;
 use crate::room::{Room, Track};
+use crate::room_rules::RoomRules;
 use crate::settings::{Retention, Settings};
 use crate::subscribers::{PinnedEvent, Subscribers};
 use crate::tombstones::Tombstones;
@@ -26,7 +31,8 @@ pub(super) struct EventMeta {
     pub(super) at_us: u64,
     /// The bytes that retention charges: payload, attachments, names and overhead.
     pub(super) bytes: u32,
-    /// The target rooms, without duplicates. Empty for the whole namespace.
+    /// The target rooms, without duplicates. Empty for the whole namespace. The event is charged to
+    /// the first one.
     pub(super) rooms: Arc<[Arc<str>]>,
     /// The publisher. Events from before the group had shares count as the server's.
     pub(super) owner: Owner,
@@ -45,6 +51,17 @@ impl Item for EventMeta {
 
     fn owner(&self) -> Owner {
         self.owner.clone()
+    }
+
+    fn room(&self) -> Option<Arc<str>> {
+        self.rooms.first().cloned()
+    }
+}
+
+impl EventMeta {
+    /// Returns the cost of dropping the event; see [`crate::backlog`]. Part of the format.
+    fn work(&self) -> usize {
+        1 + self.rooms.len()
     }
 }
 
@@ -69,6 +86,10 @@ pub(super) struct Namespace {
     pub(super) broadcasts: Track,
     /// Events within retention, oldest first.
     pub(super) events: FairQueue<EventMeta>,
+    /// The events in `events` that only a room rule retains.
+    pub(super) extended: Extended,
+    /// The room rules that apply to this namespace.
+    room_rules: RoomRules,
     /// Events that have just left retention and are yet to be pinned or dropped. Empty between
     /// operations; see [`crate::subscribers`].
     pub(super) leaving: Vector<EventMeta>,
@@ -105,6 +126,7 @@ impl Namespace {
     pub(super) fn new(name: Arc<str>, low_water_mark: Position, settings: &Settings) -> Self {
         Self {
             retention: settings.retention_of(&name),
+            room_rules: settings.room_rules_of(&name),
             name,
             creator: None,
             sessions: Members::default(),
@@ -113,7 +135,8 @@ impl Namespace {
             subscribers: Subscribers::default(),
             rooms: OrdMap::new(),
             broadcasts: Track::starting_at(low_water_mark),
-            events: FairQueue::default(),
+            events: FairQueue::new(settings.event_capacity()),
+            extended: Extended::default(),
             leaving: Vector::new(),
             pinned: OrdMap::new(),
             pinned_bytes: 0,
@@ -257,31 +280,48 @@ impl Namespace {
                 None => self.room_mut(name).track.push(event.position),
             }
         }
+        let (rooms, now_us) = (Arc::clone(&event.rooms), event.at_us);
         self.events.push_back(event);
+        self.review_displaced(&rooms, now_us);
+    }
+
+    /// Returns an event's rooms, with the first of the busiest rooms moved to the front. Otherwise
+    /// events for a busy room could be charged to the quiet rooms that they also name.
+    pub(super) fn busiest_first(&self, rooms: &[Arc<str>]) -> Arc<[Arc<str>]> {
+        let mut ordered: Arc<[Arc<str>]> = rooms.into();
+        if rooms.len() > 1 {
+            let count = |index: &usize| {
+                self.rooms
+                    .get(&rooms[*index])
+                    .map_or(0, |it| it.track.len())
+            };
+            let busiest = (0..rooms.len()).rev().max_by_key(count);
+            Arc::make_mut(&mut ordered).swap(0, busiest.unwrap_or(0));
+        }
+        ordered
     }
 
     /// Evicts events until the count and byte limits are met. `charges_max` is `None` in a group
-    /// without shares, which evicts the oldest events.
-    pub(super) fn enforce_size(&mut self, capacity: Capacity, charges_max: Option<usize>) {
+    /// without shares, which evicts the oldest events. Returns how many of the evicted events were
+    /// published at or after `window_start_us`.
+    pub(super) fn enforce_size(
+        &mut self,
+        capacity: Capacity,
+        charges_max: Option<usize>,
+        window_start_us: u64,
+    ) -> usize {
         self.events
             .charge_overflow(capacity, charges_max.unwrap_or(0));
+        let mut within_window = 0;
         while let Some(event) = self.events.evict(capacity) {
+            within_window += usize::from(event.at_us >= window_start_us);
+            self.extended.remove(event.position);
             self.leave_retention(event);
         }
+        within_window
     }
 
-    /// Drops the events that were published at or before `at_us`, within a budget.
-    pub(super) fn drop_until(&mut self, at_us: u64, budget: &mut Budget) {
-        self.drop_acknowledged(None, at_us, budget);
-    }
-
-    /// Moves the oldest event out of retention. It may still be pinned for a durable subscriber.
-    pub(super) fn drop_oldest(&mut self) {
-        if let Some(event) = self.events.pop_front() {
-            self.leave_retention(event);
-        }
-    }
-
+    /// Handles an event that has left the queue. It may still be pinned for a durable subscriber.
     fn leave_retention(&mut self, event: EventMeta) {
         self.low_water_mark = self.low_water_mark.max(event.position);
         if self.subscribers.by_name.is_empty() {
@@ -315,38 +355,6 @@ impl Namespace {
         {
             self.tombstones.remember(name, room.track.last_dropped);
         }
-    }
-
-    /// Drops the oldest events that are acknowledged and were published at or before `until_us`,
-    /// within a budget. Returns true if the next event is old enough but not acknowledged.
-    pub(super) fn drop_acknowledged(
-        &mut self,
-        acknowledged: Option<Position>,
-        until_us: u64,
-        budget: &mut Budget,
-    ) -> bool {
-        while let Some(event) = self.events.front()
-            && event.at_us <= until_us
-        {
-            if acknowledged.is_some_and(|acknowledged| event.position > acknowledged) {
-                return true;
-            }
-            if !budget.has_work() {
-                return false;
-            }
-            budget.spend(1 + event.rooms.len());
-            self.drop_oldest();
-        }
-        false
-    }
-
-    /// Returns the log time of the next early-drop check, or `None` if the oldest event expires
-    /// first.
-    pub(super) fn next_check_us(&self) -> Option<u64> {
-        let at_us = self.events.front()?.at_us;
-        let Retention { max_us, min_us } = self.retention;
-        let due_us = at_us.saturating_add(min_us).max(self.check_after_us);
-        (due_us < at_us + max_us).then_some(due_us)
     }
 
     /// Returns the cursors of either the durable subscribers or the other sessions.

@@ -1,0 +1,207 @@
+//! Takes a namespace's events out of retention as they age, unless a room rule extends them
+//! (docs/internals/design.md, "Room rules").
+//!
+//! Events reach the end of the namespace's retention in log order. The extended events therefore
+//! precede all others in the queue.
+
+use std::ops::Bound;
+
+use imbl::{OrdMap, OrdSet};
+use roomcast_core::ids::Position;
+
+use super::{EventMeta, Namespace};
+use crate::backlog::Budget;
+use crate::codec::{Reader, Writer};
+use crate::group::SnapshotError;
+use crate::room_rules::RoomRules;
+use crate::settings::Retention;
+
+/// The deadline of an event that a rule retains without a time limit.
+const NEVER: u64 = u64::MAX;
+
+/// The retained events that only a room rule keeps.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Extended {
+    /// The log time at which each event is reviewed, in microseconds.
+    deadlines: OrdMap<Position, u64>,
+    by_deadline: OrdSet<(u64, Position)>,
+    /// Set after a change of the rules: the events after this position are yet to be reviewed.
+    reviewed_through: Option<Position>,
+}
+
+impl Extended {
+    fn insert(&mut self, position: Position, deadline_us: u64) {
+        self.deadlines.insert(position, deadline_us);
+        if deadline_us != NEVER {
+            self.by_deadline.insert((deadline_us, position));
+        }
+    }
+
+    pub(crate) fn remove(&mut self, position: Position) {
+        if !self.deadlines.is_empty()
+            && let Some(deadline_us) = self.deadlines.remove(&position)
+        {
+            self.by_deadline.remove(&(deadline_us, position));
+        }
+    }
+
+    /// Returns the next event to review, if one is due.
+    fn next_due(&mut self, now_us: u64) -> Option<Position> {
+        if let Some(through) = self.reviewed_through {
+            let mut later = self
+                .deadlines
+                .range((Bound::Excluded(through), Bound::Unbounded));
+            self.reviewed_through = later.next().map(|(position, _)| *position);
+        }
+        let first = self
+            .by_deadline
+            .get_min()
+            .filter(|(due_us, _)| *due_us <= now_us);
+        self.reviewed_through
+            .or(first.map(|(_, position)| *position))
+    }
+
+    /// Writes the deadlines. They belong to the first events of the queue.
+    pub(crate) fn write(&self, out: &mut Writer) {
+        out.option(self.reviewed_through, Writer::position);
+        out.count(self.deadlines.len());
+        self.deadlines.values().for_each(|at_us| out.int(*at_us));
+    }
+}
+
+impl Namespace {
+    /// Reads what [`Extended::write`] wrote, after the events have been restored and charged.
+    pub(crate) fn read_extended(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
+        self.extended.reviewed_through = from.option(Reader::position)?;
+        let deadlines = from.list(Reader::int)?;
+        if deadlines.len() > self.events.charged_count() {
+            return Err(SnapshotError::Invalid("extended event"));
+        }
+        for (event, deadline_us) in self.events.iter().zip(deadlines) {
+            self.extended.insert(event.position, deadline_us);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_room_rules(&mut self, rules: RoomRules) {
+        if rules != self.room_rules && !self.extended.deadlines.is_empty() {
+            self.extended.reviewed_through = Some(Position::ZERO);
+        }
+        self.room_rules = rules;
+    }
+
+    /// Returns the oldest event that is still within the namespace's own retention.
+    fn oldest_unextended(&self) -> Option<&EventMeta> {
+        match self.extended.deadlines.get_max() {
+            None => self.events.front(),
+            Some((last, _)) => self.events.first_after_charged(*last),
+        }
+    }
+
+    /// Returns the log time at which [`Self::expire`] has something to do.
+    pub(crate) fn next_expiry_us(&self) -> Option<u64> {
+        let oldest = self.oldest_unextended();
+        let due = [
+            oldest.map(|event| event.at_us + self.retention.max_us),
+            self.extended
+                .by_deadline
+                .get_min()
+                .map(|(due_us, _)| *due_us),
+            self.extended.reviewed_through.map(|_| 0),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    /// Returns the log time of the next early-drop check, or `None` if the oldest event expires
+    /// first.
+    pub(crate) fn next_check_us(&self) -> Option<u64> {
+        let at_us = self.oldest_unextended()?.at_us;
+        let Retention { max_us, min_us } = self.retention;
+        let due_us = at_us.saturating_add(min_us).max(self.check_after_us);
+        (due_us < at_us + max_us).then_some(due_us)
+    }
+
+    /// Takes the events that are too old out of retention, within a budget.
+    pub(crate) fn expire(&mut self, now_us: u64, budget: &mut Budget) {
+        while budget.has_work()
+            && let Some(position) = self.extended.next_due(now_us)
+        {
+            budget.spend(self.events.get(position).map_or(1, EventMeta::work));
+            self.review(position, now_us);
+        }
+        self.drop_acknowledged(None, self.retention.max_us, now_us, budget);
+    }
+
+    /// Takes the oldest events out of retention, or extends them, while they are acknowledged and
+    /// at least `age_us` old. Returns true if the next event is old enough but not acknowledged.
+    pub(crate) fn drop_acknowledged(
+        &mut self,
+        acknowledged: Option<Position>,
+        age_us: u64,
+        now_us: u64,
+        budget: &mut Budget,
+    ) -> bool {
+        while let Some(event) = self.oldest_unextended()
+            && event.at_us + age_us <= now_us
+        {
+            if acknowledged.is_some_and(|acknowledged| event.position > acknowledged) {
+                return true;
+            }
+            if !budget.has_work() {
+                return false;
+            }
+            budget.spend(event.work());
+            self.extend_or_remove(event.position, self.deadline_us(event), now_us);
+        }
+        false
+    }
+
+    /// Reviews the extended events that a new event has pushed out of a room's last events.
+    pub(super) fn review_displaced(&mut self, rooms: &[std::sync::Arc<str>], now_us: u64) {
+        if self.extended.deadlines.is_empty() {
+            return;
+        }
+        for name in rooms {
+            let last = self.room_rules.of_room(name).map_or(0, |rule| rule.last);
+            let room = self.rooms.get(name).filter(|_| last > 0);
+            let displaced = room.map(|room| room.track.displaced(last as usize));
+            for position in displaced.into_iter().flatten() {
+                if self.extended.deadlines.contains_key(&position) {
+                    self.review(position, now_us);
+                }
+            }
+        }
+    }
+
+    fn review(&mut self, position: Position, now_us: u64) {
+        self.extended.remove(position);
+        let event = self
+            .events
+            .get(position)
+            .expect("extended events are retained");
+        self.extend_or_remove(position, self.deadline_us(event), now_us);
+    }
+
+    fn extend_or_remove(&mut self, position: Position, deadline_us: u64, now_us: u64) {
+        if deadline_us > now_us {
+            self.events.charge_through(position);
+            self.extended.insert(position, deadline_us);
+        } else if let Some(event) = self.events.remove_old(position) {
+            self.leave_retention(event);
+        }
+    }
+
+    /// Returns the log time until which the rules of an event's rooms retain it; 0 if none does.
+    fn deadline_us(&self, event: &EventMeta) -> u64 {
+        let deadlines = event.rooms.iter().filter_map(|name| {
+            let rule = self.room_rules.of_room(name)?;
+            let track = &self.rooms.get(name)?.track;
+            let newer = || track.len() - track.index_after(event.position);
+            (rule.last == 0 || newer() < rule.last as usize).then(|| match rule.retention_ms {
+                0 => NEVER,
+                ms => event.at_us + ms * 1000,
+            })
+        });
+        deadlines.max().unwrap_or(0)
+    }
+}

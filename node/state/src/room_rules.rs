@@ -1,0 +1,92 @@
+//! The setting `retention_by_room`: rules that retain the events of some rooms for longer.
+
+use std::sync::Arc;
+
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
+use roomcast_proto::command;
+
+use crate::codec::{Reader, Writer};
+use crate::group::SnapshotError;
+use crate::overrides::{is_namespace_pattern, specificity};
+use crate::settings::RETENTION_MS;
+
+/// A list of valid rules, sorted by their patterns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RoomRules(Option<Arc<[command::RoomRetention]>>);
+
+impl RoomRules {
+    pub(super) const NONE: Self = Self(None);
+
+    /// Returns `None` if a rule is invalid, if two have the same patterns, or if there are too many.
+    pub(super) fn of(mut rules: Vec<command::RoomRetention>) -> Option<Self> {
+        rules.sort_by(|one, other| patterns(one).cmp(&patterns(other)));
+        let is_valid = rules.len() <= limits::RETENTION_OVERRIDES_MAX
+            && rules.iter().all(is_valid)
+            && rules.is_sorted_by(|one, other| patterns(one) < patterns(other));
+        is_valid.then(|| Self::of_valid(rules))
+    }
+
+    fn of_valid(rules: Vec<command::RoomRetention>) -> Self {
+        Self((!rules.is_empty()).then(|| rules.into()))
+    }
+
+    pub(super) fn all(&self) -> &[command::RoomRetention] {
+        self.0.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the rules for one namespace, the most specific first.
+    pub(super) fn of_namespace(&self, namespace: &str) -> Self {
+        let mut rules = self.all().to_vec();
+        rules.retain(|rule| specificity(&rule.namespaces, namespace).is_some());
+        rules.sort_by_key(|rule| {
+            let rooms = rule.rooms.strip_suffix('*').map_or(usize::MAX, str::len);
+            std::cmp::Reverse((specificity(&rule.namespaces, namespace), rooms))
+        });
+        Self::of_valid(rules)
+    }
+
+    /// Returns a room's rule from the result of [`Self::of_namespace`]. A private room has none,
+    /// because only its own session can read it.
+    pub(super) fn of_room(&self, room: &str) -> Option<&command::RoomRetention> {
+        let mut rules = self.all().iter();
+        let rule = rules.find(|rule| specificity(&rule.rooms, room).is_some())?;
+        Some(rule).filter(|_| !SocketId::parse(room).is_some_and(SocketId::is_generated))
+    }
+
+    pub(super) fn write(&self, out: &mut Writer) {
+        out.count(self.all().len());
+        for rule in self.all() {
+            out.text(&rule.namespaces);
+            out.text(&rule.rooms);
+            out.int(rule.retention_ms);
+            out.int(u64::from(rule.last));
+        }
+    }
+
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+        let rules = from.list(|from| {
+            Ok(command::RoomRetention {
+                namespaces: from.text()?.to_string(),
+                rooms: from.text()?.to_string(),
+                retention_ms: from.int()?,
+                last: from.int32()?,
+            })
+        })?;
+        Self::of(rules).ok_or(SnapshotError::Invalid("room retention rule"))
+    }
+}
+
+fn patterns(rule: &command::RoomRetention) -> (&str, &str) {
+    (&rule.namespaces, &rule.rooms)
+}
+
+fn is_valid(rule: &command::RoomRetention) -> bool {
+    let has_limit = match rule.retention_ms {
+        0 => rule.last > 0,
+        ms => RETENTION_MS.contains(&ms),
+    };
+    has_limit
+        && is_namespace_pattern(&rule.namespaces)
+        && (1..=limits::ROOM_PATTERN_BYTES_MAX).contains(&rule.rooms.len())
+}
