@@ -97,7 +97,8 @@ impl Io {
             request: None,
         };
         let (epoch, parser) = (self.group().epoch(), self.adapter.parser());
-        Ok(LocalEvent(Stamped::new(Arc::new(event), epoch, parser)))
+        let event = Stamped::new(Arc::new(event), epoch, parser);
+        Ok(LocalEvent(event.not_before(self.group().fanned_out())))
     }
 }
 

@@ -37,14 +37,18 @@ impl UnloggedClass {
     }
 }
 
-/// An unlogged event, which is stamped with each recipient's delivered position. Consecutive
-/// recipients at the same position share the bytes.
+/// An unlogged event, which is stamped with each recipient's delivered position. Recipients
+/// share the bytes if they get no stamp, the common position, or that of the previous one.
 #[derive(Debug)]
 pub(crate) struct Stamped {
     event: Arc<Event>,
     epoch: u64,
     parser: Parser,
-    cached: Option<(Option<Position>, Arc<Frames>)>,
+    /// The fan-out had reached this position before the first delivery, so it is a valid stamp for
+    /// every live socket.
+    pub(super) common: Position,
+    /// The last encoding without a stamp, with the common position, and with any other.
+    cached: [Option<(Option<Position>, Arc<Frames>)>; 3],
     pub(super) source: Source,
     /// The view of the next recipient, if it receives metadata.
     pub(super) view: MetaView,
@@ -58,24 +62,32 @@ impl Stamped {
             event,
             epoch,
             parser,
-            cached: None,
+            common: Position::ZERO,
+            cached: [None, None, None],
             source: Source::SERVER,
             view: MetaView::default(),
             with_meta: BTreeMap::new(),
         }
     }
 
+    /// Stamps the event with at least a position that the fan-out has reached. Otherwise sockets
+    /// that joined at different positions would each need a copy.
+    pub(crate) fn not_before(self, common: Position) -> Self {
+        Self { common, ..self }
+    }
+
     /// The frames for a socket that has every event up to `position`. Only a recoverable socket
     /// gets the stamp.
     pub(crate) fn frames(&mut self, recoverable: bool, position: Position) -> Arc<Frames> {
         let stamp = recoverable.then_some(position);
-        match &self.cached {
+        let slot = stamp.map_or(0, |at| if at == self.common { 1 } else { 2 });
+        match &self.cached[slot] {
             Some((cached, frames)) if *cached == stamp => Arc::clone(frames),
             _ => {
                 let stamped = stamp.map(|at| offset(self.epoch, at));
                 let frames =
                     event_frames(&self.event, &self.event.event, stamped, None, self.parser);
-                self.cached = Some((stamp, Arc::clone(&frames)));
+                self.cached[slot] = Some((stamp, Arc::clone(&frames)));
                 frames
             }
         }

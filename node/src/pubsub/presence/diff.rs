@@ -2,11 +2,16 @@
 //!
 //! A socket that both joined and left in between is not reported.
 
+use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
+use roomcast_proto::offset::Offset;
 use serde_json::{Map, Value, json};
 
 use crate::pubsub::members::{data_json, member_bytes, member_json, status_json};
 use crate::socketio::RosterMember;
+
+/// The size of a socket ID in a list.
+const ID_BYTES: usize = 25;
 
 /// The net change of a room's membership. Its size is bounded, however much changed.
 #[derive(Debug, Default, PartialEq)]
@@ -28,17 +33,18 @@ impl Diff {
         if same(before, now) {
             return;
         }
-        self.ids += 1;
-        let Some(any) = now.or(before) else { return };
-        self.bytes += member_bytes(any);
-        if self.is_too_large() {
-            return;
-        }
-        let id = json!(any.id.to_string());
         match (before, now) {
-            (Some(_), None) => self.leave.push(id),
             (Some(before), Some(now)) if before.identity == now.identity => {
-                if before.data != now.data || before.status != now.status {
+                let is_updated = before.data != now.data || before.status != now.status;
+                if !self.fits(if is_updated {
+                    member_bytes(now)
+                } else {
+                    ID_BYTES
+                }) {
+                    return;
+                }
+                let id = json!(now.id.to_string());
+                if is_updated {
                     let mut update = json!({ "id": id, "data": data_json(now) });
                     if before.status.is_some() || now.status.is_some() {
                         update["status"] = status_json(now);
@@ -54,8 +60,26 @@ impl Diff {
                     list.push(id);
                 }
             }
-            (_, _) => self.join.push(member_json(any)),
+            (_, Some(member)) | (Some(member), None) => self.replace(member.id, now),
+            (None, None) => {}
         }
+    }
+
+    /// Records the state of a socket whose earlier state is unknown or irrelevant.
+    pub(super) fn replace(&mut self, id: SocketId, now: Option<&RosterMember>) {
+        if self.fits(now.map_or(ID_BYTES, member_bytes)) {
+            match now {
+                Some(member) => self.join.push(member_json(member)),
+                None => self.leave.push(id.to_string().into()),
+            }
+        }
+    }
+
+    /// Counts one more change, and returns whether the diff can still be sent.
+    fn fits(&mut self, bytes: usize) -> bool {
+        self.ids += 1;
+        self.bytes += bytes;
+        !self.is_too_large()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -63,12 +87,15 @@ impl Diff {
     }
 
     /// Whether the diff is too large to send. Further changes are then only counted.
-    pub(super) fn is_too_large(&self) -> bool {
+    fn is_too_large(&self) -> bool {
         self.ids > limits::PRESENCE_DIFF_MAX || self.bytes > limits::PAGE_BYTES_MAX
     }
 
-    /// Adds the non-empty lists to `object`.
-    pub(super) fn write(self, object: &mut Map<String, Value>) {
+    /// Adds the non-empty lists to `object`. Returns false and adds none if they are too large.
+    pub(super) fn write(self, object: &mut Map<String, Value>) -> bool {
+        if self.is_too_large() {
+            return false;
+        }
         for (name, list) in [
             ("join", self.join),
             ("leave", self.leave),
@@ -80,7 +107,23 @@ impl Diff {
                 object.insert(name.into(), list.into());
             }
         }
+        true
     }
+}
+
+/// Returns the fields that every diff has.
+pub(super) fn diff_fields(
+    room: &str,
+    from: Offset,
+    end: Offset,
+    count: usize,
+) -> Map<String, Value> {
+    let mut object = Map::new();
+    object.insert("room".into(), room.into());
+    object.insert("from".into(), from.to_string().into());
+    object.insert("offset".into(), end.to_string().into());
+    object.insert("count".into(), count.into());
+    object
 }
 
 /// Whether two states look the same to a client. Diffs do not report changes of `since`.
@@ -98,8 +141,6 @@ fn same(before: Option<&RosterMember>, now: Option<&RosterMember>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_core::ids::SocketId;
-
     use super::*;
 
     fn member(number: u16, connected: bool, data: &'static str) -> RosterMember {
@@ -166,12 +207,15 @@ mod tests {
     fn too_many_members_and_too_many_bytes_are_not_told() {
         let mut diff = Diff::default();
         for number in 0..limits::PRESENCE_DIFF_MAX as u16 {
-            diff.note(None, Some(&member(number, true, "1")));
+            diff.note(Some(&member(number, true, "1")), None);
         }
         assert!(!diff.is_too_large());
         diff.note(None, Some(&member(u16::MAX, true, "1")));
         assert!(diff.is_too_large());
-        assert_eq!(diff.join.len(), limits::PRESENCE_DIFF_MAX);
+        assert_eq!(
+            (diff.leave.len(), diff.join.len()),
+            (limits::PRESENCE_DIFF_MAX, 0)
+        );
 
         let mut diff = Diff::default();
         let mut large = member(1, true, "");

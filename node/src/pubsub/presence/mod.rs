@@ -2,6 +2,7 @@
 //! diffs.
 //!
 //! - `room`: the members and subscribers of one room.
+//! - `responses`: the member pages and changes that a subscription starts with.
 //! - `quota`: the limits on subscriptions.
 //! - `diff`: the net change between two log positions.
 //!
@@ -16,6 +17,7 @@ mod room;
 
 mod diff;
 mod quota;
+mod responses;
 
 #[cfg(test)]
 mod tests;
@@ -25,7 +27,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quota::Quota;
-use room::{Audience, Request, Room, Start, Subscribe};
+use responses::{Responses, Start};
+use room::{Audience, Request, Room, Subscribe};
 use roomcast_base::metrics;
 use roomcast_base::shares::{Charge, Shares};
 use roomcast_core::ids::SocketId;
@@ -33,6 +36,7 @@ use roomcast_core::limits;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
+use tokio::task::coop::consume_budget;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use super::authorizer::Authorizer;
@@ -191,9 +195,11 @@ impl Presence {
             // that its client has already seen.
             let pending: Vec<Queued> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
             room.catch_up();
-            pending
-                .into_iter()
-                .for_each(|(request, _)| room.take(request));
+            let mut responses = Responses::default();
+            for (request, _share) in pending {
+                room.take(request, &mut responses);
+                consume_budget().await;
+            }
             let ended = room.ended();
             if !ended.is_empty() {
                 let mut subscriptions = self.subscriptions.lock();

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use super::diff::Diff;
+use super::diff::{Diff, diff_fields};
+use super::responses::{Listing, Responses, Start};
 use crate::auth::policy::Right;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
-use crate::pubsub::members::{fit_page, member_bytes, member_json};
 use crate::pubsub::reply::{Code, Refusal, reply};
 use crate::socketio::{Ack, Io, MoveNotice, OperationError, RosterMember, Socket};
 
@@ -53,15 +52,6 @@ pub(super) enum Audience {
     Any,
     /// The room's members, for as long as they are members.
     Members,
-}
-
-/// The first response to a subscription.
-#[derive(Debug)]
-pub(super) enum Start {
-    /// The page of members after this ID.
-    Members(Option<SocketId>),
-    /// The changes since an offset that this node has applied.
-    Since(Offset),
 }
 
 #[derive(Debug)]
@@ -187,12 +177,12 @@ impl Room {
     fn send_diff(&mut self, diff: Diff, end: Offset) {
         let mut object = diff_fields(&self.name, self.end, end, self.members.len());
         self.end = end;
-        let is_too_large = diff.is_too_large();
-        match is_too_large {
-            true => drop(object.insert("more".into(), true.into())),
-            false => diff.write(&mut object),
-        }
-        let kind = if is_too_large { "more" } else { "full" };
+        let kind = if diff.write(&mut object) {
+            "full"
+        } else {
+            object.insert("more".into(), true.into());
+            "more"
+        };
         self.send(object, kind, false);
     }
 
@@ -210,25 +200,26 @@ impl Room {
         let Ok(mut local_event) = self.io.local_event("presence", Value::from(object)) else {
             return;
         };
-        let subscribers = self.subscribers.values_mut();
+        metrics::presence_encodings().increment(1);
+        let (subscribers, sent) = (self.subscribers.values_mut(), metrics::presence_diffs(kind));
         for subscriber in subscribers.filter(|subscriber| subscriber.behind == behind) {
             subscriber.behind = !local_event.send_to(&subscriber.socket);
-            metrics::presence_diffs(kind).increment(u64::from(!subscriber.behind));
+            sent.increment(u64::from(!subscriber.behind));
         }
     }
 
-    /// Handles a request. Called between two diffs.
-    pub(super) fn take(&mut self, request: Request) {
+    /// Handles a request. Called between two diffs, with the responses since the last one.
+    pub(super) fn take(&mut self, request: Request, responses: &mut Responses) {
         match request {
             Request::End { connection_id, .. } => {
                 self.subscribers.remove(&connection_id);
                 request.ended();
             }
-            Request::Subscribe(subscribe) => self.subscribe(subscribe),
+            Request::Subscribe(subscribe) => self.subscribe(subscribe, responses),
         }
     }
 
-    fn subscribe(&mut self, subscribe: Subscribe) {
+    fn subscribe(&mut self, subscribe: Subscribe, responses: &mut Responses) {
         let Subscribe {
             socket,
             ack,
@@ -244,15 +235,18 @@ impl Room {
             );
             return reply(Some(ack), Err(refusal));
         }
-        let response = match start {
-            Start::Members(after) => self.page(after),
-            Start::Since(from) => self.since(from),
+        let listing = Listing {
+            io: &self.io,
+            room: &self.name,
+            members: &self.members,
+            end: self.end,
         };
+        let response = responses.get(listing, start);
         // The socket can move after the acknowledgement has been sent.
         let room = self.name.clone();
         let notice = socket.before_move(move |socket| ask_to_resubscribe(socket, &room));
         // Send immediately, so that the response precedes the first diff.
-        ack.send_now(Value::from(vec![response]).to_string().as_bytes());
+        ack.send_now(response.as_bytes());
         if socket.is_gone() {
             self.ended.push(connection_id);
         } else {
@@ -266,54 +260,6 @@ impl Room {
         }
     }
 
-    /// Returns a page of the members.
-    fn page(&self, after: Option<SocketId>) -> Value {
-        let rest = self.members.values();
-        let rest = rest.skip_while(|member| after.is_some_and(|after| member.id <= after));
-        let (members, next) = fit_page(rest, limits::MEMBERS_PAGE_MAX);
-        json!({
-            "ok": true,
-            "offset": self.end.to_string(),
-            "count": self.members.len(),
-            "members": members,
-            "next": next.map(|id| id.to_string()),
-        })
-    }
-
-    /// Returns the changes since an offset, or the first page of members if the changes are
-    /// unavailable or too large.
-    fn since(&self, from: Offset) -> Value {
-        // A member that changes in the next diff is reported twice: in its old state here, and in
-        // its new state there.
-        let changed_since = self.io.roster(&self.name).changed_since(from);
-        let few =
-            changed_since.filter(|changed_since| changed_since.len() <= limits::PRESENCE_DIFF_MAX);
-        let Some(changed_since) = few else {
-            return self.page(None);
-        };
-        let (mut join, mut leave, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for id in changed_since {
-            match self.members.get(&id) {
-                Some(member) => {
-                    bytes += member_bytes(member);
-                    join.push(member_json(member));
-                }
-                None => leave.push(id.to_string()),
-            }
-        }
-        if bytes > limits::PAGE_BYTES_MAX {
-            return self.page(None);
-        }
-        let mut object = diff_fields(&self.name, from, self.end, self.members.len());
-        object.insert("ok".into(), true.into());
-        for (name, list) in [("join", json!(join)), ("leave", json!(leave))] {
-            if list != json!([]) {
-                object.insert(name.into(), list);
-            }
-        }
-        object.into()
-    }
-
     /// Rejects a request that cannot be passed to a room's task.
     pub(super) fn reject(request: Request, error: OperationError) {
         let ack = match request {
@@ -322,16 +268,6 @@ impl Room {
         };
         reply(ack, Err(Refusal::from(error)));
     }
-}
-
-/// Returns the fields that every diff has.
-fn diff_fields(room: &str, from: Offset, end: Offset, count: usize) -> Map<String, Value> {
-    let mut object = Map::new();
-    object.insert("room".into(), room.into());
-    object.insert("from".into(), from.to_string().into());
-    object.insert("offset".into(), end.to_string().into());
-    object.insert("count".into(), count.into());
-    object
 }
 
 /// Returns an empty diff with `more`, which tells a client to subscribe again.

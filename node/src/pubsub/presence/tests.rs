@@ -1,15 +1,17 @@
 //! Tests against a real one-node cluster that applying a chain of diffs yields the membership.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use roomcast_core::limits;
 use serde_json::{Value, json};
 
+use super::responses::{Listing, Responses, Start};
 use crate::pubsub::Pubsub;
 use crate::socketio::testing::{Node, Wire};
 use crate::socketio::{
-    Ack, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Socket, Unadmitted,
+    Ack, ConnectRequest, Decision, Event, Handler, Io, Known, Namespaces, Socket, Unadmitted,
 };
 
 async fn node() -> Node {
@@ -228,6 +230,53 @@ async fn a_storm_is_told_in_few_diffs() {
         diffs as u128 <= ticks + 1 && diffs < PEOPLE / 2,
         "{diffs} {ticks}"
     );
+    node.end().await;
+}
+
+/// Equal offsets are what lets the watchers share one frame.
+#[tokio::test]
+async fn watchers_that_joined_at_different_positions_get_the_same_bytes() {
+    let node = node().await;
+    let mut watchers = Vec::new();
+    for number in 0..3 {
+        let mut wire = client(&node, "watcher", Some(&format!("own{number}"))).await;
+        Kept::ask(&mut wire).await;
+        watchers.push(wire);
+    }
+    let _ann = client(&node, "ann", Some("r")).await;
+    let first = watchers[0].next().await;
+    let event: Value = serde_json::from_str(&first[2..]).unwrap();
+    assert!(event[2].is_string(), "it ends with an offset: {first}");
+    for watcher in &mut watchers[1..] {
+        assert_eq!(watcher.next().await, first);
+    }
+    node.end().await;
+}
+
+#[tokio::test]
+async fn equal_requests_between_two_diffs_share_one_response() {
+    let node = node().await;
+    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let _ann = client(&node, "ann", Some("r")).await;
+    let roster = io.roster("r");
+    let members = roster.members().into_iter().map(|it| (it.id, it));
+    let listing = Listing {
+        io: &io,
+        room: "r",
+        members: &members.collect(),
+        end: roster.offset(),
+    };
+    let mut responses = Responses::default();
+    let page = responses.get(listing, Start::Members(None));
+    let changes = responses.get(listing, Start::Since(listing.end));
+    assert!(page.contains("ann") && !changes.contains("ann"));
+    for (start, expected) in [
+        (Start::Members(None), &page),
+        (Start::Since(listing.end), &changes),
+        (Start::Since("zzzz.1.1".parse().unwrap()), &page),
+    ] {
+        assert!(Arc::ptr_eq(&responses.get(listing, start), expected));
+    }
     node.end().await;
 }
 

@@ -43,8 +43,9 @@ pub(super) struct Delivery {
     pub(super) mode: Mode,
     /// The socket's events up to here were put into the outbox. Never decreases.
     pub(super) delivered: Position,
-    /// The position directly before the last join, whose own replay may not have started yet.
-    pub(super) joined: Position,
+    /// The least position for unlogged events: that of an earlier one, or the position directly
+    /// before the last join, whose own replay may not have started yet.
+    pub(super) stamp_min: Position,
     /// How far the latest join replay has come. See [`Self::within_replay`].
     pub(super) replayed: ReplayPoint,
     /// How much of `delivered` has reached the client.
@@ -101,7 +102,7 @@ impl Delivery {
         Self {
             mode,
             delivered,
-            joined: Position::ZERO,
+            stamp_min: Position::ZERO,
             replayed: ReplayPoint::default(),
             receipt: Receipt::new(delivered, attached),
             ack_requests: OpenAckRequests::new(),
@@ -115,7 +116,7 @@ impl Delivery {
     /// Returns the position for the unlogged events of a live socket. It covers the events before
     /// the last join, because a client that kept an older position would later ask for them.
     pub(super) fn unlogged_position(&self) -> Position {
-        self.delivered.max(self.joined)
+        self.delivered.max(self.stamp_min)
     }
 
     /// Returns the progress of a join replay that has begun and not ended.

@@ -164,7 +164,7 @@ impl LocalSocket {
 
     /// Records that the fan-out has reached a join of this socket.
     pub(crate) fn note_join(&self, position: Position) {
-        self.delivery.lock().joined = position.previous();
+        self.delivery.lock().stamp_min = position.previous();
     }
 
     /// Makes the catch-up deliver the events that the join at `position` replays.
@@ -235,7 +235,10 @@ impl LocalSocket {
     pub(crate) fn deliver_transient(&self, event: &mut Stamped) -> bool {
         let delivery = &mut *self.delivery.lock();
         match &mut delivery.mode {
-            Mode::Live => self.push_transient(event, delivery.unlogged_position()),
+            Mode::Live => {
+                delivery.stamp_min = delivery.stamp_min.max(event.common);
+                self.push_transient(event, delivery.unlogged_position())
+            }
             Mode::CatchingUp(backlog) => {
                 backlog.transients.hold(event);
                 false

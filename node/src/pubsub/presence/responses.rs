@@ -1,0 +1,96 @@
+//! Encodes the first response to a presence subscription, once for all clients that send the same
+//! request between two diffs.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use roomcast_base::metrics;
+use roomcast_core::ids::SocketId;
+use roomcast_core::limits;
+use roomcast_proto::offset::Offset;
+use serde_json::{Value, json};
+
+use super::diff::{Diff, diff_fields};
+use crate::pubsub::members::fit_page;
+use crate::socketio::{Io, RosterMember};
+
+/// The most responses that are cached. Further ones are encoded for each request.
+const CACHED_MAX: usize = 64;
+
+/// The first response to a subscription.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    /// The page of members after this ID.
+    Members(Option<SocketId>),
+    /// The changes since an offset that this node has applied.
+    Since(Offset),
+}
+
+/// A room's members as of one diff.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Listing<'a> {
+    pub(super) io: &'a Io,
+    pub(super) room: &'a str,
+    pub(super) members: &'a BTreeMap<SocketId, RosterMember>,
+    /// The offset of that diff.
+    pub(super) end: Offset,
+}
+
+/// The encoded responses for one [`Listing`].
+#[derive(Debug, Default)]
+pub(super) struct Responses(Vec<(Start, Arc<str>)>);
+
+impl Responses {
+    /// Returns the arguments of the acknowledgement, as a JSON array.
+    pub(super) fn get(&mut self, listing: Listing<'_>, start: Start) -> Arc<str> {
+        if let Some((_, response)) = self.0.iter().find(|(known, _)| *known == start) {
+            return Arc::clone(response);
+        }
+        let response = match start {
+            Start::Members(after) => encode(listing.page(after)),
+            Start::Since(from) => match listing.since(from) {
+                Some(changes) => encode(changes),
+                None => self.get(listing, Start::Members(None)),
+            },
+        };
+        if self.0.len() < CACHED_MAX {
+            self.0.push((start, Arc::clone(&response)));
+        }
+        response
+    }
+}
+
+fn encode(response: Value) -> Arc<str> {
+    metrics::presence_encodings().increment(1);
+    Value::from(vec![response]).to_string().into()
+}
+
+impl Listing<'_> {
+    /// Returns a page of the members.
+    fn page(self, after: Option<SocketId>) -> Value {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = self.members.range((start, Bound::Unbounded));
+        let (members, next) = fit_page(rest.map(|(_, it)| it), limits::MEMBERS_PAGE_MAX);
+        json!({
+            "ok": true,
+            "offset": self.end.to_string(),
+            "count": self.members.len(),
+            "members": members,
+            "next": next.map(|id| id.to_string()),
+        })
+    }
+
+    /// Returns the changes since an offset, unless they are unavailable or too large.
+    fn since(self, from: Offset) -> Option<Value> {
+        // A member that changes in the next diff is reported twice: in its old state here, and in
+        // its new state there.
+        let mut diff = Diff::default();
+        for id in self.io.roster(self.room).changed_since(from)? {
+            diff.replace(id, self.members.get(&id));
+        }
+        let mut object = diff_fields(self.room, from, self.end, self.members.len());
+        object.insert("ok".into(), true.into());
+        diff.write(&mut object).then(|| object.into())
+    }
+}
