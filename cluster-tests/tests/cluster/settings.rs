@@ -3,13 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::client::{CallError, Client};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http::metric;
+use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
 use roomcast_cluster_tests::replicas;
 use serde_json::{Map, json};
+use tokio::time::timeout;
 
 const SOON: Duration = Duration::from_secs(20);
 /// Comparisons of every group that must agree.
@@ -94,5 +97,49 @@ async fn nodes_with_different_settings_end_with_equal_states() {
         cluster.restart(node).await.unwrap();
         exercise(&cluster, "/", node).await;
         replicas::assert_equal(&cluster, COMPARISONS).await;
+    }
+}
+
+#[tokio::test]
+async fn a_room_rule_waits_for_its_feature_level_and_keeps_a_last_value_through_a_crash() {
+    let spec = ClusterSpec::new(1)
+        .flag("--groups", "1")
+        .flag("--retention", "1s")
+        .flag("--retention-by-room", "/#gauge=last:1")
+        .flag("--feature-level-max", "4");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let reaches = async |cluster: &Cluster, name: &str, labels: &[&str], wanted: f64| {
+        let deadline = Instant::now() + SOON;
+        while metric(&cluster.metrics(0).await, name, labels) != wanted {
+            assert!(Instant::now() < deadline, "{name} is not {wanted}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    reaches(&cluster, "roomcast_settings_differing", &[], 1.0).await;
+    cluster.nodes[0].kill9().unwrap();
+    let args = cluster.nodes[0].args_mut();
+    let at = args.iter().position(|it| it == "--feature-level-max");
+    args.drain(at.unwrap()..at.unwrap() + 2);
+    cluster.restart(0).await.unwrap();
+    reaches(&cluster, "roomcast_setting", &["retention-by-room"], 1.0).await;
+
+    let mut publisher = LeanSocket::connect(cluster.addrs[0].client).await.unwrap();
+    for value in 1..=3 {
+        let publish = format!(r#"421["publish","gauge","value",{value}]"#);
+        publisher.send(publish.as_bytes()).await.unwrap();
+        publisher.next().await.unwrap();
+    }
+    reaches(&cluster, "roomcast_events_kept", &[], 1.0).await;
+    cluster.nodes[0].kill9().unwrap();
+    cluster.restart(0).await.unwrap();
+    let mut viewer = LeanSocket::connect(cluster.addrs[0].client).await.unwrap();
+    viewer
+        .send(br#"421["join","gauge",{"last":1}]"#)
+        .await
+        .unwrap();
+    for expected in [r#""complete":true"#, r#"42["value",3"#] {
+        let message = timeout(SOON, viewer.next()).await.unwrap().unwrap();
+        let message = String::from_utf8(message).unwrap();
+        assert!(message.contains(expected), "{message}");
     }
 }

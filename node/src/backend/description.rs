@@ -82,7 +82,9 @@ impl Registered {
             return Err(format!("the room {room:?} is reserved for the application"));
         }
         match self.wants("history") && requests_replay(event) {
-            true => Err("join cannot use after, because the application handles history".into()),
+            true => {
+                Err("join cannot use after or last, because the application handles history".into())
+            }
             false => Ok(()),
         }
     }

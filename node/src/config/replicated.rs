@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use roomcast_proto::command::{CrowdPolicy, RoomRetention, Settings};
+use roomcast_state::{LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
 
 use super::parse;
 
@@ -101,6 +102,15 @@ pub(crate) const SETTINGS: &[Setting] = &[
 ];
 
 impl Setting {
+    /// The feature level below which apply ignores the setting.
+    pub(crate) fn feature_level(&self) -> u32 {
+        match self.flag {
+            "retention-by-room" => LEVEL_OF_ROOM_RULES,
+            "sessions-per-identity-max" | "sessions-per-identity-policy" => LEVEL_OF_RIGHTS,
+            _ => 0,
+        }
+    }
+
     /// The value as a number: milliseconds, bytes or a count.
     pub(crate) fn number(&self, settings: &Settings) -> u64 {
         (self.get)(settings)

@@ -423,6 +423,17 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
+        what: "a retention limit evicts events that retention-by-room should retain",
+        help: "raise retention-count and retention-bytes; the server log names the namespace",
+        see: "guides/settings.md#retention-for-specific-rooms",
+        ..rule(
+            "RoomRuleCut",
+            "roomcast_room_rule_cuts_total",
+            Condition::Increased(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
         what: "keys-max evicts idempotency keys that are younger than key-window: a late retry \
              can publish an event twice",
         help: "raise keys-max, or shorten key-window; the server log names the namespace",

@@ -357,7 +357,7 @@ impl Socket {
     fn is_undecided(&self) -> bool {
         let view = self.group.view();
         let session = view.session_by_id(&self.local.id);
-        session.is_some_and(|of| of.is_connected() && of.generation == self.local.generation)
+        session.is_some_and(|of| view.is_connected(of) && of.generation == self.local.generation)
     }
 }
 

@@ -28,16 +28,19 @@ const SERVER: AccountId = 0;
 /// A share's weight and its oldest item.
 type Rank = (u64, Reverse<Position>);
 
+/// The items of each share, except its oldest.
+type LaterItems = OrdSet<(ShareId, Position)>;
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Accounts {
     /// The least weight of an item.
     unit: u64,
+    weight: u64,
     /// The empty name stands for the whole namespace.
     rooms: OrdMap<Arc<str>, Account>,
     identities: OrdMap<Arc<str>, Account>,
     shares: OrdMap<ShareId, Rank>,
-    /// The items of each share, except its oldest.
-    later_items: OrdSet<(ShareId, Position)>,
+    later_items: LaterItems,
     ranking: Ranking,
     last_id: AccountId,
 }
@@ -70,15 +73,20 @@ impl Accounts {
         self.unit
     }
 
-    /// Returns the item to evict.
-    pub(super) fn victim(&self) -> Option<Position> {
-        let ((_, Reverse(position)), _) = self.ranking.accounts.get_max()?;
-        Some(*position)
+    /// Returns the weight of all items.
+    pub(super) fn weight(&self) -> u64 {
+        self.weight
+    }
+
+    /// Returns the weight of the heaviest account, and the item that it would lose.
+    pub(super) fn heaviest(&self) -> Option<Rank> {
+        self.ranking.accounts.get_max().map(|(rank, _)| *rank)
     }
 
     /// Adds an item, which must be newer than all others.
     pub(super) fn add(&mut self, item: &impl Item) {
-        let (position, weight) = (item.position(), self.weight(item));
+        let (position, weight) = (item.position(), self.weigh(item));
+        self.weight += weight;
         self.change(item, |share, old, later_items| match old {
             None => Some((weight, Reverse(position))),
             Some((total, oldest)) => {
@@ -90,7 +98,8 @@ impl Accounts {
 
     /// Removes an item that was added.
     pub(super) fn remove(&mut self, item: &impl Item) {
-        let (position, weight) = (item.position(), self.weight(item));
+        let (position, weight) = (item.position(), self.weigh(item));
+        self.weight -= weight;
         self.change(item, |share, old, later_items| {
             let (total, Reverse(oldest)) = old.filter(|(total, _)| *total > weight)?;
             let &(_, next) = later_items.get_next(&(share, position))?;
@@ -100,7 +109,7 @@ impl Accounts {
         });
     }
 
-    fn weight(&self, item: &impl Item) -> u64 {
+    fn weigh(&self, item: &impl Item) -> u64 {
         item.bytes().max(self.unit)
     }
 
@@ -108,7 +117,7 @@ impl Accounts {
     fn change(
         &mut self,
         item: &impl Item,
-        change: impl FnOnce(ShareId, Option<Rank>, &mut OrdSet<(ShareId, Position)>) -> Option<Rank>,
+        change: impl FnOnce(ShareId, Option<Rank>, &mut LaterItems) -> Option<Rank>,
     ) {
         let (room_name, owner) = (item.room().unwrap_or_default(), item.owner());
         let last_id = &mut self.last_id;

@@ -21,8 +21,12 @@ const BATCH_WORK: usize = 512;
 /// of the format.
 const OPERATION_WORK: usize = 4;
 
-/// The most work that one namespace does before the others get a turn. Pinning its events is
-/// charged after each turn. Part of the format.
+/// What each kind of backlog may do even if the work before it has used up the budget. Part of the
+/// format.
+const RESERVED_WORK: usize = 128;
+
+/// The most work that a namespace's timer does in one turn. It is small, because pinning the events
+/// is charged only after the turn. Part of the format.
 const TURN_WORK: usize = 32;
 
 /// The work that the current entry may still do. A step may start while any work is left.
@@ -67,6 +71,11 @@ impl Budget {
     /// Returns a separate budget under the same rules.
     pub(super) fn with_work(self, work: usize) -> Self {
         Self { work, ..self }
+    }
+
+    /// Starts the next kind of backlog, which the earlier kinds must not starve.
+    pub(super) fn reserve(&mut self) {
+        self.work = self.work.max(RESERVED_WORK);
     }
 
     pub(super) fn has_work(self) -> bool {

@@ -137,12 +137,14 @@ pub struct EffectDetails {
     pub cuts: WindowCuts,
 }
 
-/// The evictions of one entry that shorten the resume window or the key window.
+/// The evictions of one entry that shorten the resume window, the key window or a room rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WindowCuts {
     /// Evicted events that were younger than the resume window.
     pub events: usize,
+    /// Evicted events that a room rule would have retained.
+    pub extended: usize,
     /// Evicted idempotency keys.
     pub keys: usize,
     /// One of their namespaces; `None` if there were no such evictions.
@@ -150,10 +152,11 @@ pub struct WindowCuts {
 }
 
 impl WindowCuts {
-    pub(super) fn add(&mut self, namespace: &Arc<str>, events: usize, keys: usize) {
-        self.events += events;
-        self.keys += keys;
-        if events + keys > 0 {
+    pub(super) fn add(&mut self, namespace: &Arc<str>, cuts: &Self) {
+        self.events += cuts.events;
+        self.extended += cuts.extended;
+        self.keys += cuts.keys;
+        if cuts.events + cuts.extended + cuts.keys > 0 {
             self.namespace.get_or_insert_with(|| Arc::clone(namespace));
         }
     }

@@ -4,7 +4,11 @@
 //! The newest items, up to half of each limit, form a plain list and are never evicted. Items that
 //! overflow from that list are *charged* to the [`Accounts`], which choose the item to evict. A
 //! queue that is less than half full therefore needs no accounts.
+//!
+//! The oldest items can be *protected*. They have accounts of their own, and are not evicted while
+//! they weigh at most a quarter of the capacity.
 
+use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -45,12 +49,15 @@ pub(super) struct FairQueue<T: Item> {
     /// These items precede all of `recent`.
     charged: OrdMap<Position, T>,
     charged_bytes: u64,
+    /// The accounts of the charged items after `protected_through`.
     accounts: Accounts,
+    protected: Accounts,
+    protected_through: Position,
     recent: Vector<T>,
     recent_bytes: u64,
 }
 
-/// The accounts are derived from the items.
+/// The accounts and the protection are derived.
 impl<T: Item + PartialEq> PartialEq for FairQueue<T> {
     fn eq(&self, other: &Self) -> bool {
         self.charged == other.charged
@@ -73,6 +80,8 @@ impl<T: Item> FairQueue<T> {
             charged: OrdMap::new(),
             charged_bytes: 0,
             accounts: Accounts::new(capacity.unit()),
+            protected: Accounts::new(capacity.unit()),
+            protected_through: Position::ZERO,
             recent: Vector::new(),
             recent_bytes: 0,
         }
@@ -184,10 +193,21 @@ impl<T: Item> FairQueue<T> {
         }
     }
 
-    /// Charges the items up to and including a position.
-    pub(super) fn charge_through(&mut self, last: Position) {
-        while self.recent.front().is_some_and(|it| it.position() <= last) {
+    /// Protects an item. All items before it must be protected.
+    pub(super) fn protect(&mut self, position: Position) {
+        if self
+            .recent
+            .front()
+            .is_some_and(|it| it.position() == position)
+        {
             self.charge(1);
+        }
+        if position > self.protected_through
+            && let Some(item) = self.charged.get(&position)
+        {
+            self.accounts.remove(item);
+            self.protected.add(item);
+            self.protected_through = position;
         }
     }
 
@@ -207,17 +227,38 @@ impl<T: Item> FairQueue<T> {
     /// oldest item.
     pub(super) fn evict(&mut self, capacity: Capacity) -> Option<T> {
         if self.accounts.unit() != capacity.unit() {
-            self.accounts = Accounts::new(capacity.unit());
-            self.charged
-                .values()
-                .for_each(|item| self.accounts.add(item));
+            self.reweigh(capacity.unit());
         }
         if self.bytes() <= capacity.bytes && self.len() as u64 <= capacity.count {
             return None;
         }
-        match self.accounts.victim() {
-            Some(position) => self.remove_charged(position),
+        let limit = capacity
+            .bytes
+            .min(capacity.unit().saturating_mul(capacity.count));
+        let is_exposed = self.protected.weight() > limit / 4;
+        let protected = self.protected.heaviest();
+        let heaviest = self
+            .accounts
+            .heaviest()
+            .max(protected.filter(|_| is_exposed));
+        match heaviest.or(protected) {
+            Some((_, Reverse(position))) => self.remove_charged(position),
             None => self.pop_recent(),
+        }
+    }
+
+    /// Rebuilds the accounts, which visits every charged item.
+    fn reweigh(&mut self, unit: u64) {
+        (self.accounts, self.protected) = (Accounts::new(unit), Accounts::new(unit));
+        for item in self.charged.clone().values() {
+            self.accounts_of(item.position()).add(item);
+        }
+    }
+
+    fn accounts_of(&mut self, position: Position) -> &mut Accounts {
+        match position <= self.protected_through {
+            true => &mut self.protected,
+            false => &mut self.accounts,
         }
     }
 
@@ -235,7 +276,7 @@ impl<T: Item> FairQueue<T> {
     fn remove_charged(&mut self, position: Position) -> Option<T> {
         let item = self.charged.remove(&position)?;
         self.charged_bytes -= item.bytes();
-        self.accounts.remove(&item);
+        self.accounts_of(position).remove(&item);
         Some(item)
     }
 }

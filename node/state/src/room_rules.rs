@@ -18,7 +18,7 @@ pub(super) struct RoomRules(Option<Arc<[command::RoomRetention]>>);
 impl RoomRules {
     pub(super) const NONE: Self = Self(None);
 
-    /// Returns `None` if a rule is invalid, if two have the same patterns, or if there are too many.
+    /// Returns `None` if a rule is invalid, two have the same patterns, or there are too many.
     pub(super) fn of(mut rules: Vec<command::RoomRetention>) -> Option<Self> {
         rules.sort_by(|one, other| patterns(one).cmp(&patterns(other)));
         let is_valid = rules.len() <= limits::RETENTION_OVERRIDES_MAX

@@ -20,6 +20,9 @@ use crate::subscribers::{SubscriberName, Subscription};
 /// server memory.
 pub(super) const CLOSED_INTERVALS_MAX: usize = 1024;
 
+/// Pruning stops after it has passed this many intervals that are still needed. Part of the format.
+const NEEDED_INTERVALS_SKIPPED_MAX: usize = 8;
+
 /// The replicated state of one socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
@@ -109,6 +112,14 @@ pub(super) struct ClosedInterval {
     /// The room's last event within the interval, dropped or not. It shows later whether any event
     /// within the interval was dropped, regardless of events published after the leave.
     pub(super) last_inside: Option<Position>,
+}
+
+impl ClosedInterval {
+    /// Whether a replayable event of any room lies within the interval.
+    fn has_events(&self, namespace: &Namespace) -> bool {
+        let first = namespace.first_after(self.from);
+        first.is_some_and(|event| event.position < self.to)
+    }
 }
 
 impl Session {
@@ -256,9 +267,12 @@ impl Session {
         });
     }
 
-    /// Discards the closed intervals that no longer contain a replayable event. `oldest` is the
-    /// namespace's oldest replayable event.
-    pub(super) fn prune(&mut self, oldest: Option<Position>) {
+    /// Discards the closed intervals that no longer contain a replayable event.
+    pub(super) fn prune(&mut self, namespace: &Namespace) {
+        if let Some(before) = namespace.sparse_before() {
+            self.prune_between_extended(namespace, before);
+        }
+        let oldest = namespace.oldest();
         let spent = self
             .closed
             .partition_point(|closed| oldest.is_none_or(|oldest| closed.to <= oldest));
@@ -272,6 +286,22 @@ impl Session {
             // Exclusions within it can no longer be evaluated either, so nothing before its end is
             // replayed.
             self.lost_through = self.lost_through.max(closed.to);
+        }
+    }
+
+    /// Discards the empty intervals that lie between extended events. One such event can be the
+    /// oldest permanently.
+    fn prune_between_extended(&mut self, namespace: &Namespace, before: Position) {
+        let mut needed = 0;
+        for index in (0..self.closed.partition_point(|it| it.to <= before)).rev() {
+            if !self.closed[index].has_events(namespace) {
+                let last_inside = self.closed.remove(index).last_inside;
+                self.lost_through = self.lost_through.max(last_inside.unwrap_or_default());
+            } else if needed == NEEDED_INTERVALS_SKIPPED_MAX {
+                return;
+            } else {
+                needed += 1;
+            }
         }
     }
 
@@ -326,11 +356,7 @@ impl Session {
         });
         session.closed.retain(|interval| {
             // Keep an interval without replayable events: it records what was dropped.
-            let has_events = || {
-                let first = namespace.first_after(interval.from);
-                first.is_some_and(|event| event.position < interval.to)
-            };
-            interval.by_server || is_allowed(&interval.room) || !has_events()
+            interval.by_server || is_allowed(&interval.room) || !interval.has_events(namespace)
         });
         if let Some(replays) = &mut session.replays {
             replays

@@ -370,6 +370,9 @@ metrics_table! {
     Counter resume_window_cuts() "roomcast_resume_window_cuts_total"
         "Events that retention-count or retention-bytes evicted before they were as old as \
          resume-window";
+    Counter room_rule_cuts() "roomcast_room_rule_cuts_total"
+        "Events that retention-count or retention-bytes evicted although retention-by-room \
+         retained them";
     Counter key_window_cuts() "roomcast_key_window_cuts_total"
         "Idempotency keys that keys-max evicted before they were as old as key-window";
     Gauge subscribers(group) "roomcast_subscribers"

@@ -1,4 +1,4 @@
-//! Reports the evictions that shorten the resume window or the key window.
+//! Reports the evictions that shorten the resume window, the key window or a room rule.
 
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
@@ -12,12 +12,13 @@ pub(super) fn report(cuts: &WindowCuts) {
         return;
     };
     metrics::resume_window_cuts().increment(cuts.events as u64);
+    metrics::room_rule_cuts().increment(cuts.extended as u64);
     metrics::key_window_cuts().increment(cuts.keys as u64);
     CUTS.count(namespace, |namespace, _| {
         tracing::warn!(
             namespace,
-            "a limit is evicting events within resume-window, or idempotency keys within \
-             key-window: raise retention-count, retention-bytes or keys-max"
+            "a size limit cuts into resume-window, key-window or retention-by-room: raise \
+             retention-count, retention-bytes or keys-max"
         );
     });
 }

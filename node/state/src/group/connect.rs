@@ -353,13 +353,7 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let token = self.check_token(resume.identity.as_deref(), resume.token.as_ref())?;
-        // A resume must not depend on whether the sweep has reached its session.
-        if !self.backlog.detached.is_empty()
-            && let Ok(session) = self.find_resumable(resume)
-            && self.is_orphan(session)
-        {
-            self.settle_orphan(ctx, &{ session.id }, effects);
-        }
+        self.settle_resumed(ctx, resume, effects);
         let (socket, (start, point), restricted) = match self.decide_resume(ctx.position, resume) {
             Ok(decision) => decision,
             Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
@@ -397,6 +391,25 @@ impl GroupState {
             self.replace_token(ctx.position, &socket, token, &resume.token_data);
         }
         Ok(OpResult::Resume(verdict))
+    }
+
+    /// Does the backlog's work for the session to resume, so that the verdict does not depend on
+    /// how far the backlog has come.
+    fn settle_resumed(
+        &mut self,
+        ctx: OpContext,
+        resume: &command::Resume,
+        effects: &mut Vec<Effect>,
+    ) {
+        if !self.backlog.is_empty()
+            && let Ok(session) = self.find_resumable(resume)
+        {
+            let (socket, is_orphan) = (session.id, self.is_orphan(session));
+            self.unpin_acknowledged(&socket);
+            if is_orphan {
+                self.settle_orphan(ctx, &socket, effects);
+            }
+        }
     }
 
     /// Finds the session to resume: a durable subscriber by name, any other session by pid.
@@ -569,16 +582,11 @@ impl GroupState {
             incarnation,
             wall_ms,
         } = ctx;
-        let name = Arc::clone(&self.session_mut(&socket).namespace);
-        let oldest = self
-            .namespaces
-            .get(&name)
-            .and_then(|namespace| namespace.oldest());
+        self.prune(&socket);
         let session = self.session_mut(&socket);
         let (old_owner, old_presence) = (session.owner, session.presence);
         let old_generation = session.generation;
         session.since_ms = wall_ms;
-        session.prune(oldest);
         let begins = !resume.moved && !presents_pid(session, resume);
         if let Some(subscription) = session.subscription.as_mut().filter(|_| begins) {
             subscription.start = start;

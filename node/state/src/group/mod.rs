@@ -98,7 +98,7 @@ const LEVEL_OF_SLICES: u32 = 8;
 
 /// The feature level at which rooms can have their own retention, and a join can replay a room's
 /// last events.
-pub(crate) const LEVEL_OF_ROOM_RULES: u32 = 8;
+pub const LEVEL_OF_ROOM_RULES: u32 = 8;
 
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.
@@ -399,9 +399,12 @@ impl GroupState {
 
     fn finish_entry(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
         let position = self.position();
+        self.budget.reserve();
         self.sweep(OpContext { position, ..ctx }, effects);
+        self.budget.reserve();
         self.release_acknowledged();
         self.run_early_drops();
+        self.budget.reserve();
         self.end_over_limit(ctx, effects);
         self.commit_records();
     }
@@ -461,9 +464,8 @@ impl GroupState {
             let (settings, has_shares) = (&self.settings, self.has_shares());
             if let Some(namespace) = self.namespaces.get_mut(&name) {
                 let namespace = Arc::make_mut(namespace);
-                namespace.retention = settings.retention_of(&name);
+                namespace.configure_retention(settings);
                 let charges_max = has_shares.then_some(usize::MAX);
-                namespace.set_room_rules(settings.room_rules_of(&name));
                 // The operator has asked for these evictions, so they raise no alert.
                 namespace.enforce_size(settings.event_capacity(), charges_max, u64::MAX);
                 namespace.keys.shrink(settings.keys_max, charges_max);

@@ -25,7 +25,8 @@ impl GroupState {
         if event.is_none() || !self.has_offset(offset.epoch, offset.index) {
             return Err(Refusal::Stale);
         }
-        self.namespace_mut(&delete.namespace).delete(position);
+        let now_us = self.log_time_us;
+        self.change_namespace(&delete.namespace, |it| it.delete_now(position, now_us));
         Ok(OpResult::Done)
     }
 

@@ -451,11 +451,15 @@ impl GroupState {
                 .pinned
                 .insert(position, PinnedEvent { event, pin_count });
             for id in pending {
+                let (cursor, mut is_first) = (self.cursor(&id), false);
                 if let Some(subscription) = &mut self.session_mut(&id).subscription {
+                    // Pins that the cursor has passed only await their release.
+                    is_first = subscription.pinned.get_max().copied() <= cursor;
                     subscription.pinned.insert(position);
                     subscription.pinned_bytes += bytes;
                 }
-                if self.pinning.insert(id).is_none() {
+                self.pinning.insert(id);
+                if is_first {
                     self.record_earlier_drops(&id);
                 }
                 if self.exceeded_limit(&id).is_some() {
@@ -556,7 +560,7 @@ impl GroupState {
     }
 
     /// Unpins a session's events up to its cursor.
-    fn unpin_acknowledged(&mut self, id: &SocketId) {
+    pub(super) fn unpin_acknowledged(&mut self, id: &SocketId) {
         if self.pinning.contains(id)
             && let Some(cursor) = self.cursor(id)
         {

@@ -10,7 +10,7 @@ use roomcast_proto::command;
 
 use super::sessions::{Ending, bytes16};
 use super::{GroupState, LEVEL_OF_CHANNELS, LEVEL_OF_RIGHTS, OpContext, SERVER_TARGETS_MAX};
-use crate::effect::{AckRequest, Effect, Event, OpResult, Refusal};
+use crate::effect::{AckRequest, Effect, Event, OpResult, Refusal, WindowCuts};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use crate::namespace::{EventMeta, Namespace};
 use crate::records::LifecycleKind;
@@ -189,12 +189,12 @@ impl GroupState {
             last_events.push(namespace.remove_member(&room, socket));
             rooms.push(room);
         }
-        let (oldest, newest) = (namespace.oldest(), namespace.newest());
+        let newest = namespace.newest();
         let session = self.session_mut(socket);
         for (room, last_event) in rooms.iter().zip(last_events) {
             session.close(room, position, last_event, newest);
         }
-        session.prune(oldest);
+        self.prune(socket);
         let session = Arc::clone(&self.sessions[socket]);
         if let Some(gateway) = self.gateway_of(&session) {
             rooms.iter().for_each(|room| gateway.leave(&name, room));
@@ -241,7 +241,7 @@ impl GroupState {
         let at_us = self.log_time_us;
         let window_start_us = at_us.saturating_sub(self.settings.resume_window_us());
         let position = ctx.position;
-        let (mut cut_events, mut cut_keys) = (0, 0);
+        let (mut cuts, mut keys) = (WindowCuts::default(), 0);
         let namespace = self.namespace_mut(&publish.namespace);
         if let Some(key) = &publish.key {
             let name = KeyName {
@@ -256,7 +256,7 @@ impl GroupState {
             if let Some(first) = remember_key(namespace, name, record)? {
                 return Ok(OpResult::Duplicate { first });
             }
-            cut_keys = namespace
+            keys = namespace
                 .keys
                 .shrink(keys_max, has_shares.then_some(CHARGE_RATE));
         }
@@ -281,9 +281,9 @@ impl GroupState {
             });
             let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
             let charges_max = has_shares.then_some(CHARGE_RATE * displaced);
-            cut_events = namespace.enforce_size(capacity, charges_max, window_start_us);
+            cuts = namespace.enforce_size(capacity, charges_max, window_start_us);
         }
-        self.details.cuts.add(&name, cut_events, cut_keys);
+        self.details.cuts.add(&name, &WindowCuts { keys, ..cuts });
         self.reconcile_namespace(&name);
         let targets = (&rooms[..], &except[..]);
         let request = publish.request;

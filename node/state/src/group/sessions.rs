@@ -85,6 +85,15 @@ impl GroupState {
         )
     }
 
+    /// Discards the past memberships of a session that no replay needs.
+    pub(super) fn prune(&mut self, id: &SocketId) {
+        if let Some(session) = self.sessions.get_mut(id).map(Arc::make_mut)
+            && let Some(namespace) = self.namespaces.get(&session.namespace)
+        {
+            session.prune(namespace);
+        }
+    }
+
     /// Registers a connected session with its owner.
     pub(super) fn own(&mut self, id: &SocketId) {
         if let Some(session) = self.sessions.get(id)

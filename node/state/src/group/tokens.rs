@@ -99,7 +99,7 @@ impl GroupState {
             let Some(session) = self.session_by_id(&socket) else {
                 continue;
             };
-            let (is_connected, owner) = (session.is_connected(), session.owner);
+            let (is_connected, owner) = (self.is_connected(session), session.owner);
             self.remove_grant(&socket, &room);
             if is_connected {
                 let position = ctx.position;

@@ -13,11 +13,14 @@ use super::{EventMeta, Namespace};
 use crate::backlog::Budget;
 use crate::codec::{Reader, Writer};
 use crate::group::SnapshotError;
-use crate::room_rules::RoomRules;
-use crate::settings::Retention;
+use crate::settings::{Retention, Settings};
 
 /// The deadline of an event that a rule retains without a time limit.
 const NEVER: u64 = u64::MAX;
+
+/// A displaced event stays for this fraction of the minimum retention. With the whole minimum,
+/// every event of a busy room would be extended briefly. Part of the format.
+const GRACE_DIVISOR: u64 = 4;
 
 /// The retained events that only a room rule keeps.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,12 +40,13 @@ impl Extended {
         }
     }
 
-    pub(crate) fn remove(&mut self, position: Position) {
-        if !self.deadlines.is_empty()
-            && let Some(deadline_us) = self.deadlines.remove(&position)
-        {
-            self.by_deadline.remove(&(deadline_us, position));
-        }
+    /// Returns whether the event was extended.
+    pub(crate) fn remove(&mut self, position: Position) -> bool {
+        let Some(deadline_us) = self.deadlines.remove(&position) else {
+            return false;
+        };
+        self.by_deadline.remove(&(deadline_us, position));
+        true
     }
 
     /// Returns the next event to review, if one is due.
@@ -77,17 +81,30 @@ impl Namespace {
         if deadlines.len() > self.events.charged_count() {
             return Err(SnapshotError::Invalid("extended event"));
         }
-        for (event, deadline_us) in self.events.iter().zip(deadlines) {
+        for (event, deadline_us) in self.events.clone().iter().zip(deadlines) {
+            self.events.protect(event.position);
             self.extended.insert(event.position, deadline_us);
         }
         Ok(())
     }
 
-    pub(crate) fn set_room_rules(&mut self, rules: RoomRules) {
-        if rules != self.room_rules && !self.extended.deadlines.is_empty() {
+    /// Adopts changed retention times and room rules.
+    pub(crate) fn configure_retention(&mut self, settings: &Settings) {
+        let retention = settings.retention_of(&self.name);
+        let rules = settings.room_rules_of(&self.name);
+        let is_changed = retention != self.retention || rules != self.room_rules;
+        if is_changed && !self.extended.deadlines.is_empty() {
             self.extended.reviewed_through = Some(Position::ZERO);
         }
-        self.room_rules = rules;
+        (self.retention, self.room_rules) = (retention, rules);
+    }
+
+    /// Returns the position before which events are replayable only as an exception: they are
+    /// extended or pinned. Returns `None` if no event is extended.
+    pub(crate) fn sparse_before(&self) -> Option<Position> {
+        self.extended.deadlines.get_min()?;
+        let oldest = self.oldest_unextended().map(|event| event.position);
+        Some(oldest.unwrap_or(Position::new(u64::MAX, 0)))
     }
 
     /// Returns the oldest event that is still within the namespace's own retention.
@@ -166,15 +183,16 @@ impl Namespace {
             let room = self.rooms.get(name).filter(|_| last > 0);
             let displaced = room.map(|room| room.track.displaced(last as usize));
             for position in displaced.into_iter().flatten() {
-                if self.extended.deadlines.contains_key(&position) {
-                    self.review(position, now_us);
-                }
+                self.review(position, now_us);
             }
         }
     }
 
-    fn review(&mut self, position: Position, now_us: u64) {
-        self.extended.remove(position);
+    /// Decides again how long an event stays, if it is extended.
+    pub(super) fn review(&mut self, position: Position, now_us: u64) {
+        if !self.extended.remove(position) {
+            return;
+        }
         let event = self
             .events
             .get(position)
@@ -184,7 +202,7 @@ impl Namespace {
 
     fn extend_or_remove(&mut self, position: Position, deadline_us: u64, now_us: u64) {
         if deadline_us > now_us {
-            self.events.charge_through(position);
+            self.events.protect(position);
             self.extended.insert(position, deadline_us);
         } else if let Some(event) = self.events.remove_old(position) {
             self.leave_retention(event);
@@ -195,13 +213,23 @@ impl Namespace {
     fn deadline_us(&self, event: &EventMeta) -> u64 {
         let deadlines = event.rooms.iter().filter_map(|name| {
             let rule = self.room_rules.of_room(name)?;
-            let track = &self.rooms.get(name)?.track;
-            let newer = || track.len() - track.index_after(event.position);
-            (rule.last == 0 || newer() < rule.last as usize).then(|| match rule.retention_ms {
+            let by_time_us = match rule.retention_ms {
+                0 if event.is_deleted => 0,
                 0 => NEVER,
                 ms => event.at_us + ms * 1000,
-            })
+            };
+            let by_count_us = self.displaced_us(event, name, rule.last as usize);
+            Some(by_time_us.min(by_count_us.unwrap_or(NEVER)))
         });
         deadlines.max().unwrap_or(0)
+    }
+
+    /// Returns when an event that is no longer among a room's `last` events may be dropped. The
+    /// delay lets a join that has just chosen the event replay it.
+    fn displaced_us(&self, event: &EventMeta, room: &str, last: usize) -> Option<u64> {
+        let track = &self.rooms.get(room)?.track;
+        let successor = track.get(track.index_after(event.position) + last.checked_sub(1)?)?;
+        let Retention { max_us, min_us } = self.retention;
+        Some(self.event(successor)?.at_us + min_us.min(max_us) / GRACE_DIVISOR)
     }
 }

@@ -13,6 +13,7 @@ use roomcast_core::ids::{Position, SocketId};
 
 use self::aging::Extended;
 use crate::cursors::Cursors;
+use crate::effect::WindowCuts;
 use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
 use crate::idempotency::Keys;
 use crate::members::Members;
@@ -218,6 +219,12 @@ impl Namespace {
         }
     }
 
+    /// Deletes an event on request. No rule retains a deleted event without a time limit.
+    pub(super) fn delete_now(&mut self, position: Position, now_us: u64) {
+        self.delete(position);
+        self.review(position, now_us);
+    }
+
     /// Returns an upper bound on the last dropped position of a room.
     pub(super) fn last_dropped(&self, room: &str) -> Position {
         match self.rooms.get(room) {
@@ -302,23 +309,23 @@ impl Namespace {
     }
 
     /// Evicts events until the count and byte limits are met. `charges_max` is `None` in a group
-    /// without shares, which evicts the oldest events. Returns how many of the evicted events were
-    /// published at or after `window_start_us`.
+    /// without shares, which evicts the oldest events. Counts the evicted events that were
+    /// extended, or were published at or after `window_start_us`.
     pub(super) fn enforce_size(
         &mut self,
         capacity: Capacity,
         charges_max: Option<usize>,
         window_start_us: u64,
-    ) -> usize {
+    ) -> WindowCuts {
         self.events
             .charge_overflow(capacity, charges_max.unwrap_or(0));
-        let mut within_window = 0;
+        let mut cuts = WindowCuts::default();
         while let Some(event) = self.events.evict(capacity) {
-            within_window += usize::from(event.at_us >= window_start_us);
-            self.extended.remove(event.position);
+            cuts.events += usize::from(event.at_us >= window_start_us);
+            cuts.extended += usize::from(self.extended.remove(event.position));
             self.leave_retention(event);
         }
-        within_window
+        cuts
     }
 
     /// Handles an event that has left the queue. It may still be pinned for a durable subscriber.

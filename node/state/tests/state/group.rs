@@ -1,4 +1,4 @@
-//! Drives one state with transcript lines, for tests that need too many operations for a transcript.
+//! Drives one state with transcript lines, for tests that need thousands of operations.
 
 use roomcast_proto::command::{self, command::Body};
 use roomcast_state::{COMMAND_VERSION, Effect, GroupState, OpResult};

@@ -220,7 +220,7 @@ impl Model {
     }
 
     /// Returns the minimum and maximum retention.
-    fn retention_us(&self, namespace: &str) -> (u64, u64) {
+    pub(crate) fn retention_us(&self, namespace: &str) -> (u64, u64) {
         let common = self.settings.retention_min_ms;
         let times = |(_, ms, min): &(String, u64, u64)| {
             let min = if *min == 0 { common } else { *min };

@@ -313,6 +313,7 @@ impl Model {
         let mut events = self.events.iter_mut().filter(|event| !event.dropped);
         let event = events.find(|it| Some(it.position) == at && it.namespace == delete.namespace);
         event.ok_or(Refusal::Stale)?.deleted = true;
+        self.release_aged();
         Ok(OpResult::Done)
     }
 
@@ -354,6 +355,7 @@ impl Model {
             owner,
             room: String::new(),
             is_charged: false,
+            is_protected: false,
         };
         if let Some(key) = &publish.key {
             let name = (publish.namespace.clone(), scope, key.clone());

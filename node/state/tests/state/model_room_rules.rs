@@ -28,13 +28,17 @@ impl Model {
     }
 
     fn is_kept_by_rule(&self, event: &ModelEvent) -> bool {
+        let (min_us, max_us) = self.retention_us(&event.namespace);
+        let is_past_grace = |it: &&ModelEvent| it.at_us + min_us.min(max_us) / 4 <= self.now_us;
         event.rooms.iter().any(|room| {
-            let all = self.readable(&event.namespace, room);
+            let all = self.readable(&event.namespace, room).filter(is_past_grace);
             let newer = all.filter(|it| it.position > event.position).count();
             self.rule(&event.namespace, room).is_some_and(|rule| {
-                (rule.last == 0 || newer < rule.last as usize)
-                    && (rule.retention_ms == 0
-                        || event.at_us + rule.retention_ms * 1000 > self.now_us)
+                let is_in_time = match rule.retention_ms {
+                    0 => !event.deleted,
+                    ms => event.at_us + ms * 1000 > self.now_us,
+                };
+                is_in_time && (rule.last == 0 || newer < rule.last as usize)
             })
         })
     }
@@ -48,6 +52,7 @@ impl Model {
                 let event = &mut self.events[index];
                 event.beyond = !is_kept;
                 event.charge.is_charged |= is_kept;
+                event.charge.is_protected = is_kept;
                 event.early &= !is_kept;
             }
         }

@@ -1,4 +1,4 @@
-//! The reference model of the rooms' and identities' shares of events, keys and durable subscribers.
+//! The reference model of the shares of events, keys and durable subscribers.
 
 use std::cmp::Reverse;
 
@@ -11,6 +11,7 @@ pub(crate) struct Charge {
     pub(crate) owner: String,
     pub(crate) room: String,
     pub(crate) is_charged: bool,
+    pub(crate) is_protected: bool,
 }
 
 /// Charges the items outside the newest half of the limits, and returns the index of the item to
@@ -35,14 +36,22 @@ fn victim(
     let proposal = |is_part: &dyn Fn(&Charge) -> bool| {
         let part = items.iter().filter(|(.., charge)| is_part(charge));
         let shares = part.map(|(index, _, of)| {
-            let weight = weight_of(&|it| it.owner == of.owner && it.room == of.room);
+            let weight = weight_of(&|it| is_part(it) && it.owner == of.owner && it.room == of.room);
             (Reverse(weight), *index)
         });
         Some((Reverse(weight_of(is_part)), shares.min()?.1))
     };
-    let proposals = items.iter().flat_map(|(.., of)| {
-        let of_identity = proposal(&|it| it.owner == of.owner && it.owner != "server");
-        [proposal(&|it| it.room == of.room), of_identity]
+    let limit = bytes_max.min((bytes_max / count_max).max(1) * count_max);
+    let is_exposed = weight_of(&|it| it.is_protected) > limit / 4
+        || items.iter().all(|(.., it)| it.is_protected);
+    let exposed = items
+        .iter()
+        .filter(|(.., it)| is_exposed || !it.is_protected);
+    let proposals = exposed.flat_map(|(.., of)| {
+        let is_peer = |it: &Charge| it.is_protected == of.is_protected;
+        let of_room = proposal(&|it| is_peer(it) && it.room == of.room);
+        let of_identity = proposal(&|it| is_peer(it) && it.owner == of.owner);
+        [of_room, of_identity.filter(|_| of.owner != "server")]
     });
     proposals.flatten().min().map(|(_, index)| index)
 }

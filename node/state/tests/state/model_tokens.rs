@@ -33,11 +33,12 @@ impl Model {
         for id in self.sessions.keys().copied().collect::<Vec<SocketId>>() {
             let before = self.sessions.clone();
             let until_us = self.now_us + self.window_us(&before[&id]);
+            let is_connected = self.is_connected(&before[&id]);
             let session = self.sessions.get_mut(&id).expect("listed");
             session
                 .grants
                 .retain(|_, grant| grant.token.as_ref().is_none_or(|token| token.id != revoked));
-            if session.grants == before[&id].grants || session.away_until_us.is_some() {
+            if session.grants == before[&id].grants || !is_connected {
                 continue;
             }
             session.away_until_us = Some(until_us);

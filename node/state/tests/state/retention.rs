@@ -1,7 +1,7 @@
 //! Tests that retention is fair between rooms, and that it reports when a limit cuts into a window.
 
 use prost::Message;
-use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom};
+use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom, OpResult, ReplayPoint};
 
 use crate::group::Group;
 use crate::script;
@@ -99,4 +99,65 @@ fn a_limit_that_cuts_into_a_window_is_reported() {
     assert_eq!(cuts(1_001, "key=b"), (0, 1));
     assert_eq!(cuts(0, ""), (0, 0), "the evicted event was old enough");
     assert_eq!(cuts(0, ""), (1, 0));
+}
+
+#[test]
+fn a_flood_of_small_rooms_displaces_no_event_that_a_rule_retains() {
+    let rules = "room_rules=/:gauge:0:1,/:inbox:9000000:0";
+    let mut group = group_with(&format!("retention_ms=1000 retention_count=200 {rules}"));
+    group.ops(&["publish server / to=gauge x"]);
+    group.ops(&["publish server / to=inbox x"; 40]);
+    group.line("tick +1000");
+    for n in 0..1_000 {
+        group.ops(&[&format!("publish server / to=job{n} x")]);
+    }
+    assert!(is_whole(&group, "gauge") && is_whole(&group, "inbox"));
+}
+
+#[test]
+fn a_join_still_gets_a_last_value_that_is_displaced_at_once() {
+    let mut group = group_with("room_rules=/:gauge:0:1");
+    group.ops(&["publish server / to=gauge x"]);
+    group.line("tick +600000");
+    let join = ["connect s1 pid=p1 /", "join s1#1 gauge last=1"];
+    group.ops(&[join[0], join[1], "publish server / to=gauge x"]);
+    let session = group.state.session_by_id(&script::socket_id(1));
+    let point = ReplayPoint {
+        join: session.expect("it has connected").connected_at.next(),
+        ..ReplayPoint::default()
+    };
+    let page = group
+        .state
+        .join_replay_page(&script::socket_id(1), point, 9);
+    assert!(page.is_some_and(|page| page.positions.len() == 1 && !page.lost));
+    group.line("tick +30000");
+    assert_eq!(group.state.counts().events, 1);
+}
+
+#[test]
+fn deleting_a_last_value_frees_its_room() {
+    let mut group = group_with("room_rules=/:gauge:0:1");
+    group.ops(&["publish server / to=gauge x"]);
+    let delete = format!("delete / 7:{}.0", group.index);
+    group.line("tick +600000");
+    assert_eq!(group.ops(&[&delete]), [OpResult::Done]);
+    assert!(!group.state.is_room("/", "gauge"));
+}
+
+#[test]
+fn a_last_value_does_not_make_sessions_remember_every_room() {
+    let mut group = group_with("retention_ms=1000 lifecycle_records=0 room_rules=/:gauge:0:1");
+    group.ops(&[
+        "connect s1 pid=p1 / rooms=gauge",
+        "publish server / to=gauge x",
+    ]);
+    group.ops(&["leave s1#1 gauge"]);
+    let sizes = [(); 2].map(|()| {
+        for _ in 0..200 {
+            group.ops(&["join s1#1 a", "publish server / to=a x", "leave s1#1 a"]);
+            group.line("tick +1000");
+        }
+        group.state.encode().len()
+    });
+    assert!(sizes[1] < sizes[0] + 100, "{sizes:?}");
 }

@@ -4,12 +4,12 @@
 use bytes::Bytes;
 use roomcast_core::ids::SocketId;
 use roomcast_proto::command::{self, op::Kind};
-use roomcast_state::{FEATURE_LEVEL, GroupState, MembersQuery, OpResult, Verdict};
+use roomcast_state::{FEATURE_LEVEL, GroupState, MembersQuery, OpResult, ResumeRefusal, Verdict};
 
 use crate::group::Group;
 
 const SESSIONS: usize = 3_000;
-/// The most sessions, events or keys that one entry may handle: its budget, and that of early drops.
+/// The most sessions, events or keys that one entry may handle.
 const SLICE_MAX: usize = 2_048;
 
 fn id(number: usize) -> Bytes {
@@ -177,4 +177,56 @@ fn subscribers_over_their_limit_end_in_slices() {
     let mut group = group_with_pins();
     let line = "configure subscriber_events=100";
     drain(&mut group, line, 12, |it| it.counts().subscribers);
+}
+
+#[test]
+fn a_pin_that_awaits_its_release_hides_no_gap() {
+    let mut group = group_with_pins();
+    group.ops(&[
+        "connect s9 pid=p9 / name=mail rooms=r",
+        "publish server / to=r x",
+    ]);
+    let first = group.index;
+    group.line("tick +1000");
+    group.ops(&[
+        "publish server / to=r x",
+        "publish server / to=r x",
+        "leave s9#1 r",
+    ]);
+    group.ops(&[&format!("ack-all 10 through={}.0", group.index)]);
+    // The first event is still pinned while the second is dropped and the third pinned.
+    group.line("tick +1000");
+    drain(&mut group, "tick", 2 * SLICE_MAX, |it| count_pins(it) - 1);
+    let results = group.ops(&[&format!("resume p9 / name=mail at=7:{first}.1")]);
+    let dropped = Verdict::NotRecovered(ResumeRefusal::Dropped);
+    assert_eq!(results, [OpResult::Resume(dropped)]);
+}
+
+#[test]
+fn a_resume_does_not_count_on_pins_that_it_releases() {
+    let mut group = group_with_pins();
+    group.ops(&[
+        "connect s9 pid=p9 / name=mail rooms=r",
+        "publish server / to=r x",
+    ]);
+    let connect = group.index;
+    group.line("tick +1000");
+    group.ops(&[&format!("ack-all 10 through={}.0", group.index)]);
+    let results = group.ops(&[&format!("resume p9 / name=mail at=7:{connect}.0")]);
+    let dropped = Verdict::NotRecovered(ResumeRefusal::Dropped);
+    assert_eq!(results, [OpResult::Resume(dropped)]);
+}
+
+#[test]
+fn due_timers_do_not_starve_the_sweep_or_the_limits_of_subscribers() {
+    let mut group = group_with_pins();
+    group.line("configure subscriber_events=200");
+    for _ in 0..10 {
+        group.ops(&["publish server / to=hall x"; 500]);
+    }
+    group.line("tick +1000");
+    group.line("detach 10");
+    assert!(group.state.counts().events > 5_000, "timers are still due");
+    assert!(group.state.counts().subscribers < 100);
+    assert!(count_marked_connected(&group.state) < group.state.counts().subscribers);
 }

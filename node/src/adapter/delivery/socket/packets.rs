@@ -77,7 +77,7 @@ impl LocalSocket {
             .saturating_sub(usize::from(kind == Kind::Ack));
         // A buffered packet follows the events that the catch-up has yet to deliver.
         let stamp = match delivery.is_live() {
-            true => delivery.delivered,
+            true => delivery.unlogged_position(),
             false => delivery.delivered.max(position.previous()),
         };
         match kind {

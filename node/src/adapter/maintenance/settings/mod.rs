@@ -13,6 +13,7 @@ mod changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(crate) use changes::Changes;
 pub use memory::SettingsMemory;
@@ -27,6 +28,9 @@ use tokio::sync::watch;
 
 use crate::adapter::adapter::Adapter;
 use crate::config::{SETTINGS, Setting};
+
+/// How often a deferred setting checks whether the feature level has risen.
+const LEVEL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The cluster settings as given in this node's configuration.
 #[derive(Debug, Clone)]
@@ -121,9 +125,13 @@ impl SettingsTracker {
         };
         let mut own = self.own.subscribe();
         let propose = async {
-            self.propose(&adapter).await;
-            while own.changed().await.is_ok() {
-                self.propose(&adapter).await;
+            loop {
+                let is_deferred = self.propose(&adapter).await;
+                tokio::select! {
+                    biased;
+                    changed = own.changed() => if changed.is_err() { return },
+                    () = tokio::time::sleep(LEVEL_CHECK_INTERVAL), if is_deferred => {}
+                }
             }
         };
         tokio::join!(propose, follow);
@@ -140,18 +148,23 @@ impl SettingsTracker {
         .await;
     }
 
-    async fn propose(&self, adapter: &Adapter) {
+    /// Returns whether a setting must be proposed later, because it needs a higher feature level.
+    async fn propose(&self, adapter: &Adapter) -> bool {
         let own = self.own.borrow().clone();
         let proposed = self.memory.lock().content.proposed.clone();
-        let changed = proposed.map_or_else(Vec::new, |proposed| own.changed(&proposed));
+        let mut changed = proposed.map_or_else(Vec::new, |proposed| own.changed(&proposed));
+        let deferred = propose::unsupported(adapter, &own.settings);
+        changed.retain(|key| !deferred.contains(&key.flag));
         if !changed.is_empty() && !propose::is_in_force(adapter, &own.settings, &changed).await {
             let keys: Vec<_> = changed.iter().map(|key| key.flag).collect();
             tracing::info!(?keys, "this node's configuration has changed: proposing it");
             propose::propose(adapter, &own.settings, &changed).await;
         }
-        let texts = own.texts();
+        let mut texts = own.texts();
+        texts.retain(|flag, _| !deferred.contains(&flag.as_str()));
         self.update(|content| content.proposed = Some(texts)).await;
         self.warn(adapter);
+        !deferred.is_empty()
     }
 
     /// Records the settings in effect, and logs those that changed.
