@@ -5,12 +5,14 @@
 //!
 //! Environment:
 //! - `RUNS` (3), and `PERIOD_S` (10) per measurement.
-//! - `SOCKETS` (1000) in the room, and `CONNECTS` (10000) idle connections.
+//! - `SOCKETS` (1000) in the room, and `CONNECTS` (10000) idle connections or presence watchers.
+//! - `SESSIONS` (100000) on the gateway that `loss` kills.
 //! - `PEERS=1` measures other servers in the same runs. `BESIDE` selects some, separated by `;`.
 //! - `NATS_SERVER` is the program that `publishers` compares with. `ROOMCAST_BIN` is ours.
 //! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers` and
 //!   `compression`, and from those that `PEERS=1` skips unless they are named:
-//!   `meta,doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`.
+//!   `meta,doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`,
+//!   `loss,presence`.
 //! - `TMPDIR` holds the data, and should be on a real disk.
 
 mod away;
@@ -28,8 +30,10 @@ mod idle;
 mod kept;
 mod latency;
 mod log;
+mod loss;
 mod meter;
 mod observed;
+mod presence;
 mod replay;
 mod returns;
 mod rooms;
@@ -52,9 +56,9 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Time for allocators and logs to settle.
 const REST: Duration = Duration::from_secs(3);
 /// Long measurements that run only on Roomcast.
-const ALONE: [&str; 13] = [
+const ALONE: [&str; 15] = [
     "doors", "restart", "replay", "kept", "gateways", "growth", "upgrade", "slow", "durable",
-    "observed", "threads", "halls", "meta",
+    "observed", "threads", "halls", "meta", "loss", "presence",
 ];
 
 struct Settings {
@@ -62,6 +66,7 @@ struct Settings {
     period: Duration,
     sockets: usize,
     connects: usize,
+    sessions: usize,
     peers: bool,
     beside: Option<String>,
     only: Option<String>,
@@ -79,6 +84,7 @@ impl Settings {
             period: Duration::from_secs(number("PERIOD_S", 10).max(1) as u64),
             sockets: number("SOCKETS", 1_000),
             connects: number("CONNECTS", 10_000),
+            sessions: number("SESSIONS", 100_000),
             peers: number("PEERS", 0) > 0,
             beside: text("BESIDE"),
             only: text("ONLY"),
@@ -151,6 +157,12 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
         }
         if settings.measures("gateways") {
             gateways::gateways(settings, table).await?;
+        }
+        if settings.measures("loss") {
+            loss::loss(settings, table).await?;
+        }
+        if settings.measures("presence") {
+            presence::presence(settings, table).await?;
         }
         if settings.measures("growth") {
             growth::growth(settings, table, sheet).await?;
