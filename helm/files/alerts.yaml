@@ -242,6 +242,14 @@ groups:
         annotations:
           summary: "a retention limit evicts events that are younger than resume-window: clients in the busiest rooms may fail to recover their sessions"
           description: "raise retention-count and retention-bytes, or shorten resume-window; the server log names the namespace; see docs/guides/sizing.md#retention"
+      - alert: RoomcastRoomRuleCut
+        expr: "increase(roomcast_room_rule_cuts_total[5m]) > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a retention limit evicts events that retention-by-room should retain"
+          description: "raise retention-count and retention-bytes; the server log names the namespace; see docs/guides/settings.md#retention-for-specific-rooms"
       - alert: RoomcastKeyWindowCut
         expr: "increase(roomcast_key_window_cuts_total[5m]) > 0"
         for: 1m
