@@ -1,6 +1,5 @@
 //! The `join` and `leave` events.
 
-use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use roomcast_proto::command::ReplayRequest;
@@ -21,14 +20,16 @@ struct JoinOptions {
     /// `null` is read as an empty text, so that the acknowledgement still has `complete`.
     #[serde(deserialize_with = "null_as_empty")]
     after: Option<String>,
-    last: Option<NonZeroU32>,
+    last: Option<Value>,
 }
 
 impl JoinOptions {
     fn replay(&self) -> Result<Option<ReplayRequest>, Refusal> {
         let mut request = replay_request(self.after.as_deref())?;
-        if let Some(last) = self.last {
-            request.get_or_insert_default().last = last.get();
+        if let Some(last) = &self.last {
+            let last = last.as_u64().filter(|last| *last > 0);
+            let last = last.ok_or_else(|| Refusal::invalid("last must be a positive integer"))?;
+            request.get_or_insert_default().last = u32::try_from(last).unwrap_or(u32::MAX);
         }
         Ok(request)
     }

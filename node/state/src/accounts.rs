@@ -83,15 +83,14 @@ impl Accounts {
         self.ranking.accounts.get_max().map(|(rank, _)| *rank)
     }
 
-    /// Adds an item, which must be newer than all others.
     pub(super) fn add(&mut self, item: &impl Item) {
         let (position, weight) = (item.position(), self.weigh(item));
         self.weight += weight;
         self.change(item, |share, old, later_items| match old {
             None => Some((weight, Reverse(position))),
-            Some((total, oldest)) => {
-                later_items.insert((share, position));
-                Some((total + weight, oldest))
+            Some((total, Reverse(oldest))) => {
+                later_items.insert((share, position.max(oldest)));
+                Some((total + weight, Reverse(position.min(oldest))))
             }
         });
     }

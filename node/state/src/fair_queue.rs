@@ -5,14 +5,14 @@
 //! overflow from that list are *charged* to the [`Accounts`], which choose the item to evict. A
 //! queue that is less than half full therefore needs no accounts.
 //!
-//! The oldest items can be *protected*. They have accounts of their own, and are not evicted while
+//! Charged items can be *protected*. They have accounts of their own, and are not evicted while
 //! they weigh at most a quarter of the capacity.
 
 use std::cmp::Reverse;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_core::ids::Position;
 
 use crate::accounts::Accounts;
@@ -49,19 +49,20 @@ pub(super) struct FairQueue<T: Item> {
     /// These items precede all of `recent`.
     charged: OrdMap<Position, T>,
     charged_bytes: u64,
-    /// The accounts of the charged items after `protected_through`.
+    /// The accounts of the charged items that are not protected.
     accounts: Accounts,
     protected: Accounts,
-    protected_through: Position,
+    protected_items: OrdSet<Position>,
     recent: Vector<T>,
     recent_bytes: u64,
 }
 
-/// The accounts and the protection are derived.
+/// The accounts are derived from the items.
 impl<T: Item + PartialEq> PartialEq for FairQueue<T> {
     fn eq(&self, other: &Self) -> bool {
         self.charged == other.charged
             && self.recent == other.recent
+            && self.protected_items == other.protected_items
             && (self.charged_bytes, self.recent_bytes) == (other.charged_bytes, other.recent_bytes)
     }
 }
@@ -81,7 +82,7 @@ impl<T: Item> FairQueue<T> {
             charged_bytes: 0,
             accounts: Accounts::new(capacity.unit()),
             protected: Accounts::new(capacity.unit()),
-            protected_through: Position::ZERO,
+            protected_items: OrdSet::new(),
             recent: Vector::new(),
             recent_bytes: 0,
         }
@@ -182,18 +183,18 @@ impl<T: Item> FairQueue<T> {
         self.recent_bytes = self.recent.iter().map(Item::bytes).sum();
     }
 
-    /// Charges at most `count_max` of the items that lie beyond half of the capacity.
-    pub(super) fn charge_overflow(&mut self, capacity: Capacity, mut count_max: usize) {
-        while count_max > 0
-            && (self.recent_bytes > capacity.bytes / 2
-                || self.recent.len() as u64 > capacity.count / 2)
+    /// Charges the next item that lies beyond half of the capacity, and returns its position.
+    pub(super) fn charge_overflow(&mut self, capacity: Capacity) -> Option<Position> {
+        if self.recent_bytes <= capacity.bytes / 2 && self.recent.len() as u64 <= capacity.count / 2
         {
-            self.charge(1);
-            count_max -= 1;
+            return None;
         }
+        let position = self.recent.front()?.position();
+        self.charge(1);
+        Some(position)
     }
 
-    /// Protects an item. All items before it must be protected.
+    /// Protects an item that is charged, or that is the oldest of the others.
     pub(super) fn protect(&mut self, position: Position) {
         if self
             .recent
@@ -202,13 +203,16 @@ impl<T: Item> FairQueue<T> {
         {
             self.charge(1);
         }
-        if position > self.protected_through
-            && let Some(item) = self.charged.get(&position)
+        if let Some(item) = self.charged.get(&position)
+            && self.protected_items.insert(position).is_none()
         {
             self.accounts.remove(item);
             self.protected.add(item);
-            self.protected_through = position;
         }
+    }
+
+    pub(super) fn protected_items(&self) -> &OrdSet<Position> {
+        &self.protected_items
     }
 
     /// Charges the next `count` items, or as many as there are.
@@ -256,7 +260,7 @@ impl<T: Item> FairQueue<T> {
     }
 
     fn accounts_of(&mut self, position: Position) -> &mut Accounts {
-        match position <= self.protected_through {
+        match self.protected_items.contains(&position) {
             true => &mut self.protected,
             false => &mut self.accounts,
         }
@@ -277,6 +281,7 @@ impl<T: Item> FairQueue<T> {
         let item = self.charged.remove(&position)?;
         self.charged_bytes -= item.bytes();
         self.accounts_of(position).remove(&item);
+        self.protected_items.remove(&position);
         Some(item)
     }
 }

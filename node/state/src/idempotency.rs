@@ -99,7 +99,11 @@ impl Keys {
         if let Some(charges_max) = charges_max {
             let (count, bytes) = (keys_max.into(), keys_max.into());
             let capacity = Capacity { count, bytes };
-            self.of_clients.charge_overflow(capacity, charges_max);
+            for _ in 0..charges_max {
+                if self.of_clients.charge_overflow(capacity).is_none() {
+                    break;
+                }
+            }
             for queue in [&mut self.of_server, &mut self.of_clients] {
                 while let Some((_, name)) = queue.evict(capacity) {
                     self.by_name.remove(&name);

@@ -467,7 +467,11 @@ impl GroupState {
                 namespace.configure_retention(settings);
                 let charges_max = has_shares.then_some(usize::MAX);
                 // The operator has asked for these evictions, so they raise no alert.
-                namespace.enforce_size(settings.event_capacity(), charges_max, u64::MAX);
+                namespace.enforce_size(
+                    settings.event_capacity(),
+                    charges_max,
+                    (self.log_time_us, 0),
+                );
                 namespace.keys.shrink(settings.keys_max, charges_max);
             }
             self.reconcile_namespace(&name);

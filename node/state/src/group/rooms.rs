@@ -239,7 +239,7 @@ impl GroupState {
         let has_shares = self.has_shares();
         let owner = if has_shares { scope.owner() } else { None };
         let at_us = self.log_time_us;
-        let window_start_us = at_us.saturating_sub(self.settings.resume_window_us());
+        let window = (at_us, self.settings.resume_window_us());
         let position = ctx.position;
         let (mut cuts, mut keys) = (WindowCuts::default(), 0);
         let namespace = self.namespace_mut(&publish.namespace);
@@ -281,7 +281,7 @@ impl GroupState {
             });
             let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
             let charges_max = has_shares.then_some(CHARGE_RATE * displaced);
-            cuts = namespace.enforce_size(capacity, charges_max, window_start_us);
+            cuts = namespace.enforce_size(capacity, charges_max, window);
         }
         self.details.cuts.add(&name, &WindowCuts { keys, ..cuts });
         self.reconcile_namespace(&name);

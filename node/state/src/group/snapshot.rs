@@ -263,7 +263,7 @@ impl GroupState {
             out.option(namespace.creator.as_deref(), Writer::text);
         }
         if self.format() >= FORMAT_OF_SLICES {
-            namespace.extended.write(out);
+            namespace.write_extended(out);
         }
         out.count(namespace.sessions.len());
         for session in namespace

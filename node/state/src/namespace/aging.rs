@@ -64,28 +64,45 @@ impl Extended {
         self.reviewed_through
             .or(first.map(|(_, position)| *position))
     }
-
-    /// Writes the deadlines. They belong to the first events of the queue.
-    pub(crate) fn write(&self, out: &mut Writer) {
-        out.option(self.reviewed_through, Writer::position);
-        out.count(self.deadlines.len());
-        self.deadlines.values().for_each(|at_us| out.int(*at_us));
-    }
 }
 
 impl Namespace {
-    /// Reads what [`Extended::write`] wrote, after the events have been restored and charged.
+    /// Writes the protected events. The first of them are the extended ones.
+    pub(crate) fn write_extended(&self, out: &mut Writer) {
+        let protected = self.events.protected_items();
+        out.count(protected.len());
+        protected.iter().for_each(|at| out.position(*at));
+        out.option(self.extended.reviewed_through, Writer::position);
+        out.count(self.extended.deadlines.len());
+        self.extended
+            .deadlines
+            .values()
+            .for_each(|at_us| out.int(*at_us));
+    }
+
+    /// Reads what [`Self::write_extended`] wrote, after the events have been restored and charged.
     pub(crate) fn read_extended(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
+        for position in from.list(Reader::position)? {
+            self.events.protect(position);
+        }
         self.extended.reviewed_through = from.option(Reader::position)?;
         let deadlines = from.list(Reader::int)?;
         if deadlines.len() > self.events.charged_count() {
             return Err(SnapshotError::Invalid("extended event"));
         }
-        for (event, deadline_us) in self.events.clone().iter().zip(deadlines) {
-            self.events.protect(event.position);
+        for (event, deadline_us) in self.events.iter().zip(deadlines) {
             self.extended.insert(event.position, deadline_us);
         }
         Ok(())
+    }
+
+    /// Protects a newly charged event if a rule covers it. It may be evicted long before it would
+    /// be extended.
+    pub(super) fn protect_if_covered(&mut self, position: Position, now_us: u64) {
+        let is_covered = |event| self.deadline_us(event) > now_us;
+        if !self.room_rules.all().is_empty() && self.events.get(position).is_some_and(is_covered) {
+            self.events.protect(position);
+        }
     }
 
     /// Adopts changed retention times and room rules.
@@ -210,7 +227,7 @@ impl Namespace {
     }
 
     /// Returns the log time until which the rules of an event's rooms retain it; 0 if none does.
-    fn deadline_us(&self, event: &EventMeta) -> u64 {
+    pub(super) fn deadline_us(&self, event: &EventMeta) -> u64 {
         let deadlines = event.rooms.iter().filter_map(|name| {
             let rule = self.room_rules.of_room(name)?;
             let by_time_us = match rule.retention_ms {

@@ -309,20 +309,25 @@ impl Namespace {
     }
 
     /// Evicts events until the count and byte limits are met. `charges_max` is `None` in a group
-    /// without shares, which evicts the oldest events. Counts the evicted events that were
-    /// extended, or were published at or after `window_start_us`.
+    /// without shares, which evicts the oldest events. Counts the evicted events that a room rule
+    /// covers, and those that are younger than `window_us`.
     pub(super) fn enforce_size(
         &mut self,
         capacity: Capacity,
         charges_max: Option<usize>,
-        window_start_us: u64,
+        (now_us, window_us): (u64, u64),
     ) -> WindowCuts {
-        self.events
-            .charge_overflow(capacity, charges_max.unwrap_or(0));
+        for _ in 0..charges_max.unwrap_or(0) {
+            match self.events.charge_overflow(capacity) {
+                Some(position) => self.protect_if_covered(position, now_us),
+                None => break,
+            }
+        }
         let mut cuts = WindowCuts::default();
         while let Some(event) = self.events.evict(capacity) {
-            cuts.events += usize::from(event.at_us >= window_start_us);
-            cuts.extended += usize::from(self.extended.remove(event.position));
+            cuts.events += usize::from(now_us - event.at_us < window_us);
+            cuts.extended += usize::from(self.deadline_us(&event) > now_us);
+            self.extended.remove(event.position);
             self.leave_retention(event);
         }
         cuts

@@ -27,7 +27,7 @@ impl Model {
         events.filter(move |event| event.namespace == namespace && event.rooms.contains(room))
     }
 
-    fn is_kept_by_rule(&self, event: &ModelEvent) -> bool {
+    pub(crate) fn is_kept_by_rule(&self, event: &ModelEvent) -> bool {
         let (min_us, max_us) = self.retention_us(&event.namespace);
         let is_past_grace = |it: &&ModelEvent| it.at_us + min_us.min(max_us) / 4 <= self.now_us;
         event.rooms.iter().any(|room| {

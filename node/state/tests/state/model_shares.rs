@@ -11,6 +11,7 @@ pub(crate) struct Charge {
     pub(crate) owner: String,
     pub(crate) room: String,
     pub(crate) is_charged: bool,
+    /// Whether a room rule covered it when it was charged, or has extended it.
     pub(crate) is_protected: bool,
 }
 
@@ -73,6 +74,11 @@ impl Model {
     }
 
     fn event_to_evict(&mut self, namespace: &str) -> Option<usize> {
+        for index in 0..self.events.len() {
+            if !self.events[index].charge.is_charged {
+                self.events[index].charge.is_protected = self.is_kept_by_rule(&self.events[index]);
+            }
+        }
         let events = self.events.iter_mut().enumerate();
         let events = events.filter(|(_, event)| event.namespace == namespace && !event.beyond);
         let items = events.map(|(index, event)| (index, event.bytes, &mut event.charge));

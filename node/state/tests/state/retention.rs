@@ -104,14 +104,16 @@ fn a_limit_that_cuts_into_a_window_is_reported() {
 #[test]
 fn a_flood_of_small_rooms_displaces_no_event_that_a_rule_retains() {
     let rules = "room_rules=/:gauge:0:1,/:inbox:9000000:0";
-    let mut group = group_with(&format!("retention_ms=1000 retention_count=200 {rules}"));
-    group.ops(&["publish server / to=gauge x"]);
-    group.ops(&["publish server / to=inbox x"; 40]);
-    group.line("tick +1000");
-    for n in 0..1_000 {
-        group.ops(&[&format!("publish server / to=job{n} x")]);
+    for wait in ["tick", "tick +1000"] {
+        let mut group = group_with(&format!("retention_ms=1000 retention_count=200 {rules}"));
+        group.ops(&["publish server / to=gauge x"]);
+        group.ops(&["publish server / to=inbox x"; 40]);
+        group.line(wait);
+        for n in 0..1_000 {
+            group.ops(&[&format!("publish server / to=job{n} x")]);
+        }
+        assert!(is_whole(&group, "gauge") && is_whole(&group, "inbox"));
     }
-    assert!(is_whole(&group, "gauge") && is_whole(&group, "inbox"));
 }
 
 #[test]

@@ -151,17 +151,22 @@ impl SettingsTracker {
     /// Returns whether a setting must be proposed later, because it needs a higher feature level.
     async fn propose(&self, adapter: &Adapter) -> bool {
         let own = self.own.borrow().clone();
-        let proposed = self.memory.lock().content.proposed.clone();
-        let mut changed = proposed.map_or_else(Vec::new, |proposed| own.changed(&proposed));
-        let deferred = propose::unsupported(adapter, &own.settings);
-        changed.retain(|key| !deferred.contains(&key.flag));
+        let mut proposed = self.memory.lock().content.proposed.clone();
+        let changed = proposed.as_ref().map(|proposed| own.changed(proposed));
+        let (changed, deferred): (Vec<_>, Vec<_>) = changed
+            .into_iter()
+            .flatten()
+            .partition(|key| propose::is_supported(adapter, key, &own.settings));
         if !changed.is_empty() && !propose::is_in_force(adapter, &own.settings, &changed).await {
             let keys: Vec<_> = changed.iter().map(|key| key.flag).collect();
             tracing::info!(?keys, "this node's configuration has changed: proposing it");
             propose::propose(adapter, &own.settings, &changed).await;
         }
         let mut texts = own.texts();
-        texts.retain(|flag, _| !deferred.contains(&flag.as_str()));
+        for key in &deferred {
+            texts.remove(key.flag);
+            texts.extend(proposed.as_mut().and_then(|it| it.remove_entry(key.flag)));
+        }
         self.update(|content| content.proposed = Some(texts)).await;
         self.warn(adapter);
         !deferred.is_empty()

@@ -10,7 +10,7 @@ use roomcast_proto::command::{Configure, Settings, command::Body};
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
 use crate::adapter::log::proposer::encode;
-use crate::config::{SETTINGS, Setting};
+use crate::config::Setting;
 
 /// How often to check a group that has no leader yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -55,17 +55,13 @@ pub(super) async fn propose(adapter: &Adapter, own: &Settings, keys: &[&'static 
     }
 }
 
-/// The flags whose value in `own` some group would ignore at its feature level. Proposing them
+/// Whether every group can have a key's value of `own` at its feature level. Otherwise a proposal
 /// would never end, and would hold up all other changes.
-pub(super) fn unsupported(adapter: &Adapter, own: &Settings) -> Vec<&'static str> {
-    let is_unsupported = |key: &&Setting| {
-        adapter.groups().iter().any(|group| {
-            group.view().feature_level() < key.feature_level()
-                && key.text(&in_force(group)) != key.text(own)
-        })
-    };
-    let keys = SETTINGS.iter().filter(is_unsupported);
-    keys.map(|key| key.flag).collect()
+pub(super) fn is_supported(adapter: &Adapter, key: &Setting, own: &Settings) -> bool {
+    adapter.groups().iter().all(|group| {
+        group.view().feature_level() >= key.feature_level()
+            || key.text(&in_force(group)) == key.text(own)
+    })
 }
 
 /// Whether every group already has these settings of `own`, for example from bootstrap.
