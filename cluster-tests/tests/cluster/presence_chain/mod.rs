@@ -16,7 +16,7 @@ use roomcast_cluster_tests::wire::Wire;
 use serde_json::{Value, json};
 use watcher::{ROOM, Watcher};
 
-/// The sockets of the killed node: more than fit into two diffs or one page.
+/// The sockets of the killed node: one diff holds their IDs, but not their data.
 const CROWD: usize = 1_200;
 /// Concurrent connects of the crowd.
 const AT_ONCE: usize = 100;
@@ -101,13 +101,14 @@ async fn members_of_a_killed_node_are_away_and_back_elsewhere_or_leave() {
     }
 }
 
-/// Connects many sockets to a node and joins them to the room.
+/// Connects many sockets to a node and joins them to the room `crowd`.
 async fn crowd(addr: SocketAddr) -> Vec<LeanSocket> {
+    let auth = json!({ "data": "x".repeat(200) }).to_string();
     let mut crowd = Vec::new();
     while crowd.len() < CROWD {
         let comers = (0..AT_ONCE).map(|_| async {
-            let mut socket = LeanSocket::connect(addr).await?;
-            socket.join(ROOM).await?;
+            let (mut socket, _) = LeanSocket::connect_with(addr, &auth).await?;
+            socket.join("crowd").await?;
             std::io::Result::Ok(socket)
         });
         crowd.extend(join_all(comers).await.into_iter().map(Result::unwrap));
@@ -119,11 +120,17 @@ async fn crowd(addr: SocketAddr) -> Vec<LeanSocket> {
 async fn a_storm_comes_as_few_bounded_diffs_and_lists_in_pages() {
     let mut cluster = Cluster::start(&spec("2s")).await.unwrap();
     let mut early = Watcher::start(&cluster, 1).await;
-    let (crowd, ()) = tokio::join!(crowd(cluster.clients()[0]), async {
-        early
-            .until("all have come", |of| of.members.len() == CROWD)
-            .await;
-    });
+    let crowd = crowd(cluster.clients()[0]).await;
+    let body = json!({ "rooms": ["crowd"], "join": [ROOM] }).to_string();
+    let response = http::post(cluster.addrs[0].api, "/v1/sockets-join", &body).await;
+    assert_eq!(response.unwrap().status, 200);
+    early
+        .until("all have come", |of| of.members.len() == CROWD)
+        .await;
+    assert!(
+        early.more > 0 && early.anew > 0,
+        "it had to reload the list"
+    );
     let mut late = Watcher::start(&cluster, 2).await;
     assert!(late.pages > 1, "the first page has all of {CROWD}");
     late.until("all have come", |of| of.members.len() == CROWD)
@@ -132,11 +139,12 @@ async fn a_storm_comes_as_few_bounded_diffs_and_lists_in_pages() {
     cluster.nodes[0].kill9().unwrap();
     drop(crowd);
     for watcher in [&mut early, &mut late] {
+        let reloads = watcher.more;
         let none_is_here = |of: &Watcher| of.count(false) == 0;
         watcher.until("all are away or gone", none_is_here).await;
         watcher.until("all leave", |of| of.members.is_empty()).await;
         watcher.agrees().await;
-        assert!(watcher.more > 0 && watcher.anew > 0, "it was told in lists");
+        assert_eq!(watcher.more, reloads, "a dead node causes no reload");
     }
 }
 

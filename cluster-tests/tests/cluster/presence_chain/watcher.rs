@@ -15,7 +15,7 @@ pub(crate) const SOON: Duration = Duration::from_secs(60);
 /// The room that is watched.
 pub(crate) const ROOM: &str = "r";
 /// The maximum number of members in one diff.
-const IDS_MAX: usize = 500;
+const IDS_MAX: usize = 10_000;
 /// The interval between diffs.
 const INTERVAL_MS: u128 = 100;
 /// The lists are compared after this long without a diff.
