@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use roomcast_cluster_tests::client::{CallError, Client};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::http::metric;
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
 use roomcast_cluster_tests::replicas;
@@ -108,20 +107,17 @@ async fn a_room_rule_waits_for_its_feature_level_and_keeps_a_last_value_through_
         .flag("--retention-by-room", "/#gauge=last:1")
         .flag("--feature-level-max", "4");
     let mut cluster = Cluster::start(&spec).await.unwrap();
-    let reaches = async |cluster: &Cluster, name: &str, labels: &[&str], wanted: f64| {
-        let deadline = Instant::now() + SOON;
-        while metric(&cluster.metrics(0).await, name, labels) != wanted {
-            assert!(Instant::now() < deadline, "{name} is not {wanted}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+    let becomes_one = async |cluster: &Cluster, metric: (&str, &[&str])| {
+        let reached = cluster.wait_metric(metric, |sums| sums == [1.0]);
+        timeout(SOON, reached).await.expect(metric.0).unwrap();
     };
-    reaches(&cluster, "roomcast_settings_differing", &[], 1.0).await;
+    becomes_one(&cluster, ("roomcast_settings_differing", &[])).await;
     cluster.nodes[0].kill9().unwrap();
     let args = cluster.nodes[0].args_mut();
     let at = args.iter().position(|it| it == "--feature-level-max");
     args.drain(at.unwrap()..at.unwrap() + 2);
     cluster.restart(0).await.unwrap();
-    reaches(&cluster, "roomcast_setting", &["retention-by-room"], 1.0).await;
+    becomes_one(&cluster, ("roomcast_setting", &["retention-by-room"])).await;
 
     let mut publisher = LeanSocket::connect(cluster.addrs[0].client).await.unwrap();
     for value in 1..=3 {
@@ -129,7 +125,7 @@ async fn a_room_rule_waits_for_its_feature_level_and_keeps_a_last_value_through_
         publisher.send(publish.as_bytes()).await.unwrap();
         publisher.next().await.unwrap();
     }
-    reaches(&cluster, "roomcast_events_kept", &[], 1.0).await;
+    becomes_one(&cluster, ("roomcast_events_kept", &[])).await;
     cluster.nodes[0].kill9().unwrap();
     cluster.restart(0).await.unwrap();
     let mut viewer = LeanSocket::connect(cluster.addrs[0].client).await.unwrap();

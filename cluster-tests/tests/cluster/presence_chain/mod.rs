@@ -128,7 +128,7 @@ async fn a_storm_comes_as_few_bounded_diffs_and_lists_in_pages() {
         .until("all have come", |of| of.members.len() == CROWD)
         .await;
     assert!(
-        early.more > 0 && early.anew > 0,
+        early.more > 0 && early.reloads > 0,
         "it had to reload the list"
     );
     let mut late = Watcher::start(&cluster, 2).await;
@@ -139,12 +139,12 @@ async fn a_storm_comes_as_few_bounded_diffs_and_lists_in_pages() {
     cluster.nodes[0].kill9().unwrap();
     drop(crowd);
     for watcher in [&mut early, &mut late] {
-        let reloads = watcher.more;
+        let more = watcher.more;
         let none_is_here = |of: &Watcher| of.count(false) == 0;
         watcher.until("all are away or gone", none_is_here).await;
         watcher.until("all leave", |of| of.members.is_empty()).await;
         watcher.agrees().await;
-        assert_eq!(watcher.more, reloads, "a dead node causes no reload");
+        assert_eq!(watcher.more, more, "a dead node causes no reload");
     }
 }
 

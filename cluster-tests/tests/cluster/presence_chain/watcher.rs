@@ -46,7 +46,7 @@ pub(crate) struct Watcher {
     /// Diffs that had `more` set.
     pub(crate) more: usize,
     /// Responses to `after` that were full lists.
-    pub(crate) anew: usize,
+    pub(crate) reloads: usize,
     /// List pages received.
     pub(crate) pages: usize,
 }
@@ -72,7 +72,7 @@ impl Watcher {
             told: BTreeMap::new(),
             diffs: 0,
             more: 0,
-            anew: 0,
+            reloads: 0,
             pages: 0,
         };
         let answer = watcher.ask(ROOM, &json!({}), false).await;
@@ -191,7 +191,7 @@ impl Watcher {
             let options = json!({ "after": self.offset });
             let answer = self.ask(ROOM, &options, false).await;
             if answer.get("members").is_some() {
-                self.anew += 1;
+                self.reloads += 1;
                 self.list(answer).await;
             } else {
                 bounded(&answer);

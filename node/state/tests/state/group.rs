@@ -24,6 +24,14 @@ impl Group {
         group
     }
 
+    /// Returns a group at a feature level, with settings in the syntax of a transcript.
+    pub(crate) fn configured(level: u32, settings: &str) -> Self {
+        let mut group = Self::new();
+        group.line(&format!("level {level}"));
+        group.line(&format!("configure {settings}"));
+        group
+    }
+
     pub(crate) fn line(&mut self, line: &str) {
         let command = script::command(line, &[]).expect("a command");
         self.index += 1;

@@ -16,13 +16,6 @@ fn id(number: usize) -> Bytes {
     Bytes::copy_from_slice(&(number as u128).to_be_bytes())
 }
 
-fn group_at(level: u32, settings: &str) -> Group {
-    let mut group = Group::new();
-    group.line(&format!("level {level}"));
-    group.line(&format!("configure {settings}"));
-    group
-}
-
 fn each(group: &mut Group, count: usize, kind: impl Fn(usize) -> Kind) -> Vec<OpResult> {
     let numbers: Vec<usize> = (0..count).collect();
     let op = |number: &usize| command::Op {
@@ -74,7 +67,7 @@ fn count_marked_connected(state: &GroupState) -> usize {
 
 #[test]
 fn a_detach_and_the_expiry_after_it_take_many_entries() {
-    let mut group = group_at(FEATURE_LEVEL, "resume_window_ms=1000");
+    let mut group = Group::configured(FEATURE_LEVEL, "resume_window_ms=1000");
     each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
     drain(&mut group, "detach 10", 400, count_marked_connected);
     drain(&mut group, "tick +1000", 400, |it| it.sessions().count());
@@ -82,7 +75,7 @@ fn a_detach_and_the_expiry_after_it_take_many_entries() {
 
 #[test]
 fn below_the_level_of_slices_one_entry_does_everything() {
-    let mut group = group_at(7, "resume_window_ms=1000");
+    let mut group = Group::configured(7, "resume_window_ms=1000");
     each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
     group.line("detach 10");
     assert_eq!(count_marked_connected(&group.state), 0);
@@ -92,7 +85,7 @@ fn below_the_level_of_slices_one_entry_does_everything() {
 
 #[test]
 fn sessions_are_shown_as_away_from_the_detach_on() {
-    let mut group = group_at(FEATURE_LEVEL, "resume_window_ms=1000");
+    let mut group = Group::configured(FEATURE_LEVEL, "resume_window_ms=1000");
     each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
     let before = group.state.position();
     group.line("detach 10");
@@ -115,7 +108,7 @@ fn sessions_are_shown_as_away_from_the_detach_on() {
 
 #[test]
 fn events_and_keys_expire_in_slices() {
-    let mut group = group_at(FEATURE_LEVEL, "retention_ms=1000 key_window_ms=2000");
+    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1000 key_window_ms=2000");
     each(&mut group, 3 * SLICE_MAX, |number| {
         Kind::Publish(command::Publish {
             namespace: "/".to_owned(),
@@ -129,7 +122,7 @@ fn events_and_keys_expire_in_slices() {
 
 #[test]
 fn a_report_releases_resumed_sessions_in_slices() {
-    let mut group = group_at(FEATURE_LEVEL, "resume_window_ms=1000");
+    let mut group = Group::configured(FEATURE_LEVEL, "resume_window_ms=1000");
     each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
     let results = each(&mut group, SESSIONS, resume);
     let is_recovered = |it| matches!(it, OpResult::Resume(Verdict::Recovered { .. }));
@@ -146,7 +139,7 @@ fn a_report_releases_resumed_sessions_in_slices() {
 
 /// Returns a group in which 100 subscribers have each pinned 199 events.
 fn group_with_pins() -> Group {
-    let mut group = group_at(FEATURE_LEVEL, "retention_ms=1000");
+    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1000");
     each(&mut group, 100, |number| {
         Kind::Connect(command::Connect {
             subscriber: Some(number.to_string()),
