@@ -33,6 +33,39 @@ pub trait StateMachine: Send + Sync + 'static {
     fn lacks_entries(&self) -> bool {
         false
     }
+    /// What this state follows, if the node is a gateway.
+    #[doc(hidden)]
+    fn following(&self) -> Following {
+        Following::Entries
+    }
+    /// Applies a page of effects on a gateway, which is thin afterwards.
+    #[doc(hidden)]
+    async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError> {
+        let _: Bytes = page;
+        Err(RestoreError("this state needs every entry".to_owned()))
+    }
+}
+
+/// What a gateway needs from a replica.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Following {
+    /// Every entry, because the gateway holds the whole state.
+    Entries,
+    /// The gateway has no state or the whole state, and prefers effects.
+    Either,
+    /// The effects that concern it, because the gateway is thin.
+    Effects,
+}
+
+/// The result of [`StateMachine::apply_effects`].
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct EffectsApplied {
+    /// The gateway has its effects through this entry.
+    pub through: u64,
+    /// Whether the page has replaced the state.
+    pub is_start: bool,
 }
 
 /// One committed command.

@@ -19,7 +19,8 @@ use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use crate::api::{
-    Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
+    Config, Following, GroupStatus, ProposeError, ReadError, SnapshotError, StartError,
+    StateMachine,
 };
 use crate::following::Gateway;
 use crate::group::Group;
@@ -294,9 +295,31 @@ impl Consensus {
             }
             Role::Gateway(gateway) => {
                 let mut status = gateway.group(group).watch();
+                if status.borrow().applied < index {
+                    self.hasten(group);
+                }
                 let reached = status.wait_for(|status| status.applied >= index);
                 reached.await.is_ok()
             }
+        }
+    }
+
+    /// Reports that a task waits for a group's next entries. A thin gateway then learns of them
+    /// promptly for a while, even if they do not concern it.
+    #[doc(hidden)]
+    pub fn hasten(&self, group: GroupId) {
+        if let Role::Gateway(gateway) = &*self.role {
+            gateway.group(group).hasten();
+        }
+    }
+
+    /// Whether this node is a gateway that holds only its own part of a group's state.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_thin(&self, group: GroupId) -> bool {
+        match &*self.role {
+            Role::Member(_) => false,
+            Role::Gateway(gateway) => gateway.group(group).following() == Following::Effects,
         }
     }
 

@@ -249,12 +249,16 @@ impl Group {
         let end = indexes.iter().position(|&index| index > settled);
         let known = end.unwrap_or(indexes.len());
         let count = indexes.len();
-        blocking(move || {
+        let is_cached = log.are_cached(&indexes[..known]);
+        let read = move || {
             let (found, looked_at) = log.present_commands(&indexes[..known], bytes_max)?;
             let looked_at = if looked_at == known { count } else { looked_at };
             Ok((found, looked_at))
-        })
-        .await
+        };
+        match is_cached {
+            true => read(),
+            false => blocking(read).await,
+        }
     }
 
     /// Returns the indexes whose entries are not in this node's log.

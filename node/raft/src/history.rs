@@ -92,13 +92,8 @@ impl Consensus {
             here => return here,
         };
         tracing::debug!(group, %hole, "asking other members for entries");
-        let leader = self.status(group).leader;
-        let mut members = self.other_members();
-        // A member asks the leader first, because it has applied the most. A gateway asks it last,
-        // to spare it the work.
-        members.sort_by_key(|&id| (Some(id) == leader) == self.is_gateway());
         let mut found: BTreeMap<u64, Bytes> = self.read_local(group, indexes).await?;
-        for member in members {
+        for member in self.replicas_to_read(group) {
             let mut rest = indexes.to_vec();
             rest.retain(|index| !found.contains_key(index));
             if rest.is_empty() {
@@ -119,6 +114,24 @@ impl Consensus {
         let all = indexes.iter().map(|index| found.get_key_value(index));
         let all: Option<Vec<_>> = all.map(|one| one.map(|(i, c)| (*i, c.clone()))).collect();
         all.ok_or(hole)
+    }
+
+    /// Returns the other members in the order in which to ask them for a group's data.
+    ///
+    /// A member asks the leader first, because it has applied the most. A gateway starts with the
+    /// replica that it follows, and otherwise asks the leader last, to spare it the work.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replicas_to_read(&self, group: GroupId) -> Vec<NodeId> {
+        let (leader, mut members) = (self.status(group).leader, self.other_members());
+        members.sort_by_key(|&id| (Some(id) == leader) == self.is_gateway());
+        if let Role::Gateway(gateway) = &*self.role
+            && let Some(source) = gateway.group(group).source_node()
+        {
+            members.retain(|id| *id != source);
+            members.insert(0, source);
+        }
+        members
     }
 
     /// Reads those of the commands that this node has.

@@ -55,11 +55,12 @@ mod wal;
 mod tests;
 
 pub use api::{
-    ChangeError, Committed, Config, FatalHook, FrozenState, GroupStatus, ProposeError, ReadError,
-    RestoreError, SnapshotError, StartError, StateMachine, Timings, exit_process,
+    ChangeError, Committed, Config, EffectsApplied, FatalHook, Following, FrozenState, GroupStatus,
+    ProposeError, ReadError, RestoreError, SnapshotError, StartError, StateMachine, Timings,
+    exit_process,
 };
 pub use consensus::Consensus;
-pub use following::gateway_id;
+pub use following::{StatusReports, gateway_id};
 pub use history::Backfilled;
 #[doc(hidden)]
 pub use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;

@@ -19,10 +19,10 @@ use roomcast_proto::peer;
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
 use roomcast_raft::{Config, Consensus, ProposeError, StartError, StateMachine};
-use roomcast_state::{Event, bucket_of};
+use roomcast_state::{Event, LEVEL_OF_THIN_GATEWAYS, bucket_of};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use super::delivery::replica::{Applied, Replica};
+use super::delivery::replica::{Applied, Holding, Replica};
 use super::delivery::source::Source;
 use super::delivery::unlogged::UnloggedClass;
 use super::group::{Group, GroupSetup};
@@ -109,7 +109,7 @@ pub struct AdapterParts {
     entropy: Entropy,
     requests: Arc<Requests>,
     server_events: ServerEvents,
-    relay: Relay,
+    pub(super) relay: Relay,
     digests: Digests,
     peers: Arc<PeerDispatcher>,
     /// One permit per consumer of a namespace's event stream.
@@ -157,19 +157,32 @@ impl Adapter {
         outside: Outside,
         level: u32,
     ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
-        Box::pin(Self::start_parts(start, outside, level))
+        Box::pin(Self::start_parts(start, outside, level, false))
+    }
+
+    /// Like [`Adapter::start_at_level`]. A gateway is thin, unless it has an application, which
+    /// reads the state synchronously.
+    pub(crate) fn start_for_server(
+        (start, outside): (Start, Outside),
+        level: u32,
+        has_application: bool,
+    ) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        let may_be_thin = !has_application && level >= LEVEL_OF_THIN_GATEWAYS;
+        Box::pin(Self::start_parts(start, outside, level, may_be_thin))
     }
 
     async fn start_parts(
         start: Start,
         outside: Outside,
         supported_level: u32,
+        may_be_thin: bool,
     ) -> Result<Arc<Self>, StartError> {
+        let holding = Holding::of(&start.consensus, may_be_thin);
         let peers = Arc::new(PeerDispatcher::default());
         let created = Mutex::new(Vec::new());
         let machine = |group| {
             let (effects, applied) = mpsc::channel::<Applied>(limits::EFFECTS_MAX);
-            let replica = Arc::new(Replica::new(group, effects));
+            let replica = Arc::new(Replica::new(group, effects).holding(holding));
             created.lock().push((Arc::clone(&replica), applied));
             replica as Arc<dyn StateMachine>
         };
@@ -182,9 +195,8 @@ impl Adapter {
         if consensus.is_gateway() {
             gateways::wait_for_support(&replicas, &waits).await;
         }
-        consensus
-            .peers()
-            .set_directory(Arc::new(GatewayDirectory(replicas)));
+        let directory = Arc::new(GatewayDirectory(replicas));
+        consensus.peers().set_directory(directory);
         let node = consensus.node_id();
         let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
         let server_events = ServerEvents::new(node, start.entropy.bits64());
@@ -303,7 +315,7 @@ impl Adapter {
     }
 
     /// Hashes a group's state, which takes as long as a snapshot. Returns `None` if the group does
-    /// not exist or the node is shutting down.
+    /// not exist, or if the node is a thin gateway or is shutting down.
     pub async fn digest(&self, group: GroupId) -> Option<Digest> {
         self.digests.now(self.group(group)?).await
     }
@@ -462,7 +474,7 @@ impl Adapter {
         let event = Arc::new(event);
         let user = user.filter(|_| class == UnloggedClass::Volatile);
         if class != UnloggedClass::Local {
-            self.relay.emit(group.id, &event, &source, class, user);
+            self.relay.emit(group, &event, &source, class, user);
         }
         group.emit(event, source, class, user);
     }

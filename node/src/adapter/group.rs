@@ -12,14 +12,15 @@ use roomcast_core::limits;
 use roomcast_proto::command::{Settings, op::Kind};
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::Consensus;
-use roomcast_state::{Event, GroupState};
+use roomcast_state::queries::Query;
+use roomcast_state::thin::LocalState;
+use roomcast_state::{Event, GroupState, RecentRequests};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::delivery::catch_up::CatchUp;
 use super::delivery::fanout::{Fanout, FanoutLatency, FanoutRequest, Progress, SocketHooks};
 use super::delivery::history::History;
 use super::delivery::index::Index;
-use super::delivery::recent_requests::RecentRequests;
 use super::delivery::replica::{Applied, Replica};
 use super::delivery::socket::{CatchUps, LocalSocket};
 use super::delivery::source::Source;
@@ -36,6 +37,8 @@ use super::maintenance::acknowledge::OwnedSockets;
 use super::maintenance::expiries::Expiries;
 use super::maintenance::settings::Changes;
 use super::nodes::requests::Requests;
+use super::thin::changed_rooms::RecentChanges;
+use super::thin::queries::{NoReplica, Queries};
 
 /// One Raft group on this node.
 #[derive(Debug)]
@@ -54,6 +57,8 @@ pub struct GroupParts {
     pub(crate) lease: Arc<Lease>,
     pub(crate) pending: Arc<Pending>,
     pub(crate) history: History,
+    pub(super) queries: Arc<Queries>,
+    pub(super) recent_changes: RecentChanges,
     /// A human-readable reason why the group's leader rejects new events, if it does.
     refuses_events: RwLock<Option<String>>,
     progress: Arc<Progress>,
@@ -87,6 +92,20 @@ pub(crate) struct GroupSetup {
     pub(crate) supported_level: u32,
 }
 
+impl GroupSetup {
+    fn leadership(&self, group: GroupId, replica: &Arc<Replica>) -> Arc<Leadership> {
+        Arc::new(Leadership::new(
+            group,
+            self.groups,
+            self.consensus.clone(),
+            Arc::clone(replica),
+            self.settings.clone(),
+            self.entropy.clone(),
+            self.supported_level,
+        ))
+    }
+}
+
 impl Group {
     /// Returns each user's operations that have no outcome yet.
     pub(crate) fn operation_shares(&self) -> &Arc<Shares> {
@@ -107,15 +126,8 @@ impl Group {
             group: id,
             consensus: setup.consensus.clone(),
         };
-        let leadership = Arc::new(Leadership::new(
-            id,
-            setup.groups,
-            setup.consensus.clone(),
-            Arc::clone(&replica),
-            setup.settings.clone(),
-            setup.entropy.clone(),
-            setup.supported_level,
-        ));
+        let queries = Arc::new(Queries::new(Arc::clone(&replica), history.clone()));
+        let leadership = setup.leadership(id, &replica);
         let (submissions, submitted) = Submissions::new();
         let submissions = Arc::new(submissions);
         let (inbox, inbox_receiver) = mpsc::channel(limits::FANOUT_ASKS_MAX);
@@ -131,6 +143,7 @@ impl Group {
             group: id,
             replica: Arc::clone(&replica),
             history: history.clone(),
+            queries: Arc::clone(&queries),
             progress: Arc::clone(&progress),
             submissions: Arc::downgrade(&submissions),
         });
@@ -163,6 +176,8 @@ impl Group {
                 lease,
                 pending,
                 history,
+                queries,
+                recent_changes: RecentChanges::default(),
                 refuses_events: RwLock::default(),
                 progress,
                 submissions,
@@ -173,14 +188,36 @@ impl Group {
     }
 
     /// An immutable view of the group's state on this node.
+    ///
+    /// A thin gateway has no such state, but no application runs on one. Code of this crate that
+    /// can run there uses `with_state` or `query`.
     #[must_use]
     pub fn view(&self) -> GroupState {
         self.replica.view()
     }
 
     /// Reads the group's state while blocking apply.
-    pub(crate) fn with_state<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+    pub(crate) fn with_state<T>(&self, at: impl FnOnce(&LocalState) -> T) -> T {
         self.replica.with_state(at)
+    }
+
+    /// Reads the whole state, on a replica if this node is a thin gateway. Also returns the
+    /// position of that state.
+    pub(crate) async fn query<Q: Query<Output: 'static> + 'static>(
+        &self,
+        query: Q,
+    ) -> Result<(Position, Q::Output), NoReplica> {
+        self.queries.run(query).await
+    }
+
+    /// The feature level that all nodes are known to support.
+    pub(crate) fn feature_level(&self) -> u32 {
+        self.with_state(LocalState::feature_level)
+    }
+
+    /// The approximate memory of the updates that this node retains for thin gateways.
+    pub(crate) fn gateway_update_bytes(&self) -> usize {
+        self.replica.updates.bytes()
     }
 
     /// The longest time for which an entry has recently locked the state.
@@ -217,6 +254,9 @@ impl Group {
 
     /// Waits until everything up to `position` has been fanned out.
     pub(crate) async fn wait_for_fanout(&self, position: Position) {
+        if self.fanned_out() < position {
+            self.history.consensus.hasten(self.id);
+        }
         self.progress.reached(position).await;
     }
 
@@ -337,6 +377,7 @@ struct Starter {
     group: GroupId,
     replica: Arc<Replica>,
     history: History,
+    queries: Arc<Queries>,
     progress: Arc<Progress>,
     submissions: Weak<Submissions>,
 }
@@ -351,6 +392,7 @@ impl CatchUps for Starter {
             group: self.group,
             replica: Arc::clone(&self.replica),
             history: self.history.clone(),
+            queries: Arc::clone(&self.queries),
             progress: Arc::clone(&self.progress),
             submissions: Weak::clone(&self.submissions),
             socket,
@@ -369,6 +411,6 @@ impl SocketHooks for Starter {
 }
 
 /// The lease duration from the cluster settings.
-pub(crate) fn lease_length(view: &GroupState) -> Duration {
-    Duration::from_millis(view.settings().lease_ms)
+pub(crate) fn lease_length(state: &LocalState) -> Duration {
+    Duration::from_millis(state.settings().lease_ms)
 }

@@ -7,6 +7,7 @@
 //! - `log`: the path from an operation into the Raft log.
 //! - `delivery`: the path from the Raft log to the sockets.
 //! - `nodes`: traffic between nodes that bypasses the Raft log.
+//! - `thin`: the effects and the reads of thin gateways.
 //! - `maintenance`: background tasks.
 
 mod adapter;
@@ -18,6 +19,7 @@ mod log;
 mod delivery;
 
 mod nodes;
+mod thin;
 
 mod maintenance;
 
@@ -48,3 +50,4 @@ pub(crate) use nodes::members::MembersError;
 pub use nodes::requests::{Answer, Answers};
 pub use nodes::server_events::ServerAnswers;
 pub(crate) use nodes::server_events::{Application, ServerEvent};
+pub(crate) use thin::queries::NoReplica;

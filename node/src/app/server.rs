@@ -54,6 +54,8 @@ pub struct ServerBuilder {
     gate: Option<Gate>,
     /// Whether the application sets up logging itself.
     without_log: bool,
+    /// Whether code outside this crate can get a handle to the node, and so read its state.
+    has_application: bool,
     /// The peer port, if the caller has already bound it.
     peer: Option<TcpListener>,
     /// Reloads the configuration.
@@ -239,8 +241,9 @@ impl ServerBuilder {
             tasks.child(),
         )?;
         let remembered = remembered(&config);
-        let (start, outside) = adapter_start(&config, peer, entropy, &node);
-        let adapter = Adapter::start_at_level(start, outside, config.supported_level()).await?;
+        let start = adapter_start(&config, peer, entropy, &node);
+        let level = config.supported_level();
+        let adapter = Adapter::start_for_server(start, level, self.has_application).await?;
         // A node that joined through seeds learns its ID only now.
         config.node_id = adapter.consensus().node_id();
         client_side.port.engine().set_node(config.node_id);
@@ -274,7 +277,9 @@ impl ServerBuilder {
     ///
     /// # Errors
     /// See [`ServerBuilder::start`].
-    pub async fn run(self) -> Result<(), ServeError> {
+    pub async fn run(mut self) -> Result<(), ServeError> {
+        // The caller gets no `Server`, so only its handlers can reach the node.
+        self.has_application = self.namespaces.is_some();
         let mut signals = EndSignals::take()?;
         let hangups = process::listen_for_sighup()?;
         let server = tokio::select! {
@@ -415,6 +420,7 @@ impl Server {
             state: Extensions::new(),
             gate: None,
             without_log: false,
+            has_application: true,
             peer: None,
             reload: None,
             error: None,

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use roomcast_core::limits;
 use roomcast_state::MembersQuery;
+use roomcast_state::queries::Inhabited;
+use roomcast_state::thin::LocalState;
 use tokio::time::sleep;
 
 use super::hub::Hub;
@@ -32,8 +34,9 @@ impl ActiveNamespaces {
             limit: 0,
             include_away: true,
         };
-        let view = adapter.group_of(namespace).view();
-        let has_sessions = view.members(&sessions).count > 0;
+        // A thin gateway knows only the namespaces that `learn` has found.
+        let count = |state: &LocalState| Some(state.whole()?.members(&sessions).count);
+        let has_sessions = adapter.group_of(namespace).with_state(count) > Some(0);
         if has_sessions {
             self.learn([namespace.into()]);
         }
@@ -55,10 +58,14 @@ impl ActiveNamespaces {
 /// only later.
 pub(super) async fn learn(hub: Arc<Hub>) {
     for group in hub.adapter.groups() {
-        while !group.holds_lease() {
+        loop {
+            if group.holds_lease()
+                && let Ok((_, names)) = group.query(Inhabited).await
+            {
+                break hub.active_namespaces.learn(names);
+            }
             sleep(limits::BACKEND_MEMBERS_EVERY).await;
         }
-        hub.active_namespaces.learn(group.view().inhabited());
     }
 }
 

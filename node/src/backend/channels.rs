@@ -93,7 +93,7 @@ pub(super) fn report(socket: &Socket) -> Option<Report> {
     if with_rooms {
         let epoch = socket.group.epoch();
         socket.group.with_state(|state| {
-            if let Some(session) = state.session_by_id(&socket.local.id) {
+            if let Some(session) = state.own_session(&socket.local.id) {
                 report.rooms = session.rooms().map(ToString::to_string).collect();
                 report.rooms_offset = offset(epoch, state.position()).to_string();
             }

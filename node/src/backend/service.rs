@@ -10,7 +10,7 @@ use roomcast_proto::api::backend_server::Backend as BackendService;
 use roomcast_proto::api::{
     FromBackend, Hello, Limits, Operation, ToBackend, Welcome, from_backend, operation, to_backend,
 };
-use roomcast_state::{GroupState, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS};
+use roomcast_state::{LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -117,7 +117,7 @@ async fn serve(
 /// Whether all nodes support a feature level. Calls come from all of them.
 fn has_level(hub: &Hub, level: u32) -> bool {
     let mut groups = hub.adapter.groups().iter();
-    groups.all(|group| group.with_state(GroupState::feature_level) >= level)
+    groups.all(|group| group.feature_level() >= level)
 }
 
 fn limits(hub: &Hub) -> Limits {

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use roomcast_base::clock::unix_ms;
-use roomcast_base::edge;
 use roomcast_base::late::Late;
 use roomcast_base::metrics::Metrics;
 use roomcast_core::ids::{NodeId, SocketId};
@@ -218,18 +217,17 @@ impl Diagnostics {
         }
     }
 
-    /// All namespaces of the cluster. Scans every session, so it runs on a blocking thread.
-    pub(crate) async fn namespaces(&self) -> Vec<NamespaceStats> {
-        let Some(adapter) = self.adapter.get().cloned() else {
-            return Vec::new();
-        };
-        let counted = edge::spawn_blocking(move || namespaces::all(&adapter));
-        counted.await.unwrap_or_default()
+    /// All namespaces of the cluster, or the reason why they cannot be read.
+    pub(crate) async fn namespaces(&self) -> Result<Vec<NamespaceStats>, String> {
+        match self.adapter.get() {
+            Some(adapter) => namespaces::all(adapter).await.map_err(|it| it.to_string()),
+            None => Ok(Vec::new()),
+        }
     }
 
-    /// Explains a socket or an event; `None` until this node has joined its cluster.
-    pub(crate) async fn explain(&self, query: ExplainQuery) -> Option<Explanation> {
-        let adapter = self.adapter.get()?;
-        Some(explain::explain(adapter, query).await)
+    /// Explains a socket or an event, or returns the reason why that is not possible now.
+    pub(crate) async fn explain(&self, query: ExplainQuery) -> Result<Explanation, String> {
+        let waiting = || "this node is waiting for its cluster".to_owned();
+        explain::explain(self.adapter.get().ok_or_else(waiting)?, query).await
     }
 }

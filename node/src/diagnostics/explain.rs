@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::delivery_status::{DeliveryStatus, Finding, ProgressReports};
 use super::session_history;
-use crate::adapter::{Adapter, Group, offset};
+use crate::adapter::{Adapter, Group, NoReplica, offset};
 
 /// The socket, identity or event to explain.
 #[derive(Debug, Clone, Default)]
@@ -77,18 +77,51 @@ impl Subject {
     }
 }
 
-/// Builds the explanation for a query from this node's view of the namespace's group.
-pub(super) async fn explain(adapter: &Adapter, query: ExplainQuery) -> Explanation {
+impl ExplainQuery {
+    /// Returns the path of the API request for this query.
+    fn path(&self) -> String {
+        let subject = &self.subject;
+        let parameters = [
+            ("namespace", Some(self.namespace.clone())),
+            ("socket", subject.socket.map(|id| id.to_string())),
+            ("identity", subject.identity.clone()),
+            ("offset", subject.offset.map(|offset| offset.to_string())),
+            ("key", subject.key.clone()),
+        ];
+        let given = parameters.into_iter().filter_map(|(name, value)| {
+            let encoded = value?
+                .bytes()
+                .map(|it| format!("%{it:02X}"))
+                .collect::<Vec<_>>();
+            Some(format!("{name}={}", encoded.concat()))
+        });
+        format!("/v1/explain?{}", Vec::from_iter(given).join("&"))
+    }
+}
+
+/// Builds the explanation for a query from this node's view of the namespace's group. A thin
+/// gateway asks a member for it.
+pub(super) async fn explain(adapter: &Adapter, query: ExplainQuery) -> Result<Explanation, String> {
     let group = adapter.group_of(&query.namespace);
+    let Some(view) = group.replica.whole_view() else {
+        for node in adapter.consensus().replicas_to_read(group.id) {
+            let response = adapter.request_node(node, query.path(), None, limits::ASK_NODE_TIMEOUT);
+            let response = response.await.ok().filter(|it| it.status == 200);
+            if let Some(Ok(explanation)) = response.map(|it| serde_json::from_slice(&it.body)) {
+                return Ok(explanation);
+            }
+        }
+        return Err(NoReplica.to_string());
+    };
     let explainer = Explainer {
         adapter,
         group,
-        view: &group.view(),
+        view: &view,
         query: &query,
         lines: Vec::new(),
         now_ms: unix_ms(),
     };
-    explainer.finish().await
+    Ok(explainer.finish().await)
 }
 
 /// Collects the lines of an explanation.

@@ -1,9 +1,10 @@
 //! Counts the sessions, rooms and events of each namespace in the cluster.
 
 use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_state::queries::NamespaceSizes;
 use serde::Serialize;
 
-use crate::adapter::Adapter;
+use crate::adapter::{Adapter, NoReplica};
 
 /// The counts of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -23,11 +24,12 @@ pub(crate) struct NamespaceStats {
 }
 
 /// All namespaces, sorted by name.
-pub(super) fn all(adapter: &Adapter) -> Vec<NamespaceStats> {
+pub(super) async fn all(adapter: &Adapter) -> Result<Vec<NamespaceStats>, NoReplica> {
     let mut lines = Vec::new();
     for group in adapter.groups() {
         let leader = adapter.consensus().leader(group.id);
-        lines.extend(group.view().namespace_counts().map(|of| NamespaceStats {
+        let (_, sizes) = group.query(NamespaceSizes).await?;
+        lines.extend(sizes.into_iter().map(|of| NamespaceStats {
             name: of.name.to_string(),
             group: group.id,
             leader,
@@ -39,5 +41,5 @@ pub(super) fn all(adapter: &Adapter) -> Vec<NamespaceStats> {
         }));
     }
     lines.sort_by(|a, b| a.name.cmp(&b.name));
-    lines
+    Ok(lines)
 }

@@ -112,8 +112,11 @@ fn states(adapter: &Adapter) {
     metrics::log_disk_bytes().set(disk as f64);
     metrics::log_memory_bytes().set(memory as f64);
     for group in adapter.groups() {
-        let view = group.view();
         let label = group.id.to_string();
+        metrics::feature_level(label.clone()).set(group.feature_level());
+        let Some(view) = group.replica.whole_view() else {
+            continue;
+        };
         let counts = view.counts();
         metrics::backlog(label.clone()).set(f64::from(u8::from(view.has_backlog())));
         metrics::events_kept(label.clone()).set(counts.events as f64);
@@ -121,7 +124,6 @@ fn states(adapter: &Adapter) {
         metrics::events_spared(label.clone()).set(counts.spared as f64);
         metrics::subscribers(label.clone()).set(counts.subscribers as f64);
         metrics::revocations(label.clone()).set(view.revocation_count() as f64);
-        metrics::feature_level(label.clone()).set(view.feature_level());
         metrics::lifecycle_records(label.clone()).set(view.record_count() as f64);
         let lag = Duration::from_micros(view.lag_us());
         metrics::acknowledge_lag_seconds(label).set(lag.as_secs_f64());
@@ -134,6 +136,9 @@ fn groups(adapter: &Adapter, leaders: &mut [Option<u64>]) {
         let label = group.id.to_string();
         metrics::applied_index(label.clone()).set(status.applied as f64);
         metrics::apply_longest_seconds(label.clone()).set(group.longest_apply().as_secs_f64());
+        let held = group.with_state(|state| state.held_count());
+        metrics::sessions_held(label.clone()).set(held as f64);
+        metrics::gateway_update_bytes(label.clone()).set(group.gateway_update_bytes() as f64);
         metrics::log_first_index(label.clone()).set(status.first as f64);
         metrics::leading(label.clone()).set(f64::from(u8::from(status.leading)));
         if status.leader.is_some() && status.leader != *known {

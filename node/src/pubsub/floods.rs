@@ -50,13 +50,18 @@ impl From<&RatesConfig> for Floods {
 
 impl Floods {
     /// Returns the error acknowledgement for an event that exceeds a limit.
-    pub(super) fn refusal(&self, socket: &Socket, event: &Event) -> Option<String> {
-        match event.name.as_str() {
-            "publish" => self.rate(socket).or_else(|| self.rooms(socket, event)),
-            "join" => self.rooms(socket, event),
-            "status" => self.rate(socket),
-            _ => None,
+    pub(super) async fn refusal(&self, socket: &Socket, event: &Event) -> Option<String> {
+        let name = event.name.as_str();
+        if matches!(name, "publish" | "status")
+            && let Some(refusal) = self.rate(socket)
+        {
+            return Some(refusal);
         }
+        let limit = self.rooms.as_ref();
+        let limit = limit.filter(|it| matches!(name, "publish" | "join") && it.is_near(socket))?;
+        Some(error_ack(
+            &Box::pin(limit.check(socket, event)).await.err()?,
+        ))
     }
 
     fn rate(&self, socket: &Socket) -> Option<String> {
@@ -92,10 +97,6 @@ impl Floods {
             .err()?;
         metrics::limits_reached("publishes_per_namespace").increment(1);
         Some(rate_limited("this namespace publishes", buckets, wait))
-    }
-
-    fn rooms(&self, socket: &Socket, event: &Event) -> Option<String> {
-        Some(error_ack(&self.rooms.as_ref()?.check(socket, event).err()?))
     }
 }
 

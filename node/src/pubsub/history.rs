@@ -31,14 +31,17 @@ pub(crate) async fn respond(
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
     let _permit = socket.history_permit().await;
-    let page = socket.io().read_history(&room, query).await;
+    let page = async {
+        let mut page = socket.io().read_history(&room, query).await?;
+        socket.hide_excluded(&mut page).await.map(|()| page)
+    };
+    let page = page.await;
     match authorize(&room).and(page.map_err(Refusal::from)) {
         Ok(mut page) => {
             let attachments_max = match socket.local.parser {
                 Parser::Json => socket.local.session.client().attachments_max(),
                 Parser::Msgpack => usize::MAX,
             };
-            socket.hide_excluded(&mut page);
             cut(&mut page, attachments_max);
             let (args, attachments) = page_json(socket, &room, &page);
             ack.send_raw(args.as_bytes(), attachments);

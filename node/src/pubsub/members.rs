@@ -1,14 +1,15 @@
-//! The `members` event, which lists a room's members from this node's replica.
+//! The `members` event, which lists a room's members.
 
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::socketio::plain;
+use roomcast_state::queries::{RoomMembers, RosterMember};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::reply::Refusal;
 use super::request::{argument, room_name};
-use crate::socketio::{Event, OperationError, RosterMember, Socket};
+use crate::socketio::{Event, OperationError, Socket};
 
 /// The approximate size of a member in a response, without its identity, data and status.
 const MEMBER_BYTES: usize = 128;
@@ -23,7 +24,7 @@ struct Options {
 }
 
 /// Answers a `members` request.
-pub(crate) fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal> {
+pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal> {
     let room = room_name(event)?;
     let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
     let after = match &options.after {
@@ -39,12 +40,22 @@ pub(crate) fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal>
         return Err(Refusal::invalid(message));
     }
     let io = socket.io();
-    let roster = io.roster(&room);
-    let (page, offset) = (roster.page(after, limit, options.away), roster.offset());
+    let query = RoomMembers {
+        namespace: io.namespace().into(),
+        room,
+        after,
+        limit,
+        bytes_max: limits::PAGE_BYTES_MAX,
+        include_away: options.away,
+    };
+    let _permit = socket.history_permit().await;
+    let (offset, (page, statuses)) = io.query(query).await?;
     if !io.is_available() {
         return Err(OperationError::Unavailable.into());
     }
-    let (members, cut) = fit_page(roster.with_status(page.members).iter(), limit);
+    let members = page.members.into_iter().zip(statuses);
+    let members = Vec::from_iter(members.map(|(member, status)| RosterMember { member, status }));
+    let (members, cut) = fit_page(members.iter(), limit);
     let next = cut.or(page.next);
     let response = json!([{
         "ok": true,

@@ -184,7 +184,7 @@ impl Handler for Pubsub {
     }
 
     async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>) {
-        if let Some(refusal) = self.floods.refusal(socket, &event) {
+        if let Some(refusal) = self.floods.refusal(socket, &event).await {
             return reply(ack, Ok(refusal));
         }
         let grants = self.grants(socket);
@@ -210,11 +210,11 @@ impl Handler for Pubsub {
                 drop(join::in_order(operation, socket, ack));
             }),
             "ack" => socket.take_acknowledgement(&event, ack),
-            "members" => {
-                let members = may(Right::Members);
-                reply(ack, members.and_then(|()| members::respond(socket, &event)));
-            }
-            // Both futures are boxed, so that they do not enlarge the future of every publish.
+            // These futures are boxed, so that they do not enlarge the future of every publish.
+            "members" => match may(Right::Members) {
+                Ok(()) => reply(ack, Box::pin(members::respond(socket, &event)).await),
+                Err(refusal) => reply(ack, Err(refusal)),
+            },
             "presence" => match may(Right::Presence) {
                 Ok(()) => Box::pin(self.presence.answer(socket, &event, ack)).await,
                 Err(refusal) => reply(ack, Err(refusal)),

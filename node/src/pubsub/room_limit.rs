@@ -3,19 +3,20 @@
 //! The first half of the limit is open to every user. A room that a user creates in the second half
 //! counts against that user's share on this node until the room is gone.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use roomcast_base::metrics;
 use roomcast_base::shares::{Charge, Shares, User};
 use roomcast_core::limits;
+use roomcast_state::queries::ExistingRooms;
 use tokio::time::Instant;
 
 use super::floods::SHARE_DIVISOR;
 use super::reply::{Code, Refusal};
 use super::request;
-use crate::socketio::{Event, Socket};
+use crate::socketio::{Event, Io, OperationError, Socket};
 
 /// How many charged rooms a request looks at, in addition to two for each room that it adds.
 const CHECKS_PER_REQUEST: usize = 16;
@@ -47,21 +48,30 @@ impl RoomLimit {
         }
     }
 
-    /// Checks a `join` or a `publish`. The event is parsed only if the namespace is half full.
-    pub(super) fn check(&self, socket: &Socket, event: &Event) -> Result<(), Refusal> {
-        let (count, max) = (socket.room_count(), self.max);
-        if count < max / 2 {
-            return Ok(());
-        }
+    /// Whether the socket's namespace is at least half full. Only then is [`Self::check`] needed.
+    pub(super) fn is_near(&self, socket: &Socket) -> bool {
+        socket.room_count() >= self.max / 2
+    }
+
+    /// Checks a `join` or a `publish`.
+    pub(super) async fn check(&self, socket: &Socket, event: &Event) -> Result<(), Refusal> {
         let mut new = request::rooms_named(event);
         // A request with more rooms is rejected later.
         new.truncate(roomcast_state::TARGETS_MAX);
-        new.retain(|room| !socket.is_room(room));
+        // The socket's own rooms exist, and need no query.
+        socket.with_session(|session| new.retain(|room| !session.is_in(room)));
         if new.is_empty() {
             return Ok(());
         }
         request::check_lengths(socket, &new)?;
-        self.release_gone(socket, CHECKS_PER_REQUEST + 2 * new.len());
+        let ((count, existing), max) = (find_rooms(&socket.io(), new.clone()).await?, self.max);
+        let mut existing = existing.into_iter();
+        new.retain(|_| existing.next() == Some(false));
+        if new.is_empty() || count < max / 2 {
+            return Ok(());
+        }
+        self.release_gone(socket, CHECKS_PER_REQUEST + 2 * new.len())
+            .await?;
         if count >= max {
             metrics::limits_reached("rooms_per_namespace").increment(1);
             let message = format!("this namespace has reached its limit of {max} rooms");
@@ -84,14 +94,28 @@ impl RoomLimit {
         Ok(())
     }
 
-    fn release_gone(&self, socket: &Socket, checks: usize) {
-        let (mut charged, now) = (self.charged.lock(), Instant::now());
+    /// Looks at the next charged rooms, and releases those that are gone.
+    async fn release_gone(&self, socket: &Socket, checks: usize) -> Result<(), OperationError> {
+        let mut by_namespace: BTreeMap<Arc<str>, Vec<String>> = BTreeMap::new();
+        for room in self.charged.lock().iter().take(checks) {
+            let names = by_namespace.entry(Arc::clone(&room.namespace));
+            names.or_default().push(room.name.clone());
+        }
+        let (mut exists, now) = (BTreeMap::new(), Instant::now());
+        for (namespace, names) in by_namespace {
+            let (_, existing) = find_rooms(&socket.io().of(&namespace), names.clone()).await?;
+            let keys = names.into_iter().map(|name| (Arc::clone(&namespace), name));
+            exists.extend(keys.zip(existing));
+        }
+        let mut charged = self.charged.lock();
         for _ in 0..checks.min(charged.len()) {
-            let Some(mut room) = charged.pop_front() else {
-                return;
+            // Another request may have looked at these rooms in the meantime.
+            let key = |room: &ChargedRoom| (Arc::clone(&room.namespace), room.name.clone());
+            let found = charged.front().and_then(|room| exists.get(&key(room)));
+            let Some((&exists, mut room)) = found.and_then(|it| Some((it, charged.pop_front()?)))
+            else {
+                break;
             };
-            let group = socket.adapter.group_of(&room.namespace);
-            let exists = group.with_state(|state| state.is_room(&room.namespace, &room.name));
             if exists {
                 room.pending_until = now;
             }
@@ -99,5 +123,12 @@ impl RoomLimit {
                 charged.push_back(room);
             }
         }
+        Ok(())
     }
+}
+
+/// Counts the rooms of a namespace, and returns for each of `rooms` whether it exists.
+async fn find_rooms(io: &Io, rooms: Vec<String>) -> Result<(usize, Vec<bool>), OperationError> {
+    let namespace = io.namespace().into();
+    Ok(io.query(ExistingRooms { namespace, rooms }).await?.1)
 }

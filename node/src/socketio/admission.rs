@@ -50,7 +50,7 @@ impl Socket {
         };
         let decision = policy.decide(self.namespace(), claims)?.unwrap_or_default();
         self.group.with_state(|state| {
-            let session = state.session_by_id(&self.local.id);
+            let session = state.own_session(&self.local.id);
             decision.check(
                 state.settings(),
                 session.is_some_and(|of| of.subscriber().is_some()),

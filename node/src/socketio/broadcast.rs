@@ -69,7 +69,7 @@ impl Broadcast {
     /// Marks the event as written by the socket's client, not by the application.
     pub(crate) fn by_client(mut self) -> Self {
         let source = self.origin.group.with_state(|state| {
-            let session = state.session_by_id(&self.origin.socket.as_ref()?.id)?;
+            let session = state.own_session(&self.origin.socket.as_ref()?.id)?;
             (state.feature_level() >= LEVEL_OF_UNTRUSTED_USERS).then(|| Source::client(session))
         });
         self.source = source.unwrap_or_default();

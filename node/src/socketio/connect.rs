@@ -20,7 +20,8 @@ use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::peer::SenderRooms;
-use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
+use roomcast_state::queries::FindSession;
+use roomcast_state::{LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -40,7 +41,9 @@ use super::handler::{
 use super::slot::Slot;
 use super::socket::Socket;
 use super::token_renewal::enforce_expiry;
-use crate::adapter::{Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, Opening};
+use crate::adapter::{
+    Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, NoReplica, Opening,
+};
 use crate::auth::{Authenticator, SessionToken};
 
 /// The pause before a connect that found no leader is retried.
@@ -180,7 +183,7 @@ fn lost_rooms(
     mut rooms: Vec<Arc<str>>,
 ) -> Vec<Arc<str>> {
     group.with_state(|state| {
-        let session = state.session_by_id(&local.id).filter(|_| *recovered);
+        let session = state.own_session(&local.id).filter(|_| *recovered);
         rooms.retain(|room| session.is_some_and(|of| !of.is_in(room)));
     });
     rooms
@@ -210,8 +213,11 @@ impl Connecting {
             Err(message) => return self.reject_unadmitted(&invalid_subscriber(message), None),
         };
         let new_id = self.adapter.entropy().socket_id();
-        let seen_index = payload.previous.is_some().then(|| self.applied_index());
-        let seen_session = self.previous_session(&payload);
+        let Ok((seen_index, seen)) = self.previous_session(&payload, new_id).await else {
+            metrics::connects("unavailable").increment(1);
+            return self.fail(&Failure::Unavailable.into(), None);
+        };
+        let seen_session = seen.as_ref().map(|of| (of.id, of.generation));
         let id = seen_session.map_or(new_id, |(id, _)| id);
         let (token, mut decision) = match self.admit(&payload.auth, id).await {
             Ok(admitted) => admitted,
@@ -230,7 +236,7 @@ impl Connecting {
         let problem = subscriber_error(recoverable, is_guest).filter(|_| subscriber.is_some());
         let checked = match problem {
             Some(message) => Err(invalid_subscriber(message.to_owned())),
-            None => self.check_decision(&decision, subscriber.as_ref(), id),
+            None => self.check_decision(&decision, subscriber.as_ref(), seen.as_deref()),
         };
         if let Err(rejection) = checked {
             return self.reject_unadmitted(&rejection, decision.admission.identity);
@@ -246,13 +252,7 @@ impl Connecting {
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         }
         .with_token(token.as_ref());
-        let share = self.connect_permit(params.identity.as_deref()).await;
-        let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-        let before = self.rooms_before_resume(&params, payload.previous.as_ref());
-        let queued = self.connect_queue.begin();
-        let attached = self.attach(&params, payload.previous, new_id, deadline);
-        let attached = attached.await;
-        drop((queued, share));
+        let (attached, before) = self.enter(&params, payload.previous, seen, new_id).await;
         metrics::connects(outcome(&attached)).increment(1);
         match attached {
             Ok(attached) => {
@@ -269,54 +269,78 @@ impl Connecting {
         }
     }
 
-    /// `id` is that of the session to resume, if the client has presented its `pid`.
+    /// Resumes or creates the session of an admitted client. Also returns the result of
+    /// [`Self::rooms_before_resume`].
+    async fn enter(
+        &self,
+        params: &ConnectParams,
+        previous: Option<PreviousSession>,
+        seen: Option<Arc<Session>>,
+        new_id: SocketId,
+    ) -> (Result<AttachedSocket, AttachError>, Vec<Arc<str>>) {
+        let _share = self.connect_permit(params.identity.as_deref()).await;
+        let deadline = Instant::now() + limits::OPERATION_DEADLINE;
+        let before = match previous.is_some() && params.allowed.is_some() {
+            true => self.rooms_before_resume(params, seen).await,
+            false => Ok(Vec::new()),
+        };
+        let _queued = self.connect_queue.begin();
+        match before {
+            Ok(rooms) => (self.attach(params, previous, new_id, deadline).await, rooms),
+            Err(failure) => (Err(failure.into()), Vec::new()),
+        }
+    }
+
+    /// `seen` is the session to resume, if the client has presented its `pid`.
     fn check_decision(
         &self,
         decision: &Decision,
         subscriber: Option<&Subscriber>,
-        id: SocketId,
+        seen: Option<&Session>,
     ) -> Result<(), Rejection> {
         check_admission_size(&decision.admission)?;
         let is_own_subscriber = |of: &Session| {
             of.subscriber().is_some()
                 && of.identity.as_deref() == decision.admission.identity.as_deref()
         };
-        self.with_state(|state| {
-            let is_subscriber = match subscriber {
-                Some(subscriber) => !subscriber.end,
-                // A durable subscriber can resume by its `pid` alone.
-                None => state.session_by_id(&id).is_some_and(is_own_subscriber),
-            };
-            decision.check(state.settings(), is_subscriber)
-        })
+        let is_subscriber = match subscriber {
+            Some(subscriber) => !subscriber.end,
+            // A durable subscriber can resume by its `pid` alone.
+            None => seen.is_some_and(is_own_subscriber),
+        };
+        self.group()
+            .with_state(|state| decision.check(state.settings(), is_subscriber))
     }
 
-    /// Returns the rooms of the resumed session, if the client's new rights may remove some of
-    /// them.
-    fn rooms_before_resume(
+    /// Returns the rooms of the resumed session that the client's new rights may remove.
+    async fn rooms_before_resume(
         &self,
         params: &ConnectParams,
-        previous: Option<&PreviousSession>,
-    ) -> Vec<Arc<str>> {
-        let Some(previous) = previous.filter(|_| params.allowed.is_some()) else {
-            return Vec::new();
+        seen: Option<Arc<Session>>,
+    ) -> Result<Vec<Arc<str>>, Failure> {
+        let session = match params.subscriber_name() {
+            Some(name) => self.find_subscriber(params, name).await?,
+            None => seen,
         };
-        self.with_state(|state| match (params.subscriber_name(), previous.pid) {
-            (Some(name), _) => {
-                let session =
-                    state.subscriber_named(&self.namespace, params.identity.as_deref(), &name);
-                session
-                    .into_iter()
-                    .flat_map(Session::rooms_by_right)
-                    .cloned()
-                    .collect()
-            }
-            (None, pid) => pid.map_or_else(Vec::new, |pid| state.rooms_by_right(&pid)),
-        })
+        let rooms = session.iter().flat_map(|of| of.rooms_by_right());
+        Ok(rooms.cloned().collect())
     }
 
-    fn with_state<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
-        self.adapter.group_of(&self.namespace).with_state(at)
+    async fn find_subscriber(
+        &self,
+        params: &ConnectParams,
+        name: String,
+    ) -> Result<Option<Arc<Session>>, Failure> {
+        let found = self.group().query(FindSession::Subscriber {
+            namespace: Arc::clone(&self.namespace),
+            identity: params.identity.clone(),
+            name,
+        });
+        Ok(found.await.or(Err(Failure::Unavailable))?.1)
+    }
+
+    fn group(&self) -> &Arc<Group> {
+        self.adapter.group_of(&self.namespace)
     }
 
     /// Flutter Web reconnects with the handshake of the JavaScript client, which gets offsets. Its
@@ -410,33 +434,36 @@ impl Connecting {
         self.slot.attached(socket).await;
     }
 
-    fn applied_index(&self) -> u64 {
-        self.with_state(GroupState::position).index
-    }
-
-    /// Returns the ID and the generation of the session that the client's `pid` names.
-    fn previous_session(&self, payload: &ConnectPayload) -> Option<(SocketId, u64)> {
-        let pid = payload.previous.as_ref()?.pid?;
-        self.with_state(|state| {
-            let session = state.session_by_id(&state.socket_of(&pid)?)?;
-            Some((session.id, session.generation))
-        })
+    /// For a client that resumes, returns the last applied entry and the session of its `pid`.
+    async fn previous_session(
+        &self,
+        payload: &ConnectPayload,
+        new_id: SocketId,
+    ) -> Result<(Option<u64>, Option<Arc<Session>>), NoReplica> {
+        let Some(previous) = &payload.previous else {
+            return Ok((None, None));
+        };
+        // No session has the new ID, so without a `pid` the query only reads the position.
+        let query = previous
+            .pid
+            .map_or(FindSession::Id(new_id), FindSession::Pid);
+        let (position, session) = self.group().query(query).await?;
+        Ok((Some(position.index), session))
     }
 
     /// Returns the generation of the client's session, or 0 if this node knows none. Admission can
     /// be slow, so the generation from before it is used if the client has presented its `pid`.
-    fn seen_generation(&self, params: &ConnectParams) -> u64 {
+    async fn seen_generation(&self, params: &ConnectParams) -> Result<u64, Failure> {
         let Some(subscriber) = &params.subscriber else {
-            return params.seen_session.map_or(0, |(_, generation)| generation);
+            return Ok(params.seen_session.map_or(0, |(_, generation)| generation));
         };
-        self.with_state(|state| {
-            let identity = params.identity.as_deref();
-            let session = state.subscriber_named(&self.namespace, identity, &subscriber.name);
-            session.map_or(0, |session| match params.seen_session {
+        let session = self.find_subscriber(params, subscriber.name.clone());
+        Ok(session
+            .await?
+            .map_or(0, |session| match params.seen_session {
                 Some((id, generation)) if id == session.id => generation,
                 _ => session.generation,
-            })
-        })
+            }))
     }
 
     async fn attach(
@@ -451,7 +478,7 @@ impl Connecting {
             return Err(Failure::Unavailable.into());
         }
         if let Some(previous) = previous.filter(|_| params.resumable) {
-            let generation = self.seen_generation(params);
+            let generation = self.seen_generation(params).await?;
             let _resuming = self.connect_queue.resuming();
             match self.resume(params, &previous, generation, deadline).await? {
                 Ok(attached) => {
@@ -480,8 +507,7 @@ impl Connecting {
             return Ok(Err(ResumeRefusal::Unknown));
         }
         let group = self.adapter.group_of(&self.namespace);
-        if params.allowed.is_some() && group.with_state(GroupState::feature_level) < LEVEL_OF_RIGHTS
-        {
+        if params.allowed.is_some() && group.feature_level() < LEVEL_OF_RIGHTS {
             // An older node would keep the session in rooms that it may no longer be in.
             return Ok(Err(ResumeRefusal::Unknown));
         }
@@ -564,19 +590,19 @@ impl Connecting {
             (Attached::Socket { socket, recovered }, group) => Ok((socket, group, recovered)),
             (Attached::Failed(failure), _) => Err(failure.into()),
             (Attached::Refused(Refusal::NamespacesFull), group) => {
-                let limit = group.view().settings().namespaces_max;
+                let limit = group.with_state(|state| state.settings().namespaces_max);
                 Err(AttachError::NamespacesFull(limit))
             }
             (Attached::Refused(Refusal::SubscribersFull), group) => {
-                let limit = group.view().settings().subscribers_max;
+                let limit = group.with_state(|state| state.settings().subscribers_max);
                 Err(AttachError::SubscribersFull(limit))
             }
             (Attached::Refused(Refusal::TooManySessions), group) => {
-                let limit = group.view().settings().sessions_per_identity_max;
+                let limit = group.with_state(|state| state.settings().sessions_per_identity_max);
                 Err(AttachError::TooManySessions(limit))
             }
             (Attached::Refused(Refusal::Limit), group) => {
-                let limit = group.view().settings().rooms_per_socket_max;
+                let limit = group.with_state(|state| state.settings().rooms_per_socket_max);
                 Err(AttachError::TooManyRooms(limit))
             }
             (Attached::Refused(Refusal::TokenRevoked), _) => Err(AttachError::TokenRevoked),

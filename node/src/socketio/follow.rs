@@ -1,23 +1,26 @@
 //! Streams a namespace's events and socket lifecycle records, exactly once and in log order.
 //!
-//! The stream is read from this node's replica and log, at the pace of the consumer.
+//! The stream is read from the replicated state and the log, at the pace of the consumer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use roomcast_base::metrics;
 use roomcast_core::ids::Position;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
-use roomcast_state::{
-    Event, FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, LifecycleRecord,
-};
+use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
+use roomcast_state::{Event, FollowCursor, FollowItem, FollowPage, LifecycleRecord};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
 use super::io::Io;
 use super::operation::OperationError;
 use crate::adapter::{Group, Source, offset};
+
+/// The pause after an empty page on a thin gateway, where each page costs a call to a replica.
+const THIN_PAUSE: Duration = Duration::from_millis(25);
 
 /// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,19 +193,17 @@ impl Follow {
                 continue;
             };
             self.applied.mark_unchanged();
-            let view = self.group.view();
-            if view.epoch() != Some(self.epoch) {
-                // This gateway has switched to the state of a restored log.
-                return Err(OperationError::Unavailable);
-            }
-            match view.follow_page(&self.query(), cursor) {
-                FollowPage::Gap(at) => self.gap(&view, at),
+            let found = self.find(StreamFrom::Cursor(cursor)).await?;
+            match found.page {
+                FollowPage::Gap(_) => self.gap(found.cursor),
                 FollowPage::Told {
                     items,
                     next,
                     is_split,
                 } => {
                     if items.is_empty() {
+                        // A gateway that has started again may be behind the cursor.
+                        let next = std::cmp::max_by_key(cursor, next, |it| it.after);
                         self.cursor = Some(next);
                         self.wait(next.after).await?;
                     } else if let Some(read) = self.read(items, is_split, cursor).await? {
@@ -215,15 +216,20 @@ impl Follow {
         }
     }
 
-    fn query(&self) -> FollowQuery<'_> {
-        FollowQuery {
-            namespace: &self.namespace,
-            rooms: &self.options.rooms,
+    async fn find(&self, from: StreamFrom) -> Result<StreamPage, OperationError> {
+        let query = Stream {
+            namespace: Arc::clone(&self.namespace),
+            rooms: self.options.rooms.clone(),
             events: self.options.events,
             lifecycle: self.options.lifecycle,
-            limit: limits::FOLLOW_PAGE_MAX,
-            bytes_max: limits::PAGE_BYTES_MAX as u64,
+            from,
+        };
+        let (_, found) = self.group.query(query).await?;
+        if self.group.epoch() != self.epoch {
+            // This gateway has switched to the state of a restored log.
+            return Err(OperationError::Unavailable);
         }
+        Ok(found)
     }
 
     /// Finds the start position, and queues the initial marker or gap.
@@ -235,36 +241,41 @@ impl Follow {
             return Err(OperationError::Unavailable);
         }
         self.epoch = self.group.epoch();
-        let after = match self.options.after {
-            Some(after) if self.group.view().has_offset(after.epoch, after.index) => {
-                if !self.group.history.reaches(after.index).await {
+        let has_offset = |at: Offset| group.with_state(|it| it.has_offset(at.epoch, at.index));
+        let (from, is_known) = match self.options.after {
+            Some(after) if has_offset(after) => {
+                if !group.history.reaches(after.index).await {
                     return Err(OperationError::Unavailable);
                 }
-                Some(Position::new(after.index, after.op))
+                (
+                    StreamFrom::After(Position::new(after.index, after.op)),
+                    true,
+                )
             }
             // The offset belongs to another log, or is later than the backup that this log was
             // restored from.
-            Some(_) => None,
-            None => Some(self.group.view().position()),
-        };
-        let view = self.group.view();
-        let start = after.or(view.restore_point()).unwrap_or(Position::ZERO);
-        let cursor = view.follow_cursor(start);
-        match (view.follow_page(&self.query(), cursor), after) {
-            (FollowPage::Gap(at), _) => self.gap(&view, at),
-            (FollowPage::Told { .. }, None) => self.gap(&view, start),
-            (FollowPage::Told { .. }, Some(after)) => {
-                self.cursor = Some(cursor);
-                self.push(after, What::Mark);
+            Some(_) => {
+                let restored = group.with_state(|state| state.restore_point());
+                (StreamFrom::After(restored.unwrap_or_default()), false)
             }
+            None => (StreamFrom::Now, true),
+        };
+        let StreamPage { cursor, page } = self.find(from).await?;
+        match page {
+            FollowPage::Told { .. } if is_known => {
+                self.cursor = Some(cursor);
+                self.push(cursor.after, What::Mark);
+            }
+            _ => self.gap(cursor),
         }
         Ok(())
     }
 
-    fn gap(&mut self, view: &GroupState, at: Position) {
+    /// Reports a gap, after which the stream continues at `cursor`.
+    fn gap(&mut self, cursor: FollowCursor) {
         metrics::follower_gaps().increment(1);
-        self.cursor = Some(view.follow_cursor(at));
-        self.push(at, What::Gap);
+        self.cursor = Some(cursor);
+        self.push(cursor.after, What::Gap);
     }
 
     fn push(&mut self, at: Position, what: What) {
@@ -278,6 +289,9 @@ impl Follow {
     async fn wait(&mut self, delivered: Position) -> Result<(), OperationError> {
         // Unrelated entries may arrive continuously, and must not delay the marker.
         if Instant::now() < self.mark_at {
+            if self.group.history.consensus.is_thin(self.group.id) {
+                tokio::time::sleep(THIN_PAUSE).await;
+            }
             let more = tokio::time::timeout_at(self.mark_at, self.applied.changed());
             match more.await {
                 Ok(Ok(())) => return Ok(()),
@@ -303,8 +317,8 @@ impl Follow {
             match self.group.history.events(chunk).await {
                 Ok(read) => events.extend(read),
                 Err(error) => {
-                    let now = self.group.view().follow_page(&self.query(), cursor);
-                    if matches!(now, FollowPage::Gap(_)) {
+                    let now = self.find(StreamFrom::Cursor(cursor)).await?;
+                    if matches!(now.page, FollowPage::Gap(_)) {
                         return Ok(None);
                     }
                     tracing::warn!(group = self.group.id, %error,

@@ -1,10 +1,13 @@
 //! Reads a room's history in pages, forward or backward.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
-use roomcast_state::{Event, GroupState};
+use roomcast_state::Event;
+use roomcast_state::queries::{FindSession, History, HistoryBefore};
 
 use super::io::Io;
 use super::operation::OperationError;
@@ -74,35 +77,50 @@ impl HistoryQuery {
     }
 
     /// Finds the positions of the page.
-    fn locate(
+    async fn locate(
         &self,
-        state: &GroupState,
-        namespace: &str,
+        io: &Io,
         room: &str,
-    ) -> roomcast_state::HistoryPage {
+    ) -> Result<roomcast_state::HistoryPage, OperationError> {
         use roomcast_state::HistoryFrom as Start;
 
         // An offset of another log has no meaning in this one. After a restore, it is later than
         // everything that the backup had.
         let mut is_discarded = false;
         let mut position = |at: Offset| {
-            if state.has_offset(at.epoch, at.index) {
-                return Position::new(at.index, at.op);
-            }
-            is_discarded = state.restore_point().is_some() || self.before.is_some();
-            state.restore_point().unwrap_or(Position::ZERO)
+            io.group().with_state(|state| {
+                if state.has_offset(at.epoch, at.index) {
+                    return Position::new(at.index, at.op);
+                }
+                is_discarded = state.restore_point().is_some() || self.before.is_some();
+                state.restore_point().unwrap_or(Position::ZERO)
+            })
         };
-        let forward = |start| state.room_events(namespace, room, start, self.limit);
-        let mut page = match (self.before, self.from) {
-            (Some(before), _) => {
-                state.room_events_before(namespace, room, position(before), self.limit)
-            }
-            (None, HistoryFrom::After(after)) => forward(Start::After(position(after))),
-            (None, HistoryFrom::Oldest) => forward(Start::Oldest),
-            (None, HistoryFrom::Last(count)) => forward(Start::Last(count)),
+        let (namespace, room, limit) = (Arc::clone(&io.namespace), room.to_owned(), self.limit);
+        let (_, mut page) = if let Some(before) = self.before.map(&mut position) {
+            io.query(HistoryBefore {
+                namespace,
+                room,
+                before,
+                limit,
+            })
+            .await?
+        } else {
+            let from = match self.from {
+                HistoryFrom::After(after) => Start::After(position(after)),
+                HistoryFrom::Oldest => Start::Oldest,
+                HistoryFrom::Last(count) => Start::Last(count),
+            };
+            io.query(History {
+                namespace,
+                room,
+                from,
+                limit,
+            })
+            .await?
         };
         page.complete &= !is_discarded;
-        page
+        Ok(page)
     }
 }
 
@@ -188,7 +206,7 @@ impl Io {
         {
             return Err(OperationError::Unavailable);
         }
-        let located = query.locate(&group.view(), self.namespace(), room);
+        let located = query.locate(self, room).await?;
         let is_backward = query.before.is_some();
         let mut chunks = located.positions.chunks(limits::HISTORY_READ_EVENTS);
         let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -243,9 +261,20 @@ fn entry_bytes(event: &Event, source: &Source) -> usize {
 impl Socket {
     /// Removes the events that exclude a room which this socket is in, or was in at the time. A
     /// client that excluded itself to avoid an echo still reads its own events.
-    pub(crate) fn hide_excluded(&self, page: &mut HistoryEntries) {
-        let view = self.group.view();
-        let session = view.session_by_id(&self.local.id);
+    pub(crate) async fn hide_excluded(
+        &self,
+        page: &mut HistoryEntries,
+    ) -> Result<(), OperationError> {
+        if page
+            .entries
+            .iter()
+            .all(|(_, event, _)| event.except.is_empty())
+        {
+            return Ok(());
+        }
+        // A thin gateway's copy of the session lacks its past memberships.
+        let (_, session) = self.group.query(FindSession::Id(self.local.id)).await?;
+        let session = session.as_deref();
         page.entries.retain(|(_, event, source)| {
             let excludes = |room: &str| {
                 session.is_none_or(|of| of.is_in(room) || of.was_in(room, event.position))
@@ -259,16 +288,16 @@ impl Socket {
             };
             !event.except.iter().any(|room| excludes(room)) || is_own()
         });
+        Ok(())
     }
 
     /// Formats the metadata fields of an event in the history of `room`, each after a comma. The
     /// text is empty if the client has not asked for metadata.
     pub(crate) fn history_meta(&self, room: &str, event: &Event, source: &Source) -> String {
         let own_rooms = || {
-            let view = self.group.view();
-            let session = view.session_by_id(&self.local.id);
+            let is_in = |target: &str| self.with_session(|of| of.is_in(target)) == Some(true);
             let mut rooms = event.rooms.clone();
-            rooms.retain(|target| **target == *room || session.is_some_and(|of| of.is_in(target)));
+            rooms.retain(|target| **target == *room || is_in(target));
             rooms
         };
         let view = MetaView::of(&self.local, event, own_rooms);

@@ -123,7 +123,6 @@ pub use query::RemoteSocket;
 pub(crate) use refusal::error_ack;
 pub use refusal::{Code, Refusal};
 pub use revocation::ActiveRevocation;
-pub(crate) use roster::RosterMember;
 pub(crate) use slot::Incoming;
 pub(crate) use socket::WeakSocket;
 pub use socket::{Question, Socket};

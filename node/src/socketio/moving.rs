@@ -341,7 +341,7 @@ impl Socket {
         while has_moved && self.is_undecided() && Instant::now() < deadline {
             tokio::time::sleep(limits::MOVE_WATCH_STEP).await;
         }
-        self.is_superseded()
+        self.is_superseded().await
     }
 
     /// Waits, with a timeout, until the replicated state has this socket's disconnect.
@@ -355,9 +355,10 @@ impl Socket {
 
     /// Whether the replicated state still has the socket connected here.
     fn is_undecided(&self) -> bool {
-        let view = self.group.view();
-        let session = view.session_by_id(&self.local.id);
-        session.is_some_and(|of| view.is_connected(of) && of.generation == self.local.generation)
+        self.group.with_state(|state| {
+            let generation = state.own_session(&self.local.id).map(|it| it.generation);
+            generation == Some(self.local.generation) && state.is_connected(&self.local.id)
+        })
     }
 }
 

@@ -1,22 +1,24 @@
-//! Reads sockets, rooms and members from this node's replica.
+//! Reads sockets, rooms and members.
+//!
+//! The public methods are synchronous, so they need this node's replica. Only applications call
+//! them. The node's own code uses [`Io::query`], which also works on a thin gateway.
 
 use std::sync::Arc;
 
 use roomcast_core::ids::SocketId;
+#[cfg(doc)]
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
-use roomcast_state::{GroupState, MembersPage, MembersQuery, Session};
+use roomcast_state::queries::{ListedSocket, Query, Sockets};
+use roomcast_state::{MembersPage, MembersQuery, Session};
 use serde_json::Value;
 
 use super::broadcast::Broadcast;
 use super::io::Io;
 use super::operation::{self, OperationError};
 use super::refusal::Refusal;
-use crate::adapter::offset;
-
-/// The approximate size of a socket in a list, without its identity, data and rooms.
-const SOCKET_BYTES: usize = 128;
+use crate::adapter::{NoReplica, offset};
 
 /// A snapshot of a socket on any node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,13 +36,13 @@ pub struct RemoteSocket {
 }
 
 impl RemoteSocket {
-    fn of(view: &GroupState, session: &Session) -> Self {
+    pub(crate) fn of(session: &Session, connected: bool) -> Self {
         Self {
             id: session.id.to_string(),
             identity: session.identity.as_deref().map(str::to_owned),
             data: plain::read(&session.data).ok(),
             rooms: session.rooms().map(ToString::to_string).collect(),
-            connected: view.is_connected(session),
+            connected,
         }
     }
 }
@@ -57,7 +59,7 @@ impl Broadcast {
         let selected = view.targets(&self.origin.namespace, &target.rooms, &target.except);
         selected
             .into_iter()
-            .map(|it| RemoteSocket::of(&view, it))
+            .map(|it| RemoteSocket::of(it, view.is_connected(it)))
             .collect()
     }
 
@@ -72,43 +74,47 @@ impl Broadcast {
         after: Option<SocketId>,
         limit: usize,
     ) -> (Vec<RemoteSocket>, Option<SocketId>) {
-        self.search_page("", after, limit)
+        let view = self.origin.group.view();
+        let (page, next) = self.page_query(String::new(), after, limit).run(&view);
+        let socket = |it: &ListedSocket| RemoteSocket::of(&it.session, it.connected);
+        (page.iter().map(socket).collect(), next)
     }
 
-    /// Like `fetch_page`, for the sockets whose ID or identity contains `search`.
-    pub(crate) fn search_page(
+    /// Returns the query for a page of the sockets whose ID or identity contains `search`.
+    pub(crate) fn page_query(
         &self,
-        search: &str,
+        search: String,
         after: Option<SocketId>,
         limit: usize,
-    ) -> (Vec<RemoteSocket>, Option<SocketId>) {
-        let (view, target) = (self.origin.group.view(), &self.target);
-        let names = (&target.rooms[..], &target.except[..]);
-        let namespace = &self.origin.namespace;
-        let selected =
-            view.search_targets(namespace, names, search, after, limit.saturating_add(1));
-        let (mut page, mut bytes, mut last) = (Vec::new(), 0, None);
-        for session in selected {
-            bytes += session_bytes(session);
-            let full = page.len() == limit || bytes > limits::PAGE_BYTES_MAX;
-            if full && last.is_some() {
-                return (page, last);
-            }
-            last = Some(session.id);
-            page.push(RemoteSocket::of(&view, session));
+    ) -> Sockets {
+        Sockets {
+            namespace: Arc::clone(&self.origin.namespace),
+            rooms: self.target.rooms.clone(),
+            except: self.target.except.clone(),
+            search,
+            after,
+            limit,
         }
-        (page, None)
     }
 }
 
-/// Returns the approximate size of a socket in a list.
-fn session_bytes(session: &Session) -> usize {
-    let identity = session.identity.as_deref().map_or(0, str::len);
-    let rooms: usize = session.rooms().map(|room| room.len() + 3).sum();
-    SOCKET_BYTES + identity + session.data.len() + rooms
+impl From<NoReplica> for OperationError {
+    fn from(_: NoReplica) -> Self {
+        Self::Unavailable
+    }
 }
 
 impl Io {
+    /// Runs a query in the namespace's group. Also returns the offset at which it was read.
+    pub(crate) async fn query<Q: Query<Output: 'static> + 'static>(
+        &self,
+        query: Q,
+    ) -> Result<(Offset, Q::Output), OperationError> {
+        let group = self.group();
+        let (position, output) = group.query(query).await?;
+        Ok((offset(group.epoch(), position), output))
+    }
+
     /// Whether this node holds a lease for the namespace. Its reads are then no older than the
     /// lease, and it can propose operations.
     pub(crate) fn is_available(&self) -> bool {
@@ -150,17 +156,6 @@ impl Io {
     #[must_use]
     pub fn rooms(&self, after: Option<&str>, limit: usize) -> Vec<(Arc<str>, usize)> {
         self.group().view().rooms(self.namespace(), after, limit)
-    }
-
-    /// Like `rooms`, for the rooms whose name contains `search`.
-    pub(crate) fn search_rooms(
-        &self,
-        search: &str,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Vec<(Arc<str>, usize)> {
-        let view = self.group().view();
-        view.search_rooms(self.namespace(), search, after, limit)
     }
 
     /// Returns up to `limit` members of a room after the ID `after`, and the offset at which they

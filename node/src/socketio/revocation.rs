@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_base::clock::unix_time;
+use roomcast_base::clock::unix_ms;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::revoke::Whose;
 use roomcast_proto::command::{LiftRevocation, lift_revocation};
-use roomcast_state::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, Revoked};
+use roomcast_state::queries::{Query, RevocationOf, Revocations};
+use roomcast_state::{LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, Revoked};
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
@@ -64,9 +65,13 @@ impl Io {
             };
             // Each group has extended the revocation to the tokens of its own sessions.
             let revoked = Revoked::Identity(identity.as_str().into());
-            let groups = self.adapter.groups().iter();
-            let stored = groups.filter_map(|group| group.with_state(|it| it.revocation(&revoked)));
-            let times: Vec<u64> = stored.map(|stored| stored.issued_s).collect();
+            let mut times = Vec::new();
+            for group in self.adapter.groups() {
+                let revoked = revoked.clone();
+                let stored = group.query(RevocationOf { revoked }).await;
+                let (_, stored) = stored.or(Err(OperationError::UnknownOutcome))?;
+                times.extend(stored.map(|stored| stored.issued_s));
+            }
             revoke.issued_s = times.iter().copied().max().unwrap_or(0);
             if times.iter().all(|time| *time == revoke.issued_s) {
                 return Ok(());
@@ -97,48 +102,28 @@ impl Io {
     /// Lists the revocations that this node knows: first identities, then tokens, sorted by name.
     #[must_use]
     pub fn revocations(&self) -> Vec<ActiveRevocation> {
-        self.revocations_after(None, usize::MAX)
+        let query = revocations_query(None, usize::MAX);
+        let groups = self.adapter.groups().iter();
+        merge(groups.map(|it| query.run(&it.view())).collect(), usize::MAX)
     }
 
     /// Returns one page of [`Io::revocations`].
-    pub(crate) fn revocations_after(
+    pub(crate) async fn revocations_after(
         &self,
-        after: Option<&Revoked>,
+        after: Option<Revoked>,
         limit: usize,
-    ) -> Vec<ActiveRevocation> {
-        let groups = self.adapter.groups();
-        // The issue time and the remaining microseconds in each group.
-        let mut found: BTreeMap<Revoked, Vec<(u64, u64)>> = BTreeMap::new();
-        for group in groups {
-            let view = group.view();
-            let now_us = view.log_time_at(unix_time().as_millis() as u64);
-            let all = view.revocations(after.cloned());
-            for (revoked, stored) in all.filter(|(_, it)| it.until_us > now_us).take(limit) {
-                let copies = found.entry(revoked.clone()).or_default();
-                copies.push((stored.issued_s, stored.until_us - now_us));
-            }
+    ) -> Result<Vec<ActiveRevocation>, OperationError> {
+        let (query, mut lists) = (revocations_query(after, limit), Vec::new());
+        for group in self.adapter.groups() {
+            lists.push(group.query(query.clone()).await?.1);
         }
-        let merge = |(revoked, copies): (Revoked, Vec<(u64, u64)>)| {
-            let (issued_s, left_us) = copies.iter().copied().min().unwrap_or_default();
-            let (identity, token) = match revoked {
-                Revoked::Identity(identity) => (Some(identity.to_string()), None),
-                Revoked::Token(id) => (None, Some(id.to_string())),
-            };
-            ActiveRevocation {
-                issued_through: identity.is_some().then_some(issued_s),
-                identity,
-                token,
-                expires_in: Duration::from_micros(left_us),
-                complete: copies.iter().filter(|it| it.0 == issued_s).count() == groups.len(),
-            }
-        };
-        found.into_iter().take(limit).map(merge).collect()
+        Ok(merge(lists, limit))
     }
 
     /// Fails unless every group has reached a feature level.
     pub(crate) fn require_level(&self, level: u32) -> Result<(), OperationError> {
         let mut groups = self.adapter.groups().iter();
-        if groups.all(|group| group.with_state(GroupState::feature_level) >= level) {
+        if groups.all(|group| group.feature_level() >= level) {
             return Ok(());
         }
         tracing::warn!(
@@ -152,6 +137,39 @@ impl Io {
         let groups = self.adapter.groups().iter();
         join_all(groups.map(|it| Operation::new(Arc::clone(it), None, kind.clone()).start())).await
     }
+}
+
+fn revocations_query(after: Option<Revoked>, limit: usize) -> Revocations {
+    Revocations {
+        after,
+        limit,
+        now_ms: unix_ms(),
+    }
+}
+
+/// Merges the revocations of all groups, and returns the first `limit`.
+fn merge(lists: Vec<Vec<(Revoked, u64, u64)>>, limit: usize) -> Vec<ActiveRevocation> {
+    let group_count = lists.len();
+    // The issue time and the remaining microseconds in each group.
+    let mut found: BTreeMap<Revoked, Vec<(u64, u64)>> = BTreeMap::new();
+    for (revoked, issued_s, left_us) in lists.into_iter().flatten() {
+        found.entry(revoked).or_default().push((issued_s, left_us));
+    }
+    let merge = |(revoked, copies): (Revoked, Vec<(u64, u64)>)| {
+        let (issued_s, left_us) = copies.iter().copied().min().unwrap_or_default();
+        let (identity, token) = match revoked {
+            Revoked::Identity(identity) => (Some(identity.to_string()), None),
+            Revoked::Token(id) => (None, Some(id.to_string())),
+        };
+        ActiveRevocation {
+            issued_through: identity.is_some().then_some(issued_s),
+            identity,
+            token,
+            expires_in: Duration::from_micros(left_us),
+            complete: copies.iter().filter(|it| it.0 == issued_s).count() == group_count,
+        }
+    };
+    found.into_iter().take(limit).map(merge).collect()
 }
 
 /// Combines the results of all groups. The error says "not applied" only if no group can have

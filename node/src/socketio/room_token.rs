@@ -6,7 +6,7 @@ use std::time::Duration;
 use roomcast_base::clock::unix_time;
 use roomcast_proto::command::Join;
 use roomcast_proto::command::op::Kind;
-use roomcast_state::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
+use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
 
 use super::operation::Operation;
 use super::refusal::{Code, Refusal};
@@ -26,7 +26,7 @@ impl Socket {
         let Some(login) = &self.connection.session_token else {
             return Err(Refusal::forbidden("a guest cannot use a room token"));
         };
-        if self.group.with_state(GroupState::feature_level) < LEVEL_OF_UNTRUSTED_USERS {
+        if self.group.feature_level() < LEVEL_OF_UNTRUSTED_USERS {
             let message = "room tokens need feature level 6; finish the cluster's upgrade";
             return Err(Refusal::new(Code::Unavailable, message));
         }
@@ -34,10 +34,9 @@ impl Socket {
             .verify_room_token(token, self.namespace(), &room)
             .await;
         let grant = grant.map_err(refusal)?;
-        grant
-            .token
-            .iter()
-            .try_for_each(|key| self.check_not_revoked(key))?;
+        if let Some(key) = &grant.token {
+            self.check_not_revoked(key).await?;
+        }
         if let Some(access) = &self.local.meta {
             access.expect_room_grants();
         }
@@ -55,7 +54,7 @@ impl Socket {
     /// Returns the rights that a room token currently gives the client in a room.
     pub(crate) fn room_token_rights(&self, room: &str) -> Rights {
         let rights = self.group.with_state(|state| {
-            let session = state.session_by_id(&self.local.id)?;
+            let session = state.own_session(&self.local.id)?;
             let grant = session.room_grant(room, unix_time().as_secs())?;
             Some(Rights::parse_known(&grant.permissions))
         });
@@ -66,7 +65,7 @@ impl Socket {
     pub(crate) fn next_room_token_expiry(&self) -> Option<Duration> {
         self.group.with_state(|state| {
             let (grants, now) = (
-                state.session_by_id(&self.local.id)?.room_grants(),
+                state.own_session(&self.local.id)?.room_grants(),
                 unix_time(),
             );
             grants

@@ -11,7 +11,8 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Acknowledge, Join, Leave};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::plain;
-use roomcast_state::MembersPage;
+use roomcast_state::queries::FindSession;
+use roomcast_state::{MembersPage, Session};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -169,28 +170,28 @@ impl Socket {
     /// is no data or it does not deserialize as `T`.
     #[must_use]
     pub fn data<T: DeserializeOwned>(&self) -> Option<T> {
-        let view = self.group.view();
-        let session = view.session_by_id(&self.local.id)?;
-        plain::read(&session.data).ok()
+        plain::read(&self.with_session(|session| session.data.clone())?).ok()
     }
 
     /// Returns the socket's rooms in sorted order, including its private room. This reads the local
     /// replica.
     #[must_use]
     pub fn rooms(&self) -> Vec<String> {
-        let view = self.group.view();
-        let session = view.session_by_id(&self.local.id);
-        let rooms = session.into_iter().flat_map(|session| session.rooms());
-        rooms.map(ToString::to_string).collect()
+        let rooms = self.with_session(|of| of.rooms().map(ToString::to_string).collect());
+        rooms.unwrap_or_default()
     }
 
     /// Returns the rooms that the client is in by its own rights, without those that the server
     /// joined it to.
     pub(crate) fn rooms_by_right(&self) -> Vec<String> {
-        let view = self.group.view();
-        let session = view.session_by_id(&self.local.id);
-        let rooms = session.into_iter().flat_map(|of| of.rooms_by_right());
-        rooms.map(ToString::to_string).collect()
+        let rooms = self.with_session(|of| of.rooms_by_right().map(ToString::to_string).collect());
+        rooms.unwrap_or_default()
+    }
+
+    /// Reads the socket's session, unless it has ended.
+    pub(crate) fn with_session<T>(&self, read: impl FnOnce(&Session) -> T) -> Option<T> {
+        self.group
+            .with_state(|state| state.own_session(&self.local.id).map(read))
     }
 
     /// Returns the rooms that this resume removed the session from.
@@ -205,11 +206,8 @@ impl Socket {
     /// Whether a room is, or was, the private room of a session.
     pub(crate) fn is_private_room(&self, room: &str) -> bool {
         SocketId::parse(room).is_some_and(|id| {
-            // The IDs that earlier versions generated have no check value.
-            id.is_generated()
-                || self.group.with_state(|state| {
-                    state.session_by_id(&id).is_some() || state.is_private(self.namespace(), room)
-                })
+            self.group
+                .with_state(|state| state.is_private_room(self.namespace(), id))
         })
     }
 
@@ -408,25 +406,23 @@ impl Socket {
         }
     }
 
-    /// Returns the number of rooms in the namespace on this node's replica, without the private
+    /// Returns the number of rooms in the namespace as this node knows it, without the private
     /// rooms of sockets.
     pub(crate) fn room_count(&self) -> usize {
         self.group
             .with_state(|state| state.room_count(self.namespace()))
     }
 
-    /// Whether a room of the namespace has members or retained events.
-    pub(crate) fn is_room(&self, room: &str) -> bool {
-        self.group
-            .with_state(|state| state.is_room(self.namespace(), room))
-    }
-
     /// Whether a later connection has taken over the session, according to this node's replica.
-    pub(crate) fn is_superseded(&self) -> bool {
-        self.group.with_state(|state| {
-            let session = state.session_by_id(&self.local.id);
-            session.is_some_and(|session| session.generation > self.local.generation)
-        })
+    pub(crate) async fn is_superseded(&self) -> bool {
+        let id = self.local.id;
+        let mut generation = self.with_session(|session| session.generation);
+        if !self.group.with_state(|state| state.knows_generation(&id))
+            && let Ok((_, session)) = self.group.query(FindSession::Id(id)).await
+        {
+            generation = generation.max(session.map(|session| session.generation));
+        }
+        generation > Some(self.local.generation)
     }
 
     /// Closes the connection for a temporary failure. The client reconnects and recovers its
@@ -464,8 +460,8 @@ impl Socket {
     pub fn is_socket_room(&self, room: &str) -> bool {
         let id = SocketId::parse(room);
         id.is_some_and(|id| {
-            self.group
-                .with_state(|state| state.session_by_id(&id).is_some())
+            let replica = &self.group.replica;
+            replica.with_whole(|state| state.session_by_id(&id).is_some())
         })
     }
 

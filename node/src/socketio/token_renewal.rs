@@ -11,7 +11,8 @@ use roomcast_base::metrics;
 use roomcast_engine::{CloseReason, SessionHandle};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Renew, Token};
-use roomcast_state::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
+use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+use roomcast_state::queries::IsRevoked;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -74,9 +75,13 @@ pub(super) async fn enforce_expiry(
         let Some(slot) = slot.upgrade().filter(|slot| !slot.is_over()) else {
             return;
         };
+        // A revocation ends the sessions whose token is in the log. An older version may have
+        // renewed this token without the log.
         let key = token.revocation_key();
-        let is_revoked = |socket: Socket| socket.check_not_revoked(&key).is_err();
-        if slot.socket().is_some_and(is_revoked) {
+        if let Some(socket) = slot.socket()
+            && socket.with_session(|session| session.has_token(&key)) != Some(true)
+            && socket.is_revoked(&key).await == Ok(true)
+        {
             return session.close(CloseReason::TokenRevoked);
         }
     }
@@ -122,7 +127,7 @@ impl Socket {
     async fn replace_token(&self, current: &SessionToken, token: &str) -> Result<(), Refusal> {
         let token = current.verify_fresh(token).await.map_err(refusal)?;
         let key = revocation_key(&token);
-        self.check_not_revoked(&key)?;
+        self.check_not_revoked(&key).await?;
         self.check_admission(Some(&token.claims))
             .map_err(|rejection| {
                 match rejection
@@ -133,7 +138,7 @@ impl Socket {
                     false => Refusal::new(Code::Other("token_invalid"), rejection.message),
                 }
             })?;
-        if self.group.with_state(GroupState::feature_level) >= LEVEL_OF_UNTRUSTED_USERS {
+        if self.group.feature_level() >= LEVEL_OF_UNTRUSTED_USERS {
             let renew = Renew {
                 socket: Some(socket_ref(&self.local)),
                 token: Some(key.clone()),
@@ -144,7 +149,7 @@ impl Socket {
                     // The log may have the other token, and a revocation would miss this session.
                     self.close_for_retry();
                 }
-                self.check_not_revoked(&key)?;
+                self.check_not_revoked(&key).await?;
                 return Err(error.into());
             }
         }
@@ -152,12 +157,18 @@ impl Socket {
         Ok(())
     }
 
-    /// Rejects a token that this node knows to be revoked. Apply repeats the check.
-    pub(super) fn check_not_revoked(&self, key: &Token) -> Result<(), Refusal> {
-        match self
-            .group
-            .with_state(|state| state.is_revoked(self.identity(), key))
-        {
+    async fn is_revoked(&self, key: &Token) -> Result<bool, OperationError> {
+        let query = IsRevoked {
+            identity: self.local.identity.clone(),
+            issued_s: key.issued_s,
+            id: key.id.clone(),
+        };
+        Ok(Box::pin(self.io().query(query)).await?.1)
+    }
+
+    /// Rejects a token that is known to be revoked. Apply repeats the check.
+    pub(super) async fn check_not_revoked(&self, key: &Token) -> Result<(), Refusal> {
+        match self.is_revoked(key).await? {
             true => Err(Refusal::new(
                 Code::Other("token_revoked"),
                 "the token was revoked",

@@ -65,7 +65,7 @@ impl Socket {
         drop(self.group.operation_shares().take(self.user()).await);
     }
 
-    /// Waits until the user may read one more page of history.
+    /// Waits until the user may read one more page of history or members.
     pub(crate) async fn history_permit(&self) -> Charge {
         self.adapter.shares.history.take(self.user()).await
     }

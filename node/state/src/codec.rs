@@ -92,6 +92,11 @@ impl Writer {
         self.bytes.into()
     }
 
+    /// Like [`Self::finish`], for bytes that are retained: it frees the spare capacity.
+    pub(super) fn finish_small(self) -> Bytes {
+        self.bytes.into_boxed_slice().into()
+    }
+
     /// Returns an XXH3 hasher that has read everything written.
     pub(super) fn digest(self) -> Box<Xxh3> {
         let mut digest = self.digest.unwrap_or_default();
@@ -226,6 +231,10 @@ impl<'a> Reader<'a> {
             values.push(read(self)?);
         }
         Ok(values)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.rest.is_empty()
     }
 
     pub(super) fn finish(self) -> Result<(), SnapshotError> {

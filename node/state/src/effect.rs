@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_proto::command::Publish;
 
+use crate::group::thin::Journal;
 use crate::recipients::Recipients;
 use crate::subscribers::SubscriberLimit;
 
@@ -133,8 +135,11 @@ pub struct EffectDetails {
     pub recipients: BTreeMap<Position, Recipients>,
     /// Whether the entry has no command.
     pub is_tick: bool,
+    /// Whether the entry may change the settings, the feature level or the registered nodes.
+    pub changes_header: bool,
     /// What the size limits have evicted too early.
     pub cuts: WindowCuts,
+    pub(crate) journal: Journal,
 }
 
 /// The evictions of one entry that shorten the resume window, the key window or a room rule.
@@ -224,6 +229,23 @@ pub struct Event {
 }
 
 impl Event {
+    /// Returns the event of a publish in the log, without its ack request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(publish: &Publish, position: Position, wall_ms: u64) -> Self {
+        let rooms = |names: &[String]| names.iter().map(|name| Arc::from(name.as_str())).collect();
+        Self {
+            position,
+            namespace: publish.namespace.as_str().into(),
+            rooms: rooms(&publish.rooms),
+            except: rooms(&publish.except),
+            event: publish.event.clone(),
+            attachments: publish.attachments.clone(),
+            wall_ms,
+            request: None,
+        }
+    }
+
     /// Whether the payload was omitted because this node is a gateway that had no socket for the
     /// event. The payload is still in the logs of other nodes.
     #[must_use]

@@ -16,7 +16,7 @@ use crate::idempotency::{KeyName, KeyRecord, KeyScope};
 use crate::join_replays::JoinReplays;
 use crate::namespace::EventMeta;
 use crate::overrides::{RetentionOverride, RetentionOverrides};
-use crate::producer::{AppliedBatch, Gateway, Producer};
+use crate::producer::{AppliedBatch, Producer};
 use crate::room_grant::RoomGrant;
 use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
 use crate::session_index::Token;
@@ -180,7 +180,7 @@ fn read_overrides(from: &mut Reader<'_>) -> Result<RetentionOverrides, SnapshotE
 
 /// Writes a producer in format `version`.
 pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer) {
-    // `sessions`, `held` and a gateway's rooms are rebuilt from the sessions.
+    // `sessions` and `held` are rebuilt from the sessions.
     let Producer {
         node,
         incarnation,
@@ -196,8 +196,7 @@ pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer)
     out.int(*sequence);
     out.position(*cursor);
     if version > 6 {
-        let address = gateway.as_ref().map(|gateway| &*gateway.address);
-        out.option(address, Writer::text);
+        out.option(gateway.as_deref(), Writer::text);
     }
     out.count(recent.len());
     for batch in recent {
@@ -226,7 +225,7 @@ pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Produc
         producer.cursor = from.position()?;
     }
     if version > 6 {
-        producer.gateway = from.option(Reader::text)?.map(Gateway::at);
+        producer.gateway = from.option(Reader::text)?;
     }
     let recent = from.list(|from| {
         Ok(Arc::new(AppliedBatch {
@@ -243,7 +242,7 @@ pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Produc
     Ok(producer)
 }
 
-fn write_result(out: &mut Writer, result: &OpResult) {
+pub(super) fn write_result(out: &mut Writer, result: &OpResult) {
     match result {
         OpResult::Done => out.byte(0),
         OpResult::Duplicate { first } => {
@@ -288,7 +287,7 @@ fn write_result(out: &mut Writer, result: &OpResult) {
     }
 }
 
-fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult, SnapshotError> {
+pub(super) fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult, SnapshotError> {
     let not_recovered = |reason| OpResult::Resume(Verdict::NotRecovered(reason));
     Ok(match from.byte()? {
         0 => OpResult::Done,

@@ -19,8 +19,11 @@
 //! - `timers`: timers in log time.
 //! - `backlog`: work that is spread over entries, and the budget of one entry.
 //! - `recipients`: the sockets that are expected to acknowledge a broadcast.
+//! - `recent_requests`: recent broadcasts with acknowledgements, for sockets that move.
+//! - `routes`: the gateways that have sessions in each room.
 //! - `lineage`: the logs that a restored log continues.
 //! - `codec`, `encoding`: the snapshot format.
+//! - `wire`: the encoding of what replicas and thin gateways exchange.
 //!
 //! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
 //! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply`] applies
@@ -53,18 +56,21 @@ mod namespace;
 mod overrides;
 mod positions;
 mod producer;
+mod recent_requests;
 mod recipients;
 mod records;
 mod revocations;
 mod room;
 mod room_grant;
 mod room_rules;
+mod routes;
 mod session;
 mod session_index;
 mod settings;
 mod subscribers;
 mod timers;
 mod tombstones;
+mod wire;
 
 #[cfg(test)]
 mod costs;
@@ -78,11 +84,14 @@ pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,
     FollowItem, FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage,
     KEY_BYTES_MAX, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS,
-    LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES, LEVEL_OF_UNTRUSTED_USERS, Member, MembersPage,
-    MembersQuery, NamespaceCounts, Owed, Payload, SERVER_TARGETS_MAX, SnapshotError, TARGETS_MAX,
+    LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS, Member,
+    MembersPage, MembersQuery, NamespaceCounts, Owed, Payload, SERVER_TARGETS_MAX, SnapshotError,
+    TARGETS_MAX,
 };
+pub use group::{queries, thin};
 pub use join_replays::ReplayPoint;
 pub use overrides::{RetentionOverride, RetentionOverrides};
+pub use recent_requests::RecentRequests;
 pub use recipients::Recipients;
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use revocations::{Revocation, Revoked};

@@ -5,11 +5,10 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdSet, Vector};
 use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
 
 use crate::effect::OpResult;
-use crate::session::Session;
 
 /// The number of batches whose results are kept for retries. A node has fewer in flight.
 const RECENT_MAX: usize = 8;
@@ -20,8 +19,8 @@ pub(super) struct Producer {
     /// The node that it runs on.
     pub(super) node: NodeId,
     pub(super) incarnation: Incarnation,
-    /// Set if the node is a gateway.
-    pub(super) gateway: Option<Gateway>,
+    /// The address at which other nodes reach it, if the node is a gateway.
+    pub(super) gateway: Option<Arc<str>>,
     /// The sequence number of its last applied batch; 0 before the first.
     pub(super) sequence: u64,
     /// Its most recent batches, oldest first.
@@ -32,53 +31,6 @@ pub(super) struct Producer {
     pub(super) cursor: Position,
     /// The connected sessions that do not follow it yet, by the position at which they are held.
     pub(super) held: OrdSet<(Position, SocketId)>,
-}
-
-/// A node that stores no log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Gateway {
-    /// The address at which other nodes reach it.
-    pub(super) address: Arc<str>,
-    /// The number of its sessions in each room, by namespace. The gateway needs payloads only for
-    /// these rooms. Derived from the sessions.
-    rooms: OrdMap<Arc<str>, OrdMap<Arc<str>, u32>>,
-}
-
-impl Gateway {
-    /// Creates a gateway without sessions.
-    pub(super) fn at(address: Arc<str>) -> Self {
-        let rooms = OrdMap::new();
-        Self { address, rooms }
-    }
-
-    /// Counts one more of its sessions in a room.
-    pub(super) fn enter(&mut self, namespace: &Arc<str>, room: &Arc<str>) {
-        let rooms = self.rooms.entry(Arc::clone(namespace)).or_default();
-        *rooms.entry(Arc::clone(room)).or_default() += 1;
-    }
-
-    /// Counts one session fewer in a room, after a leave or a change of owner.
-    pub(super) fn leave(&mut self, namespace: &str, room: &str) {
-        let Some(rooms) = self.rooms.get_mut(namespace) else {
-            return;
-        };
-        if let Some(count) = rooms.get_mut(room) {
-            *count -= 1;
-            if *count == 0 {
-                rooms.remove(room);
-            }
-        }
-        if rooms.is_empty() {
-            self.rooms.remove(namespace);
-        }
-    }
-
-    /// Whether one of its sessions is in any of the rooms, or in the namespace if `rooms` is empty.
-    pub(super) fn is_in(&self, namespace: &str, rooms: &[String]) -> bool {
-        let known = self.rooms.get(namespace);
-        let is_known = |room: &String| known.is_some_and(|known| known.contains_key(room.as_str()));
-        known.is_some() && (rooms.is_empty() || rooms.iter().any(is_known))
-    }
 }
 
 /// The results of an applied batch.
@@ -137,22 +89,9 @@ impl Producer {
         }
     }
 
-    /// Takes ownership of a connected session.
-    pub(super) fn own(&mut self, session: &Session) {
-        let is_new = self.sessions.insert(session.id).is_none();
-        if let Some(gateway) = self.gateway.as_mut().filter(|_| is_new) {
-            let rooms = session.rooms();
-            rooms.for_each(|room| gateway.enter(&session.namespace, room));
-        }
-    }
-
-    /// Gives up ownership of a session, if it has it.
-    pub(super) fn disown(&mut self, session: &Session) {
-        let was_own = self.sessions.remove(&session.id).is_some();
-        if let Some(gateway) = self.gateway.as_mut().filter(|_| was_own) {
-            let rooms = session.rooms();
-            rooms.for_each(|room| gateway.leave(&session.namespace, room));
-        }
+    /// Returns the node, if it is a gateway.
+    pub(super) fn gateway_node(&self) -> Option<NodeId> {
+        self.gateway.as_ref().map(|_| self.node)
     }
 
     /// Classifies a batch by its sequence number.

@@ -148,6 +148,12 @@ impl Session {
         Some(&subscription.name)
     }
 
+    /// Whether the log has this token as the session's, so that its revocation ends the session.
+    #[must_use]
+    pub fn has_token(&self, token: &roomcast_proto::command::Token) -> bool {
+        self.token.as_deref() == Some(&Token::new(token))
+    }
+
     /// Counts the events that have left retention and are pinned for this session.
     #[must_use]
     pub fn spared_count(&self) -> usize {
@@ -203,6 +209,13 @@ impl Session {
     #[must_use]
     pub fn was_in(&self, room: &str, position: Position) -> bool {
         self.stayed_in(room, position, position)
+    }
+
+    /// Returns those of `rooms` that the session was in at the position of a replayable event.
+    #[must_use]
+    pub fn rooms_at(&self, rooms: &[Arc<str>], position: Position) -> Vec<Arc<str>> {
+        let own = rooms.iter().filter(|room| self.was_in(room, position));
+        own.cloned().collect()
     }
 
     /// Whether one membership lasted from a replayable event until a later position.
@@ -305,7 +318,7 @@ impl Session {
         }
     }
 
-    fn find(&self, room: &str) -> Result<usize, usize> {
+    pub(super) fn find(&self, room: &str) -> Result<usize, usize> {
         self.open
             .binary_search_by(|interval| (*interval.room).cmp(room))
     }

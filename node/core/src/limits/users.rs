@@ -20,7 +20,7 @@ pub const PRESENCE_ROOMS_OF_GUESTS_MAX: usize = super::PRESENCE_ROOMS_MAX / 2;
 pub const PRESENCE_REQUESTS_PER_USER_MAX: usize = super::PRESENCE_REQUESTS_MAX / 4;
 /// Connects with one identity's token that handlers decide about at once. Further ones wait.
 pub const ADMISSIONS_PER_USER_MAX: usize = super::WEBHOOKS_RUNNING_MAX / 4;
-/// History pages that are read for one user at once. Further requests wait.
+/// Pages of history or members that are read for one user at once. Further requests wait.
 pub const HISTORY_READS_PER_USER_MAX: usize = 16;
 /// Volatile events of one user in the queue of a fan-out or for a peer. Further ones are dropped.
 pub const VOLATILE_PER_USER_MAX: usize = super::RELAY_QUEUE_MAX / 2;

@@ -1,10 +1,9 @@
-//! Streams one group from a replica to a gateway.
+//! Streams one group's entries from a replica to a full gateway.
 //!
 //! Entries are read from the log at the gateway's pace, so a slow gateway costs only a log position
 //! and no memory. A gateway whose next entry has been purged receives a snapshot.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ::metrics::Counter;
 use futures_util::StreamExt;
@@ -14,10 +13,9 @@ use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::follow_response::Step;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
-use crate::api::GroupStatus;
+use super::reports::StatusReports;
 use crate::group::Group;
 use crate::network::convert::entry_to_wire;
 use crate::peers::Peers;
@@ -26,12 +24,6 @@ use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::blocking;
 use crate::types::{Content, LogEntry};
 
-/// The maximum interval between status messages. A gateway that hears nothing switches to another
-/// replica.
-pub(super) const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// How long this replica may take to catch up with a gateway that comes from a faster one.
-const CATCH_UP_MAX: Duration = Duration::from_secs(2);
-
 /// The stream of one group to one gateway.
 pub(crate) struct Feed {
     gateway: NodeId,
@@ -39,16 +31,13 @@ pub(crate) struct Feed {
     peers: Arc<Peers>,
     /// This node's last applied index.
     applied: watch::Receiver<u64>,
-    status: watch::Receiver<GroupStatus>,
+    reports: StatusReports,
     /// The last index that was sent, as an entry or in a snapshot.
     sent: u64,
     /// The snapshot that is being sent, and the offset of its next chunk.
     state: Option<(SnapshotFile, u64)>,
     /// No entry has been sent since the last snapshot.
     is_new: bool,
-    /// The leader and term that were reported last, and when.
-    reported: Option<(Option<NodeId>, u64)>,
-    reported_at: Instant,
     sent_bytes: Counter,
 }
 
@@ -60,22 +49,16 @@ impl Feed {
         gateway: NodeId,
         has: u64,
     ) -> Result<Self, Status> {
-        let mut applied = group.applied_watch.clone();
-        let reached = applied.wait_for(|applied| *applied >= has.max(1));
-        if !matches!(timeout(CATCH_UP_MAX, reached).await, Ok(Ok(_))) {
-            return Err(Status::out_of_range("this replica is behind the gateway"));
-        }
+        let reports = StatusReports::begin(group, peers, has).await?;
         let mut feed = Self {
             gateway,
             group: Arc::clone(group),
             peers: Arc::clone(peers),
-            applied,
-            status: group.watch(),
+            applied: reports.applied(),
+            reports,
             sent: has,
             state: None,
             is_new: false,
-            reported: None,
-            reported_at: Instant::now(),
             sent_bytes: metrics::follow_sent_bytes(group.id.to_string()),
         };
         if has == 0 {
@@ -100,7 +83,7 @@ impl Feed {
 
     async fn next(&mut self) -> Result<Step, Status> {
         loop {
-            if let Some(standing) = self.status_report() {
+            if let Some(standing) = self.reports.due() {
                 return Ok(Step::Standing(standing));
             }
             if let Some((file, at)) = self.state.take() {
@@ -181,35 +164,11 @@ impl Feed {
         Ok(Step::State(piece))
     }
 
-    /// Returns the group's status if it has changed or a report is due.
-    fn status_report(&mut self) -> Option<pb::Standing> {
-        let status = *self.status.borrow_and_update();
-        let now = Some((status.leader, status.term));
-        if self.reported == now && self.reported_at.elapsed() < REPORT_EVERY {
-            return None;
-        }
-        (self.reported, self.reported_at) = (now, Instant::now());
-        let peers = &self.peers;
-        let members = self.group.members().into_iter();
-        Some(pb::Standing {
-            without_vote: self.group.without_vote(),
-            leader: status.leader.filter(|id| peers.may_lead(*id)).unwrap_or(0),
-            term: status.term,
-            applied: self.group.applied(),
-            members: members
-                .map(|(id, address)| (id, peers.address(id).unwrap_or(address)))
-                .collect(),
-        })
-    }
-
     /// Waits for a new entry, a new leader, or the next status report.
     async fn wait(&mut self) -> Result<(), Status> {
-        let reported = self.reported;
-        let other = |status: &GroupStatus| Some((status.leader, status.term)) != reported;
         let is_open = tokio::select! {
             changed = self.applied.changed() => changed.is_ok(),
-            changed = self.status.wait_for(other) => changed.is_ok(),
-            () = sleep_until(self.reported_at + REPORT_EVERY) => true,
+            is_open = self.reports.wait() => is_open,
         };
         match is_open {
             true => Ok(()),

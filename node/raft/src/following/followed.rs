@@ -2,20 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tonic::Status;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::recent::Recent;
-use crate::api::{Committed, GroupStatus, ReadError, StateMachine};
+use crate::api::{Committed, Following, GroupStatus, ReadError, StateMachine};
 use crate::network::convert::{check_counter, entry_from_wire};
 use crate::peers::Peers;
 use crate::types::Content;
+
+/// The least time between two requests to report every entry. A replica does so for longer.
+const HASTEN_EVERY: Duration = Duration::from_millis(100);
 
 /// The state, status and recent entries of one group on a gateway.
 pub(crate) struct FollowedGroup {
@@ -26,6 +31,9 @@ pub(crate) struct FollowedGroup {
     recent: Mutex<Recent>,
     /// Notified when the source may be stale.
     pub(super) suspect_source: Notify,
+    /// Notified when a task waits for an entry that may not concern this gateway.
+    pub(super) hasten: Notify,
+    hastened_at: Mutex<Option<Instant>>,
 }
 
 /// The last status report of the replica that the gateway follows.
@@ -42,7 +50,7 @@ pub(super) struct Source {
     found: BTreeMap<NodeId, String>,
 }
 
-/// The chunks of a snapshot that have been received so far.
+/// The chunks of a snapshot or a page that have been received so far.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotBuffer(Vec<u8>);
 
@@ -61,6 +69,8 @@ impl FollowedGroup {
             source: Mutex::default(),
             recent: Mutex::new(Recent::new(recent_bytes)),
             suspect_source: Notify::new(),
+            hasten: Notify::new(),
+            hastened_at: Mutex::default(),
         }
     }
 
@@ -120,10 +130,31 @@ impl FollowedGroup {
         self.suspect_source.notify_one();
     }
 
+    pub(crate) fn following(&self) -> Following {
+        self.machine.following()
+    }
+
+    /// The replica that the gateway follows, or has followed last.
+    pub(crate) fn source_node(&self) -> Option<NodeId> {
+        self.source.lock().node
+    }
+
+    /// Makes a thin gateway's replica report every entry for a while, without the usual delay.
+    pub(crate) fn hasten(&self) {
+        let mut hastened_at = self.hastened_at.lock();
+        if hastened_at.is_none_or(|at| at.elapsed() >= HASTEN_EVERY) {
+            *hastened_at = Some(Instant::now());
+            self.hasten.notify_one();
+        }
+    }
+
     /// Reads commands from memory, in the requested order. Returns all or none.
     pub(crate) fn read(&self, indexes: &[u64]) -> Result<Vec<(u64, Bytes)>, ReadError> {
         let applied = self.status().applied;
-        if let Some(&index) = indexes.iter().find(|index| **index > applied) {
+        // A thin gateway's queries name entries that no mark has covered yet.
+        if let Some(&index) = indexes.iter().find(|index| **index > applied)
+            && self.following() != Following::Effects
+        {
             return Err(ReadError::NotACommand { index });
         }
         let here = self.read_some(indexes);
@@ -226,6 +257,30 @@ impl FollowedGroup {
         restored.map_err(|error| Status::data_loss(error.to_string()))?;
         self.recent.lock().clear();
         self.has_applied(piece.index);
+        Ok(())
+    }
+
+    /// Adds a part of a page of effects, and applies the page after its last part.
+    pub(super) async fn apply_effects(
+        &self,
+        SnapshotBuffer(buffer): &mut SnapshotBuffer,
+        piece: pb::Piece,
+    ) -> Result<(), Status> {
+        let mut page = piece.data;
+        if piece.more || !buffer.is_empty() {
+            buffer.extend_from_slice(&page);
+            if piece.more {
+                return Ok(());
+            }
+            page = std::mem::take(buffer).into();
+        }
+        let applied = self.machine.apply_effects(page).await;
+        let applied = applied.map_err(|error| Status::data_loss(error.0))?;
+        check_counter(applied.through)?;
+        if applied.is_start {
+            self.recent.lock().clear();
+        }
+        self.has_applied(applied.through);
         Ok(())
     }
 

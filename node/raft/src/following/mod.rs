@@ -1,24 +1,28 @@
 //! Replication to gateways (docs/internals/design.md, "Gateways").
 //!
-//! - `feed`: the stream that a replica sends.
+//! - `feed`: the stream of entries that a replica sends.
+//! - `reports`: the status reports in that stream, and in a stream of effects.
 //! - `followed`: a gateway's copy of one group.
 //! - `recent`: the gateway's cache of entries.
 //! - `pull`: the task that follows a replica.
 //! - `sources`: the choice of that replica.
+//! - `subscription`: the open stream from that replica.
 //! - `gateway`: the start of a gateway.
 //! - `replaced`: detects that the gateway's cluster was replaced.
 //!
-//! Like a replica, a gateway has each group's state in memory, but it has no vote and no files. A
-//! replica sends it a snapshot and then each committed entry. The gateway sends its proposals to
-//! the leader, and reads history from other nodes.
+//! A gateway has no vote and no files. A replica sends a thin gateway the effects that concern it.
+//! It sends a full gateway a snapshot and then each committed entry. Both kinds send their
+//! proposals to the leader, and read history from other nodes.
 
 mod feed;
+mod reports;
 
 mod followed;
 mod recent;
 
 mod pull;
 mod sources;
+mod subscription;
 
 mod gateway;
 mod replaced;
@@ -26,3 +30,4 @@ mod replaced;
 pub(super) use feed::Feed;
 pub(super) use gateway::Gateway;
 pub use gateway::gateway_id;
+pub use reports::StatusReports;

@@ -5,23 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_core::ids::NodeId;
-use roomcast_proto::peer as pb;
-use roomcast_proto::peer::follow_response::Step;
-use tokio::time::{Instant, sleep, timeout};
-use tonic::{Status, Streaming};
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::{Code, Status};
 
-use super::feed::REPORT_EVERY;
 use super::followed::{FollowedGroup, SnapshotBuffer};
+use super::reports::REPORT_EVERY;
 use super::sources::Sources;
-use crate::peers::{Class, Peers, QUERY_TIMEOUT};
+use super::subscription::{Received, Subscription};
+use crate::api::Following;
+use crate::peers::{Peers, QUERY_TIMEOUT};
 
 /// A replica that is silent for this long is considered down.
 const SILENT_MAX: Duration = Duration::from_millis(2500);
 /// The timeout for a snapshot chunk, which shares the replica's rate limit for bulk data.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout for opening a stream. The replica may first have to catch up with the gateway, or
-/// create a snapshot.
-const BEGIN_MAX: Duration = Duration::from_secs(10);
 /// How long a replica is followed before the gateway leaves it for being stale or the leader.
 const PATIENCE: Duration = Duration::from_millis(1500);
 /// After a stream has lasted this long, replicas that failed earlier may be tried again.
@@ -42,12 +39,16 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
         followed,
         peers,
         heard: Instant::now(),
+        gap: Gap::None,
     };
     loop {
         let leader = pull.followed.status().leader;
         let nodes = pull.followed.replicas(&pull.peers);
         let Some(node) = sources.next(nodes.into_keys(), leader) else {
-            sleep(PAUSE).await;
+            match pull.gap {
+                Gap::Reported => pull.gap = Gap::Confirmed,
+                Gap::None | Gap::Confirmed => sleep(PAUSE).await,
+            }
             continue;
         };
         let began = Instant::now();
@@ -57,10 +58,15 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
         }
         let group = pull.followed.id;
         match ended {
-            Ok(()) => tracing::debug!(group, node, "switching from the leader to a follower"),
+            Ok(()) => tracing::debug!(group, node, "switching to a better stream"),
             Err(status) => {
                 tracing::debug!(group, node, %status, "switching to another replica");
                 roomcast_base::metrics::follow_changes().increment(1);
+                let is_thin = pull.followed.following() == Following::Effects;
+                if is_thin && status.code() == Code::DataLoss && pull.gap == Gap::None {
+                    pull.gap = Gap::Reported;
+                    sources.reset();
+                }
                 sources.failed(node);
             }
         }
@@ -72,12 +78,23 @@ struct Pull {
     peers: Arc<Peers>,
     /// When any replica last sent a message.
     heard: Instant,
+    gap: Gap,
+}
+
+/// Whether replicas lack a thin gateway's next effects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Gap {
+    None,
+    /// One replica lacks them, and the others are being tried.
+    Reported,
+    /// No replica has supplied them, so the gateway must start again.
+    Confirmed,
 }
 
 impl Pull {
     /// Follows a replica until it fails (`Err`) or a better one is available (`Ok`).
     async fn follow(&mut self, node: NodeId, sources: &Sources) -> Result<(), Status> {
-        let mut steps = self.begin(node).await?;
+        let mut stream = self.begin(node).await?;
         let (began, followed) = (Instant::now(), Arc::clone(&self.followed));
         followed.set_source(node);
         let mut buffer = SnapshotBuffer::default();
@@ -86,10 +103,15 @@ impl Pull {
                 true => CHUNK_TIMEOUT,
                 false => SILENT_MAX,
             };
-            let step = tokio::select! {
+            let deadline = self.heard.max(began) + silent_max;
+            let received = tokio::select! {
                 biased;
-                step = timeout(silent_max, steps.message()) => {
-                    step.map_err(|_| Status::deadline_exceeded("the replica is silent"))??
+                () = followed.hasten.notified() => {
+                    stream.hasten();
+                    continue;
+                }
+                received = timeout_at(deadline, stream.next()) => {
+                    received.map_err(|_| Status::deadline_exceeded("the replica is silent"))??
                 }
                 () = followed.suspect_source.notified() => {
                     if began.elapsed() > PATIENCE && followed.has_caught_up() {
@@ -98,41 +120,55 @@ impl Pull {
                     continue;
                 }
             };
-            let step = step.and_then(|response| response.step);
-            match step.ok_or_else(|| Status::unavailable("the replica ended the stream"))? {
-                Step::Standing(standing) => {
+            let mut has_better = false;
+            match received {
+                Received::Standing(standing) => {
                     for (member, address) in &standing.members {
                         self.peers.learn(*member, address);
                     }
                     let leads = standing.leader == node;
                     followed.set_status(standing);
-                    if leads && began.elapsed() > PATIENCE && self.has_better(node, sources) {
-                        return Ok(());
-                    }
+                    let may_be_thin = followed.following() == Following::Either
+                        && matches!(stream, Subscription::Entries(_))
+                        && !buffer.is_begun();
+                    has_better = may_be_thin || leads && self.has_better(node, sources);
                 }
-                Step::State(piece) => followed.restore(&mut buffer, piece).await?,
-                Step::Entries(next) => followed.apply(next).await?,
+                Received::State(piece) => followed.restore(&mut buffer, piece).await?,
+                Received::Entries(next) => followed.apply(next).await?,
+                Received::Effects(piece) => {
+                    followed.apply_effects(&mut buffer, piece).await?;
+                    self.gap = Gap::None;
+                }
+            }
+            if has_better && began.elapsed() > PATIENCE {
+                return Ok(());
             }
             self.heard = Instant::now();
         }
     }
 
-    async fn begin(&self, node: NodeId) -> Result<Streaming<pb::FollowResponse>, Status> {
-        let applied = match self.heard.elapsed() > FORGET_AFTER {
+    /// Requests effects if the gateway can use them and the replica serves them, otherwise entries.
+    async fn begin(&mut self, node: NodeId) -> Result<Subscription, Status> {
+        let (following, of) = (self.followed.following(), (node, self.followed.id));
+        let mut applied = match self.gap == Gap::Confirmed || self.heard.elapsed() > FORGET_AFTER {
             true => 0,
             false => self.followed.status().applied,
         };
-        let request = pb::FollowRequest {
-            header: Some(self.peers.header(node)),
-            group: self.followed.id,
-            applied,
-        };
-        let mut client = self.peers.try_client(node, Class::Append)?;
-        let begun = timeout(BEGIN_MAX, client.follow(request)).await;
-        let begun = begun.map_err(|_| {
-            Status::deadline_exceeded("the replica did not open the stream in time")
-        })?;
-        begun.map(tonic::Response::into_inner)
+        if following != Following::Entries {
+            match Subscription::effects(&self.peers, of, applied).await {
+                Err(status) => match (status.code(), following) {
+                    (Code::DataLoss, Following::Either) => {}
+                    (Code::Unimplemented | Code::FailedPrecondition, Following::Either) => {}
+                    // The cluster was rolled back to an earlier feature level.
+                    (Code::Unimplemented | Code::FailedPrecondition, _) => applied = 0,
+                    _ => return Err(status),
+                },
+                opened => return opened,
+            }
+        }
+        let stream = Subscription::entries(&self.peers, of, applied).await?;
+        self.gap = Gap::None;
+        Ok(stream)
     }
 
     /// Whether a replica other than the leader responds and has not failed recently.

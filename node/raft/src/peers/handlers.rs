@@ -76,6 +76,12 @@ pub type BackendsStream = BoxStream<'static, Result<pb::BackendsList, Status>>;
 /// The messages that a backend sends to another node.
 pub type BackendStream = BoxStream<'static, Result<pb::BackendResponse, Status>>;
 
+/// The status reports and pages for a thin gateway.
+pub type EffectsStream = BoxStream<'static, Result<pb::FollowEffectsResponse, Status>>;
+
+/// The parts of a query's result.
+pub type PieceStream = BoxStream<'static, Result<pb::Piece, Status>>;
+
 /// Handles the RPCs of the layers above Raft.
 ///
 /// A request with a `from` argument is verified to come from this cluster and to be addressed to
@@ -166,6 +172,21 @@ pub trait PeerHandler: Send + Sync + 'static {
         let _ = (from, backend_id, steps);
         Err(Status::unimplemented("this node does not serve backends"))
     }
+    /// Streams a group's effects to a thin gateway. `rest` has the messages after the first.
+    async fn on_follow_effects(
+        &self,
+        from: NodeId,
+        first: pb::FollowEffectsRequest,
+        rest: BoxStream<'static, Result<pb::FollowEffectsRequest, Status>>,
+    ) -> Result<EffectsStream, Status> {
+        let _ = (from, first, rest);
+        Err(no_thin_gateways())
+    }
+    /// Reads a group's state for a thin gateway.
+    async fn on_query(&self, request: pb::QueryRequest) -> Result<PieceStream, Status> {
+        let _: pb::QueryRequest = request;
+        Err(no_thin_gateways())
+    }
     /// Handles a query about this node that arrived at another node's API port.
     async fn on_ask(
         &self,
@@ -177,4 +198,8 @@ pub trait PeerHandler: Send + Sync + 'static {
             "this node does not handle diagnostic queries",
         ))
     }
+}
+
+fn no_thin_gateways() -> Status {
+    Status::unimplemented("this node does not serve thin gateways")
 }

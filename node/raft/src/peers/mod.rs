@@ -29,7 +29,10 @@ pub(crate) use contacts::Prober;
 pub use contacts::root_cause;
 pub use contacts::{Outside, PeerContact, Waits};
 pub(crate) use handlers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
-pub use handlers::{BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream};
+pub use handlers::{
+    BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
+    UpgradeStream,
+};
 pub use peers::PeerAddress;
 pub use peers::{Class, Directory};
 pub(crate) use peers::{Peers, connect_lazily, peer_client};

@@ -8,8 +8,8 @@ use roomcast_proto::peer::peer_server::Peer;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handlers::{
-    AppendStream, BackendStream, BackendsStream, FollowStream, ProposeStream, SnapshotStream,
-    UpgradeStream,
+    AppendStream, BackendStream, BackendsStream, EffectsStream, FollowStream, PieceStream,
+    ProposeStream, SnapshotStream, UpgradeStream,
 };
 use super::port::PeerPort;
 
@@ -34,6 +34,8 @@ impl Peer for PeerPort {
     type AppendStream = AppendStream;
     type SnapshotStream = SnapshotStream;
     type FollowStream = FollowStream;
+    type FollowEffectsStream = EffectsStream;
+    type QueryStream = PieceStream;
     type ProposeStream = ProposeStream;
     type UpgradeStream = UpgradeStream;
     type BackendsStream = BackendsStream;
@@ -143,6 +145,25 @@ impl Peer for PeerPort {
         let request = request.into_inner();
         let from = self.peers.check(request.header.as_ref())?;
         self.raft.on_follow(from, request).await.map(Response::new)
+    }
+
+    async fn follow_effects(
+        &self,
+        request: Request<Streaming<pb::FollowEffectsRequest>>,
+    ) -> Result<Response<EffectsStream>, Status> {
+        let (first, rest) = split_first(request).await?;
+        let from = self.peers.check(first.header.as_ref())?;
+        let responses = self.handler.on_follow_effects(from, first, rest.boxed());
+        responses.await.map(Response::new)
+    }
+
+    async fn query(
+        &self,
+        request: Request<pb::QueryRequest>,
+    ) -> Result<Response<PieceStream>, Status> {
+        let request = request.into_inner();
+        self.peers.check(request.header.as_ref())?;
+        self.handler.on_query(request).await.map(Response::new)
     }
 
     async fn propose(

@@ -98,6 +98,11 @@ impl LogStore {
         self.log.marks().first()
     }
 
+    /// Whether these entries can be read without blocking.
+    pub(crate) fn are_cached(&self, indexes: &[u64]) -> bool {
+        indexes.iter().all(|index| self.log.is_cached(*index))
+    }
+
     /// Reads those of the commands that are present, in the requested order, up to `bytes_max` but
     /// at least one. Also returns how many indexes were examined. Blocks.
     pub(crate) fn present_commands(

@@ -15,7 +15,8 @@ use roomcast_core::ids::{GroupId, Position};
 use roomcast_core::limits;
 use roomcast_engine::CloseReason;
 use roomcast_proto::command::{self, TrimReplay, op::Kind};
-use roomcast_state::{Event, GroupState, ReplayPoint};
+use roomcast_state::queries::{Replay, ReplayPage};
+use roomcast_state::{Event, Owed, ReplayPoint, Session};
 use serde_json::json;
 
 use super::encoded::{Encoded, event_frames, replayed_offset};
@@ -27,6 +28,7 @@ use super::socket::{Advanced, Interrupted, LocalSocket};
 use super::source::Source;
 use crate::adapter::log::submissions::Submissions;
 use crate::adapter::socket_ref;
+use crate::adapter::thin::queries::Queries;
 
 /// The pause when the fan-out has seen an event but has not yet published its new position.
 const PROGRESS_PAUSE: Duration = Duration::from_micros(200);
@@ -39,6 +41,7 @@ pub(crate) struct CatchUp {
     pub(crate) group: GroupId,
     pub(crate) replica: Arc<Replica>,
     pub(crate) history: History,
+    pub(crate) queries: Arc<Queries>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) submissions: Weak<Submissions>,
     pub(crate) socket: Arc<LocalSocket>,
@@ -94,20 +97,16 @@ impl CatchUp {
         // sent. Do not pass the Raft log's applied index either, which trails it slightly.
         let readable = Position::new(self.history.applied(), u32::MAX);
         let through = self.progress.position().min(readable).min(through);
-        let view = self.replica.view();
-        let (id, generation) = (&self.socket.id, self.socket.generation);
-        let pending = view.owed(id, generation, after, limits::REPLAY_PAGE_EVENTS);
-        // The session was taken over, disconnected or ended, so this socket gets nothing more.
-        let pending = pending.ok_or(Interrupted::Stopped)?;
+        let page = self.find_page(after, *examined).await?;
+        let (session, pending) = (&page.session, page.pending);
         if pending.lost && !is_planted("replay-skips-dropped-events") {
             // Retention removed an event before it was replayed.
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }
-        let join = view
-            .next_join_replay(id, after)
-            .filter(|join| *join <= through);
-        if join == Some(after.next()) {
-            self.replay_join(&view, cursor, examined).await?;
+        let join = session.next_join_replay(after);
+        let join = join.filter(|join| *join <= through);
+        if let Some(page) = page.of_join.filter(|_| join.is_some()) {
+            self.replay_join(session, page, cursor, examined).await?;
             return Ok(advanced);
         }
         let through = join.map_or(through, Position::previous);
@@ -117,7 +116,7 @@ impl CatchUp {
             self.socket.hold_live();
         }
         for page in reads(&due) {
-            self.play(&view, page, cursor).await?;
+            self.play(session, page, cursor).await?;
         }
         *cursor = pending.through.min(through).max(*cursor);
         if due.is_empty() && join.is_none() {
@@ -126,19 +125,44 @@ impl CatchUp {
         Ok(advanced)
     }
 
+    /// Finds the socket's next events. `examined` is the end of the last page of a join replay.
+    async fn find_page(
+        &self,
+        after: Position,
+        examined: ReplayPoint,
+    ) -> Result<ReplayPage, Interrupted> {
+        let query = Replay {
+            socket: self.socket.id,
+            generation: self.socket.generation,
+            after,
+            within: self.sent_of_join(after.next()).max(examined),
+        };
+        let found = self.queries.run(query).await;
+        let (_, page) = found.or(Err(Interrupted::Failed(CloseReason::NoQuorum)))?;
+        // The session was taken over, disconnected or ended, so this socket gets nothing more.
+        page.ok_or(Interrupted::Stopped)
+    }
+
+    /// Returns how far the replay of the join directly after the cursor has been sent.
+    fn sent_of_join(&self, join: Position) -> ReplayPoint {
+        let event = Position::ZERO;
+        let sent = self.socket.within_replay();
+        sent.unwrap_or(ReplayPoint { join, event })
+    }
+
     /// Delivers the events at these positions, and advances the cursor after each one.
     async fn play(
         &self,
-        view: &GroupState,
+        session: &Session,
         due: &[Position],
         cursor: &mut Position,
     ) -> Result<(), Interrupted> {
         for (event, source) in self.read(due).await? {
-            if view.is_excepted(&self.socket.id, &event.except, event.position) {
+            if (event.except.iter()).any(|room| session.was_in(room, event.position)) {
                 continue;
             }
             let mut encoded = Encoded::new(&event, self.replica.epoch(), self.socket.parser);
-            let own_rooms = || view.rooms_at(&self.socket.id, &event.rooms, event.position);
+            let own_rooms = || session.rooms_at(&event.rooms, event.position);
             let frames = match MetaView::of(&self.socket, &event, own_rooms) {
                 Some(meta) => encoded.with_meta(meta, &source, self.socket.recoverable, None),
                 None => encoded.frames(self.socket.recoverable),
@@ -151,32 +175,27 @@ impl CatchUp {
     }
 
     /// Delivers one page of what the join directly after the cursor replays. The cursor passes the
-    /// join after the last page. `examined` is the end of the previous page.
+    /// join after the last page. `examined` is set to the end of the page.
     async fn replay_join(
         &self,
-        view: &GroupState,
+        session: &Session,
+        page: Owed,
         cursor: &mut Position,
         examined: &mut ReplayPoint,
     ) -> Result<(), Interrupted> {
         let (socket, join) = (&self.socket, cursor.next());
         let point = |event| ReplayPoint { join, event };
-        let sent = || socket.within_replay().unwrap_or(point(Position::ZERO));
+        let sent = || self.sent_of_join(join);
         if sent().event < ReplayPoint::GAP_NOTICE {
-            self.report_gap(view, point(ReplayPoint::GAP_NOTICE))?;
+            self.report_gap(session, point(ReplayPoint::GAP_NOTICE))?;
         }
-        let page = view.join_replay_page(
-            &socket.id,
-            sent().max(*examined),
-            limits::REPLAY_PAGE_EVENTS,
-        );
-        let page = page.ok_or(Interrupted::Stopped)?;
         if page.lost {
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }
         let mut skipped = limits::REPLAY_PAGE_EVENTS as u32;
         for due in reads(&page.positions) {
             for (event, source) in self.read(due).await? {
-                let Some(rooms) = view.replayed_rooms(&socket.id, join, &event) else {
+                let Some(rooms) = session.replayed_rooms(join, &event) else {
                     continue;
                 };
                 let at = replayed_offset(self.replica.epoch(), point(event.position));
@@ -194,7 +213,7 @@ impl CatchUp {
         *examined = point(page.through);
         if page.through == join {
             *cursor = join;
-            if !view.ends_join_replay(&socket.id, sent()) {
+            if !session.ends_join_replay(sent()) {
                 self.trim(sent());
             }
         } else if skipped > 0 {
@@ -203,8 +222,8 @@ impl CatchUp {
         Ok(())
     }
 
-    fn report_gap(&self, view: &GroupState, point: ReplayPoint) -> Result<(), Interrupted> {
-        let rooms = view.rooms_with_gap(&self.socket.id, point.join);
+    fn report_gap(&self, session: &Session, point: ReplayPoint) -> Result<(), Interrupted> {
+        let rooms = session.rooms_with_gap(point.join);
         if rooms.is_empty() {
             return Ok(());
         }

@@ -17,7 +17,9 @@ use roomcast_base::shares::Charge;
 use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_proto::socketio::Parser;
-use roomcast_state::{Effect, EffectDetails, Event, JoinOutcome, OpResult, Recipients};
+use roomcast_state::{
+    Effect, EffectDetails, Event, JoinOutcome, OpResult, RecentRequests, Recipients,
+};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
@@ -25,7 +27,6 @@ use super::encoded::{Encoded, offset};
 use super::history::EntrySources;
 use super::index::Index;
 use super::meta::MetaView;
-use super::recent_requests::RecentRequests;
 use super::replica::{Applied, Replica};
 use super::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
 use super::source::Source;
@@ -223,8 +224,12 @@ impl<S: SocketHooks> Fanout<S> {
                     sockets().iter().any(|it| !it.is_live())
                 );
                 self.end_incarnation(incarnation, Failure::UnknownOutcome, CloseReason::NoQuorum);
-                self.progress.set(self.replica.view().position());
+                self.recent_requests = RecentRequests::default();
+                let position = self.replica.with_state(|state| state.position());
+                self.progress.set(position);
             }
+            Applied::Through(index) => self.progress.set(Position::new(index, u32::MAX)),
+            Applied::Requests(requests) => self.recent_requests = requests,
         }
     }
 

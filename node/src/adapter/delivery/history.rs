@@ -4,7 +4,6 @@
 //! events or fails.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -47,8 +46,10 @@ impl History {
         &self,
         positions: &[Position],
     ) -> Result<Vec<(Event, Source)>, Unreadable> {
-        // A view of the state can be slightly ahead of the Raft log's applied index.
+        // A view of the state can be slightly ahead of the Raft log's applied index. A thin
+        // gateway has its positions from a replica that can already read them.
         if let Some(last) = positions.last()
+            && !self.consensus.is_thin(self.group)
             && !self.reaches(last.index).await
         {
             return Err(Unreadable(*last));
@@ -108,7 +109,7 @@ impl Decoded {
     /// Decodes the event at `position`, which must follow all positions requested earlier.
     fn event(&mut self, position: Position) -> Option<(Event, Source)> {
         let publish = self.publish(position)?;
-        Some((event(&publish, position, self.wall_ms), source(publish)))
+        Some((Event::of(&publish, position, self.wall_ms), source(publish)))
     }
 
     fn publish(&mut self, position: Position) -> Option<Publish> {
@@ -152,20 +153,6 @@ fn source(publish: Publish) -> Source {
     Source {
         by_server: publish.by_server,
         sender: publish.sender,
-    }
-}
-
-fn event(publish: &Publish, position: Position, wall_ms: u64) -> Event {
-    let rooms = |names: &[String]| names.iter().map(|name| Arc::from(name.as_str())).collect();
-    Event {
-        position,
-        namespace: publish.namespace.as_str().into(),
-        rooms: rooms(&publish.rooms),
-        except: rooms(&publish.except),
-        event: publish.event.clone(),
-        attachments: publish.attachments.clone(),
-        wall_ms,
-        request: None,
     }
 }
 

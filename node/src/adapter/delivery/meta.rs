@@ -32,7 +32,7 @@ pub(crate) struct SenderAccess {
 impl SenderAccess {
     pub(super) fn new(by_policy: SenderRooms, replica: &Arc<Replica>, socket: SocketId) -> Self {
         let has_room_grants = replica.with_state(|state| {
-            let session = state.session_by_id(&socket);
+            let session = state.own_session(&socket);
             session.is_some_and(|session| !session.room_grants().is_empty())
         });
         Self {
@@ -74,7 +74,7 @@ impl SenderAccess {
         drop(by_policy);
         self.has_room_grants.load(Ordering::Acquire)
             && self.replica.with_state(|state| {
-                let session = state.session_by_id(&socket.id);
+                let session = state.own_session(&socket.id);
                 let grant = session.and_then(|of| of.room_grant(room, unix_time().as_secs()));
                 grant
                     .is_some_and(|of| Rights::parse_known(&of.permissions).contains(Rights::SENDER))

@@ -8,7 +8,6 @@
 //! - `meta`: the metadata argument, and which sockets see senders.
 //! - `source`: who published an event.
 //! - `index`: the room membership of this node's sockets.
-//! - `recent_requests`: recent ack requests, for sockets that move to this node.
 //! - `socket`: the delivery state of one socket.
 //! - `catch_up`: replays the log to a socket that resumed or fell behind.
 //! - `history`: reads events back from the log.
@@ -23,7 +22,6 @@ pub(super) mod fanout;
 pub(super) mod encoded;
 pub(super) mod index;
 pub(super) mod meta;
-pub(super) mod recent_requests;
 pub(super) mod source;
 
 pub(super) mod socket;

@@ -1,6 +1,7 @@
 //! Applies committed entries to one group's state, and passes their effects to the fan-out.
 //!
-//! Readers clone a view under a short lock, so building a snapshot never blocks apply.
+//! Readers clone a view under a short lock, so building a snapshot never blocks apply. A thin
+//! gateway receives the effects from another replica, and passes them on in the same way.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,22 +10,28 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::RwLock;
-use roomcast_base::edge;
+use roomcast_base::{edge, probe};
 use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_core::limits;
-use roomcast_raft::{Committed, FrozenState, RestoreError, StateMachine};
-use roomcast_state::{Effect, EffectDetails, GroupState};
+use roomcast_raft::{
+    Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
+};
+use roomcast_state::thin::{LocalState, Page, SettingOrigin};
+use roomcast_state::{Effect, EffectDetails, GroupState, LEVEL_OF_THIN_GATEWAYS, RecentRequests};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::apply_time::ApplyTime;
 use crate::adapter::maintenance::settings::Changes;
+use crate::adapter::thin::updates::Updates;
 
 /// The exit code when a committed entry cannot be applied (`EX_SOFTWARE`).
 const EXIT_CANNOT_APPLY: i32 = 70;
 
 /// After this much work, apply lets the other tasks of its thread run.
 const YIELD_AFTER: Duration = Duration::from_millis(2);
+
+const NOT_THIN: &str = "the caller does not run on a thin gateway";
 
 /// A message to the fan-out. Messages are in log order.
 #[derive(Debug)]
@@ -45,12 +52,39 @@ pub(crate) enum Applied {
     },
     /// A snapshot replaced the state. This node did not see the entries that it skipped.
     Restored,
+    /// On a thin gateway: no other entry up to this index concerns it.
+    Through(u64),
+    /// On a thin gateway: the earlier ack requests for the sockets that the next entry attaches.
+    Requests(RecentRequests),
+}
+
+/// How a node holds a group's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Holding {
+    /// The whole state, and the recent updates for gateways.
+    Member,
+    /// The whole state, for an application that reads it synchronously.
+    FullGateway,
+    /// Only this gateway's part, as soon as the feature level allows it.
+    ThinGateway(NodeId),
+}
+
+impl Holding {
+    pub(crate) fn of(config: &roomcast_raft::Config, may_be_thin: bool) -> Self {
+        match (config.is_gateway, may_be_thin) {
+            (false, _) => Self::Member,
+            (true, false) => Self::FullGateway,
+            (true, true) => Self::ThinGateway(config.node_id),
+        }
+    }
 }
 
 /// The state machine of one group on this node.
 pub(crate) struct Replica {
     group: GroupId,
-    state: RwLock<GroupState>,
+    holding: Holding,
+    state: RwLock<LocalState>,
+    pub(in crate::adapter) updates: Updates,
     /// The Raft log's epoch; 0 before the bootstrap entry.
     epoch: AtomicU64,
     effects: mpsc::Sender<Applied>,
@@ -84,7 +118,9 @@ impl Replica {
     pub(crate) fn new(group: GroupId, effects: mpsc::Sender<Applied>) -> Self {
         Self {
             group,
-            state: RwLock::new(GroupState::new()),
+            holding: Holding::Member,
+            state: RwLock::default(),
+            updates: Updates::default(),
             epoch: AtomicU64::new(0),
             effects,
             listening: AtomicBool::new(false),
@@ -97,6 +133,11 @@ impl Replica {
             ticked: Notify::new(),
             apply_time: ApplyTime::new(),
         }
+    }
+
+    /// Sets how the state is held. The default is that of a member.
+    pub(crate) fn holding(self, holding: Holding) -> Self {
+        Self { holding, ..self }
     }
 
     /// Subscribes to the applied index. A view taken after a notification includes that entry.
@@ -121,11 +162,7 @@ impl Replica {
 
     /// The id, address and connected client count of each gateway registered in this group.
     pub(crate) fn gateways(&self) -> Vec<(NodeId, Arc<str>, usize)> {
-        let state = self.state.read();
-        let gateways = state.gateways();
-        gateways
-            .map(|(id, address, connected)| (id, Arc::clone(address), connected))
-            .collect()
+        self.with_state(LocalState::gateways)
     }
 
     /// Which node last changed each of the group's settings.
@@ -155,16 +192,32 @@ impl Replica {
         }
     }
 
-    /// An immutable view of the current state. It is cheap to take and to hold.
+    /// An immutable view of the whole state, or `None` on a thin gateway. It is cheap to take and
+    /// to hold.
+    pub(crate) fn whole_view(&self) -> Option<GroupState> {
+        self.state.read().whole().cloned()
+    }
+
+    /// Like [`Self::whole_view`], for code that never runs on a thin gateway.
     #[must_use]
     pub(crate) fn view(&self) -> GroupState {
-        self.state.read().clone()
+        self.with_whole(GroupState::clone)
+    }
+
+    /// Returns a view, and the origins of its settings.
+    pub(in crate::adapter) fn view_with_origins(&self) -> (GroupState, Vec<SettingOrigin>) {
+        self.with_whole(|state| (state.clone(), self.changes.origins()))
     }
 
     /// Reads the state while blocking apply. This is cheaper than a view, which forces apply to
     /// copy the data that it changes.
-    pub(crate) fn with_state<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+    pub(crate) fn with_state<T>(&self, at: impl FnOnce(&LocalState) -> T) -> T {
         at(&self.state.read())
+    }
+
+    /// Like [`Self::with_state`], for code that never runs on a thin gateway.
+    pub(crate) fn with_whole<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+        at(self.state.read().whole().expect(NOT_THIN))
     }
 
     /// The Raft log's epoch; 0 before bootstrap.
@@ -175,6 +228,7 @@ impl Replica {
 
     fn apply_one(&self, committed: &Committed) -> (Vec<Effect>, EffectDetails) {
         let mut state = self.state.write();
+        let state = state.whole_mut().expect(NOT_THIN);
         match state.apply_with_details(committed.index, &committed.command) {
             Ok(effects) => {
                 if self.epoch() == 0 {
@@ -182,6 +236,9 @@ impl Replica {
                         .store(state.epoch().unwrap_or(0), Ordering::Release);
                 }
                 self.changes.applied(state.settings(), &committed.command);
+                if self.holding == Holding::Member {
+                    self.updates.applied(state, &effects.0, &effects.1);
+                }
                 effects
             }
             Err(error) => {
@@ -191,6 +248,22 @@ impl Replica {
                 edge::exit(EXIT_CANNOT_APPLY);
             }
         }
+    }
+
+    /// Keeps only this gateway's part of a whole state. Its sockets do not notice.
+    async fn become_thin(&self) -> Result<(), RestoreError> {
+        let (Holding::ThinGateway(node), Some(view)) = (self.holding, self.whole_view()) else {
+            return Ok(());
+        };
+        let part = edge::spawn_blocking(move || LocalState::thin_part(&view, node)).await;
+        let part = part.map_err(|error| RestoreError(error.to_string()))?;
+        probe!("gateway became thin with sessions", part.held_count() > 0);
+        *self.state.write() = part;
+        tracing::info!(
+            group = self.group,
+            "this gateway now holds only its own sessions"
+        );
+        Ok(())
     }
 }
 
@@ -246,11 +319,75 @@ impl StateMachine for Replica {
             .store(state.epoch().unwrap_or(0), Ordering::Release);
         let index = state.position().index;
         self.changes.restored(state.settings());
-        *self.state.write() = state;
+        self.updates.restored(&state);
+        *self.state.write() = state.into();
         self.applied.send_replace(index);
         self.restores.fetch_add(1, Ordering::Release);
         self.report(Applied::Restored).await;
         Ok(())
+    }
+
+    fn following(&self) -> Following {
+        let state = self.state.read();
+        let is_supported = state.feature_level() >= LEVEL_OF_THIN_GATEWAYS;
+        match self.holding {
+            _ if state.whole().is_none() => Following::Effects,
+            Holding::ThinGateway(_) if is_supported || self.restores() == 0 => Following::Either,
+            _ => Following::Entries,
+        }
+    }
+
+    async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError> {
+        let invalid = |error| RestoreError(format!("a page of effects is invalid: {error}"));
+        let page = Page::decode(&page).map_err(invalid)?;
+        let (through, is_start) = (page.mark.through, page.is_start());
+        if !is_start {
+            self.become_thin().await?;
+        }
+        let (origins, at) = (page.origins().map(<[_]>::to_vec), Instant::now());
+        let (entries, before, index) = {
+            let mut state = self.state.write();
+            let before = state.position().index;
+            let misplaced = || RestoreError("a page of effects is out of order".to_owned());
+            let entries = state.apply_page(page).ok_or_else(misplaced)?;
+            self.epoch
+                .store(state.epoch().unwrap_or(0), Ordering::Release);
+            if let Some(origins) = origins {
+                self.changes.given(state.settings(), &origins);
+            }
+            if let Some(former) = state.take_former() {
+                drop(edge::spawn_blocking(move || drop(former)));
+            }
+            (entries, before, state.position().index)
+        };
+        self.apply_time.record(at.elapsed());
+        self.applied.send_replace(index);
+        let mut reported = before;
+        if is_start {
+            let has_restarted = self.restores.fetch_add(1, Ordering::Release) > 0;
+            roomcast_base::metrics::gateway_restarts().increment(has_restarted.into());
+            self.report(Applied::Restored).await;
+            reported = index;
+        }
+        self.entries_applied.increment(entries.len() as u64);
+        for entry in entries {
+            if let Some(requests) = entry.requests {
+                self.report(Applied::Requests(requests)).await;
+            }
+            reported = entry.index;
+            self.report(Applied::Entry {
+                index: entry.index,
+                effects: entry.effects,
+                details: entry.details,
+                command: entry.command,
+                at,
+            })
+            .await;
+        }
+        if index > reported {
+            self.report(Applied::Through(index)).await;
+        }
+        Ok(EffectsApplied { through, is_start })
     }
 
     fn for_gateway(&self, gateway: NodeId, command: &Bytes) -> Option<Bytes> {

@@ -160,7 +160,7 @@ impl Leadership {
         let status = self.consensus.status(self.group);
         let sequence = self
             .replica
-            .with_state(|state| state.producer_sequence(incarnation));
+            .with_state(|state| state.whole()?.producer_sequence(incarnation));
         if !status.leading || sequence.is_none() {
             return false;
         }
@@ -182,7 +182,7 @@ impl Leadership {
     async fn run_slices(&self) {
         loop {
             self.backlog.notified().await;
-            while self.replica.with_state(GroupState::has_backlog) {
+            while self.replica.with_whole(GroupState::has_backlog) {
                 let (began, applied) = (Instant::now(), self.replica.next_tick());
                 if self.propose(&encode_tick()).await.is_err()
                     || timeout(REPEAT_AFTER, applied).await.is_err()
@@ -214,7 +214,7 @@ impl Leadership {
                 }
                 continue;
             }
-            if self.replica.with_state(GroupState::has_backlog) {
+            if self.replica.with_whole(GroupState::has_backlog) {
                 self.backlog.notify_one();
             }
             if acted.is_some_and(|at: Duration| now < at + REPEAT_AFTER) {

@@ -30,7 +30,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>) {
     loop {
         every.tick().await;
         for group in adapter.groups() {
-            let level = group.with_state(roomcast_state::GroupState::feature_level);
+            let level = group.feature_level();
             if level > group.leadership.supported_level && !has_warned {
                 has_warned = true;
                 tracing::warn!(
@@ -125,7 +125,7 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
         let consensus = adapter.consensus();
         consensus.leader_rejects_events(group.id, refuses.is_some());
     }
-    for lease in renewed {
+    for lease in &renewed {
         let of = |group: &&Arc<Group>| {
             group.id == lease.group && group.pending.incarnation() == lease.incarnation
         };
@@ -134,6 +134,18 @@ async fn renew_at(adapter: Arc<Adapter>, leader: NodeId, groups: Vec<Arc<Group>>
             let renewal = Renewal { sent, applied };
             group.lease.renewed(renewal, applied_here(&adapter, group));
         }
+    }
+    for group in groups
+        .iter()
+        .filter(|it| adapter.consensus().is_thin(it.id))
+    {
+        // A mark follows shortly. Waiting for the next check would shorten the lease.
+        let lease = renewed.iter().find(|lease| lease.group == group.id);
+        let applied = lease.map_or(0, |lease| lease.applied);
+        let mut status = adapter.consensus().watch(group.id);
+        let marked = status.wait_for(|status| status.applied >= applied);
+        drop(tokio::time::timeout_at(sent + RENEW_INTERVAL, marked).await);
+        group.lease.caught_up(applied_here(&adapter, group));
     }
 }
 

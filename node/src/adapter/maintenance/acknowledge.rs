@@ -63,7 +63,7 @@ pub(crate) async fn run(adapter: Arc<Adapter>, every: Duration) {
 
 impl Reporter {
     async fn report(&mut self, group: &Group, mut owned: OwnedSockets) {
-        let last_event = group.view().last_event();
+        let last_event = group.with_state(|state| state.last_event());
         let Some(through) = self.period(owned.incarnation, owned.through, last_event) else {
             return;
         };

@@ -43,16 +43,18 @@ impl Digests {
     }
 
     /// A digest at the current applied index or slightly later. Callers that wait for the lock
-    /// share a digest that was computed meanwhile. Returns `None` if the runtime is shutting down.
+    /// share a digest that was computed meanwhile. Returns `None` on a thin gateway, and if the
+    /// runtime is shutting down.
     pub(in crate::adapter) async fn now(&self, group: &Arc<Group>) -> Option<Digest> {
-        let wanted = group.view().position().index;
+        let wanted = group.replica.whole_view()?.position().index;
         let computing = Arc::clone(&self.computing).lock_owned().await;
         if let Some(last) = self.last(group.id)
             && last.index >= wanted
         {
             return Some(last);
         }
-        let (known, id, view) = (Arc::clone(&self.known), group.id as usize, group.view());
+        let (known, id) = (Arc::clone(&self.known), group.id as usize);
+        let view = group.replica.whole_view()?;
         let task = edge::spawn_blocking(move || {
             let digest = Digest {
                 index: view.position().index,

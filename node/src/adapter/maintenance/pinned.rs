@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roomcast_base::edge;
 use roomcast_core::limits;
 use roomcast_proto::command::{Acknowledge, op::Kind};
 use roomcast_state::GroupState;
+use roomcast_state::queries::WholeState;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -41,17 +43,35 @@ impl Drop for PinnedEvents {
 /// Catches up with the leaders, then pins the current state of every group.
 pub(in crate::adapter) async fn pin(adapter: &Adapter) -> Result<PinnedEvents, String> {
     catch_up(adapter).await?;
+    let mut fetched = Vec::new();
+    for group in adapter.groups() {
+        fetched.push(match group.replica.whole_view() {
+            Some(_) if !adapter.consensus().is_gateway() => None,
+            Some(view) => Some(view),
+            None => Some(fetch_state(group).await?),
+        });
+    }
     let mut pinned = adapter.pinned.lock();
     if pinned.is_some() {
         return Err("a backup of this node is already in progress".to_owned());
     }
     // Take the views under the lock, so that any later reclaim sees them.
-    let views: Vec<GroupState> = adapter.groups().iter().map(|group| group.view()).collect();
+    let views: Vec<GroupState> = (fetched.into_iter().zip(adapter.groups()))
+        .map(|(fetched, group)| fetched.unwrap_or_else(|| group.view()))
+        .collect();
     *pinned = Some(views.clone());
     Ok(PinnedEvents {
         views,
         pinned: Arc::clone(&adapter.pinned),
     })
+}
+
+/// Fetches a group's whole state for a thin gateway, which holds it only during the backup.
+async fn fetch_state(group: &Group) -> Result<GroupState, String> {
+    let (_, state) = group.query(WholeState).await.map_err(|it| it.to_string())?;
+    let decoded = edge::spawn_blocking(move || GroupState::decode(&state)).await;
+    let decoded = decoded.map_err(|error| error.to_string())?;
+    decoded.map_err(|error| error.to_string())
 }
 
 /// Waits until this node has applied everything that is committed now, in every group.

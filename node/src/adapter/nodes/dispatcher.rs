@@ -14,13 +14,14 @@ use roomcast_engine::Engine;
 use roomcast_proto::command::{Batch, Command, Op, command::Body, op::Kind as Operation};
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, AskRequest, AskResponse, BackendRequest, BackendsSeen,
-    ChangeMembersRequest, ChangeMembersResponse, Emit, ForwardRequest, ForwardResponse, Lease,
-    ProposeRequest, ProposeResponse, RelayRequest, RelayResponse, RenewRequest, RenewResponse,
-    UpgradeRequest, relay_request::Kind,
+    ChangeMembersRequest, ChangeMembersResponse, Emit, FollowEffectsRequest, ForwardRequest,
+    ForwardResponse, Lease, ProposeRequest, ProposeResponse, QueryRequest, RelayRequest,
+    RelayResponse, RenewRequest, RenewResponse, UpgradeRequest, relay_request::Kind,
 };
 use roomcast_raft::ProposeError;
 use roomcast_raft::peers::{
-    BackendStream, BackendsStream, PeerHandler, ProposeStream, UpgradeStream,
+    BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
+    UpgradeStream,
 };
 use roomcast_state::{COMMAND_VERSION, Event, FEATURE_LEVEL};
 use tonic::Status;
@@ -33,6 +34,8 @@ use super::upgrade;
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::source::Source;
 use crate::adapter::delivery::unlogged::UnloggedClass;
+use crate::adapter::group::Group;
+use crate::adapter::thin::feed;
 
 /// Dispatches peer requests. A request for a component that has not started fails as unavailable.
 #[derive(Debug, Default)]
@@ -149,7 +152,12 @@ impl PeerHandler for PeerDispatcher {
                             sender: emit.sender.clone(),
                         };
                         let user = emit.user.map(roomcast_base::shares::User);
-                        group.emit(Arc::new(event(emit)), source, class, user);
+                        let passed_on = emit.to_gateways.then(|| emit.clone());
+                        let event = Arc::new(event(emit));
+                        if let Some(emit) = passed_on {
+                            adapter.relay.pass_on(group, from, &event, emit);
+                        }
+                        group.emit(event, source, class, user);
                     }
                 }
                 Some(Kind::Answer(ack)) => {
@@ -213,16 +221,35 @@ impl PeerHandler for PeerDispatcher {
         self.backends()?.serve(from, backend_id, steps).await
     }
 
+    async fn on_follow_effects(
+        &self,
+        from: NodeId,
+        first: FollowEffectsRequest,
+        rest: BoxStream<'static, Result<FollowEffectsRequest, Status>>,
+    ) -> Result<EffectsStream, Status> {
+        let adapter = self.adapter()?;
+        feed::begin(group(&adapter, first.group)?, from, first.applied, rest).await
+    }
+
+    async fn on_query(&self, request: QueryRequest) -> Result<PieceStream, Status> {
+        let adapter = self.adapter()?;
+        let queries = &group(&adapter, request.group)?.queries;
+        queries.respond(request).await
+    }
+
     async fn on_ask(&self, _from: NodeId, request: AskRequest) -> Result<AskResponse, Status> {
         let api_handler = started(self.api_handler.get())?;
         Ok(api_handler.respond(request.path, request.body).await)
     }
 }
 
+fn group(adapter: &Adapter, id: GroupId) -> Result<&Arc<Group>, Status> {
+    let group = adapter.group(id);
+    group.ok_or_else(|| Status::invalid_argument("no such group"))
+}
+
 async fn propose(adapter: &Adapter, request: ProposeRequest) -> Result<ProposeResponse, Status> {
-    let group = adapter
-        .group(request.group)
-        .ok_or_else(|| Status::invalid_argument("no such group"))?;
+    let group = group(adapter, request.group)?;
     if !is_supported(&request.command) {
         // Once in the Raft log, the command would stop every node.
         return Err(Status::invalid_argument("invalid or unsupported command"));

@@ -45,7 +45,7 @@ impl GatewayDirectory {
 /// not find this gateway.
 pub(in crate::adapter) async fn wait_for_support(replicas: &[Arc<Replica>], waits: &Waits) {
     for replica in replicas {
-        while replica.view().feature_level() < LEVEL_OF_GATEWAYS {
+        while replica.with_state(|state| state.feature_level()) < LEVEL_OF_GATEWAYS {
             waits.set("every node of the cluster to run a version that supports gateways");
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

@@ -18,6 +18,7 @@ use roomcast_proto::peer::{
 };
 use roomcast_raft::ChangeError;
 use roomcast_raft::peers::{Class, PeerAddress, root_cause};
+use roomcast_state::thin::LocalState;
 use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
@@ -164,7 +165,7 @@ impl Adapter {
         // Record the highest id first, or it could be assigned again after the removal.
         let members = self.consensus().members().into_iter();
         let highest = members.map(|member| member.id).max().unwrap_or_default();
-        if self.groups()[0].view().given_node().node < highest {
+        if self.groups()[0].with_state(LocalState::given_node).node < highest {
             self.assign_id(highest).await?;
         }
         Ok(self.consensus().remove_node(node).await?)
@@ -211,7 +212,7 @@ impl Adapter {
     /// Assigns an id that was never used. For 0, it assigns the next one.
     async fn assign_new_id(&self, node_id: NodeId) -> Result<NodeId, MembersError> {
         let contacts = self.consensus().contacts();
-        let given = self.groups()[0].view().given_node().node;
+        let given = self.groups()[0].with_state(LocalState::given_node).node;
         let highest = contacts.iter().map(|member| member.id).max();
         let highest = highest.unwrap_or_default().max(given);
         let id = match node_id {
@@ -246,7 +247,7 @@ impl Adapter {
             let reason = format!("the node id is too large; expected: at most {NODE_ID_MAX}");
             return Err(MembersError::Refused(reason));
         }
-        if group.view().feature_level() < LEVEL_OF_GATEWAYS {
+        if group.feature_level() < LEVEL_OF_GATEWAYS {
             let reason = "membership changes require that all nodes are upgraded to this version";
             return Err(MembersError::Refused(reason.to_owned()));
         }
@@ -255,14 +256,14 @@ impl Adapter {
         let proposed = group.leadership.propose(&command).await;
         proposed.map_err(|error| MembersError::Unavailable(error.to_string()))?;
         let mut applied = group.applied();
-        let is_given = |_: &u64| group.view().given_node().node >= node_id;
+        let is_given = |_: &u64| group.with_state(LocalState::given_node).node >= node_id;
         let waited = timeout(DEADLINE, applied.wait_for(is_given)).await;
         let ours = GivenNode {
             node: node_id,
             token,
         };
         match waited {
-            Ok(Ok(_)) if group.view().given_node() == ours => Ok(()),
+            Ok(Ok(_)) if group.with_state(LocalState::given_node) == ours => Ok(()),
             _ => Err(MembersError::Unavailable(
                 "no majority has confirmed the new node id in time".to_owned(),
             )),

@@ -12,12 +12,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_base::shares::{Charge, Shares, User};
-use roomcast_core::ids::{GroupId, NodeId, SocketId};
+use roomcast_core::ids::{NodeId, SocketId};
 use roomcast_core::limits;
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers;
-use roomcast_state::Event;
+use roomcast_state::{Event, LEVEL_OF_THIN_GATEWAYS};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
@@ -26,6 +26,7 @@ use super::requests::Answer;
 use super::server_events::ServerEvent;
 use crate::adapter::delivery::source::Source;
 use crate::adapter::delivery::unlogged::UnloggedClass;
+use crate::adapter::group::Group;
 
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
@@ -67,10 +68,13 @@ impl Relay {
         }
     }
 
-    /// Sends an unlogged event to every other node. The event takes a part of `user`'s share.
+    /// Sends an unlogged event to the other nodes. The event takes a part of `user`'s share.
+    ///
+    /// A volatile event goes only to the gateways that have a socket in its rooms. A transient event
+    /// goes to all of them, because a second hop or a lagging replica could reorder or lose it.
     pub(crate) fn emit(
         &self,
-        group: GroupId,
+        group: &Group,
         event: &Event,
         source: &Source,
         class: UnloggedClass,
@@ -78,7 +82,8 @@ impl Relay {
     ) {
         let strings = |names: &[Arc<str>]| names.iter().map(|n| n.to_string()).collect();
         let emit = Emit {
-            group,
+            to_gateways: false,
+            group: group.id,
             namespace: event.namespace.to_string(),
             rooms: strings(&event.rooms),
             except: strings(&event.except),
@@ -89,8 +94,31 @@ impl Relay {
             sender: source.sender.clone(),
             user: user.map(|user| user.0),
         };
-        for node in self.consensus.others() {
-            self.send(node, Kind::Emit(emit.clone()), user);
+        if !emit.volatile || group.feature_level() < LEVEL_OF_THIN_GATEWAYS {
+            for node in self.consensus.others() {
+                self.send(node, Kind::Emit(emit.clone()), user);
+            }
+            return;
+        }
+        // A thin gateway has no routing table, so the replica that it follows does the routing.
+        let mut to_gateways = self.consensus.is_thin(group.id);
+        for node in self.consensus.replicas_to_read(group.id) {
+            let emit = Emit {
+                to_gateways: std::mem::take(&mut to_gateways),
+                ..emit.clone()
+            };
+            self.send(node, Kind::Emit(emit), user);
+        }
+        self.pass_on(group, self.consensus.node_id(), event, emit);
+    }
+
+    /// Sends a volatile event to the gateways that have a socket in its rooms, except `origin`.
+    pub(crate) fn pass_on(&self, group: &Group, origin: NodeId, event: &Event, mut emit: Emit) {
+        emit.to_gateways = false;
+        let gateways = group
+            .with_state(|state| Some(state.whole()?.gateways_of(&event.namespace, &event.rooms)));
+        for node in gateways.into_iter().flatten().filter(|it| *it != origin) {
+            self.send(node, Kind::Emit(emit.clone()), emit.user.map(User));
         }
     }
 

@@ -106,7 +106,7 @@ impl Api for Service {
         request: Request<RevocationsRequest>,
     ) -> GrpcResult<RevocationsResponse> {
         let page = self.operations.revocations(request.get_ref());
-        respond("Revocations", page)
+        respond("Revocations", page.await)
     }
 
     async fn lift_revocation(
@@ -130,15 +130,17 @@ impl Api for Service {
         request: Request<FetchSocketsRequest>,
     ) -> GrpcResult<FetchSocketsResponse> {
         let page = self.operations.fetch_sockets(request.into_inner());
-        respond("FetchSockets", page)
+        respond("FetchSockets", page.await)
     }
 
     async fn members(&self, request: Request<MembersRequest>) -> GrpcResult<MembersResponse> {
-        respond("Members", self.operations.members(request.into_inner()))
+        let page = self.operations.members(request.into_inner());
+        respond("Members", page.await)
     }
 
     async fn rooms(&self, request: Request<RoomsRequest>) -> GrpcResult<RoomsResponse> {
-        respond("Rooms", self.operations.rooms(request.into_inner()))
+        let page = self.operations.rooms(request.into_inner());
+        respond("Rooms", page.await)
     }
 
     async fn history(&self, request: Request<HistoryRequest>) -> GrpcResult<HistoryResponse> {

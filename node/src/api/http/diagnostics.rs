@@ -108,7 +108,7 @@ async fn namespaces(
     let (after, search) = (query.one("after")?, query.one("search")?);
     query.end()?;
     let search = search.unwrap_or_default().to_lowercase();
-    let mut namespaces = diagnostics.namespaces().await;
+    let mut namespaces = diagnostics.namespaces().await.map_err(unavailable)?;
     namespaces.retain(|of| {
         let is_later = after.as_ref().is_none_or(|after| of.name > *after);
         is_later && of.name.to_lowercase().contains(&search)
@@ -149,8 +149,11 @@ async fn explain(
     let explained = diagnostics
         .explain(ExplainQuery { namespace, subject })
         .await;
-    let waits = || Refusal::new(Code::Unavailable, "this node is waiting for its cluster");
-    Ok(Json(explained.ok_or_else(waits)?))
+    Ok(Json(explained.map_err(unavailable)?))
+}
+
+fn unavailable(reason: String) -> Refusal {
+    Refusal::new(Code::Unavailable, reason)
 }
 
 fn socket(query: &mut Parameters) -> Result<Option<SocketId>, Refusal> {

@@ -208,16 +208,17 @@ fn hash(digest: Digest) -> (String, Option<u64>) {
 
 fn group_report(adapter: &Adapter, id: GroupId) -> GroupReport {
     let status = adapter.consensus().status(id);
-    let view = adapter.groups()[id as usize].view();
+    let group = &adapter.groups()[id as usize];
+    let (position, (connected, away)) = group.with_state(|it| (it.position(), it.session_counts()));
     let (hash, hash_at) = adapter.last_digest(id).map(hash).unwrap_or_default();
     GroupReport {
         group: id,
         leader: adapter.consensus().leader(id),
         term: status.term,
-        applied: view.position().index,
+        applied: position.index,
         first: status.first,
-        connected: view.connected_count() as u64,
-        away: view.away_count() as u64,
+        connected: connected as u64,
+        away: away as u64,
         hash,
         hash_at,
     }

@@ -1,8 +1,7 @@
-//! Paginated reads from this node's replica.
+//! Paginated reads of the replicated state.
 
 use std::sync::Arc;
 
-use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::api::fetch_sockets_response::Location;
 use roomcast_proto::api::{
@@ -10,17 +9,18 @@ use roomcast_proto::api::{
     MembersResponse, RoomsRequest, RoomsResponse, history_request::From, history_response::Logged,
     rooms_response::Room,
 };
+use roomcast_state::queries::{ListedSocket, RoomMembers, Rooms};
 
 use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
-use crate::socketio::{HistoryFrom, HistoryQuery, Refusal};
+use crate::socketio::{HistoryFrom, HistoryQuery, Refusal, RemoteSocket};
 
 /// The approximate size of a room member in a response, excluding its identity and data.
 const MEMBER_BYTES: usize = 128;
 
 impl Operations {
     /// Returns a page of the sockets that match a target.
-    pub(crate) fn fetch_sockets(
+    pub(crate) async fn fetch_sockets(
         &self,
         request: FetchSocketsRequest,
     ) -> Result<FetchSocketsResponse, Refusal> {
@@ -29,25 +29,29 @@ impl Operations {
         check_names(&io, &target)?;
         let after = after_socket(&request.after)?;
         let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
-        let sockets = io.publish(target);
-        let (sockets, next) = sockets.search_page(&request.search, after, limit);
-        let view = io.group().view();
-        let locations = sockets.iter().map(|socket| {
-            let session = SocketId::parse(&socket.id).and_then(|id| view.session_by_id(&id));
-            session.map_or_else(Location::default, |session| Location {
-                node_id: view.node_of(session).unwrap_or_default(),
-                connection: session.generation,
-            })
-        });
+        let query = io.publish(target).page_query(request.search, after, limit);
+        let (_, (page, next)) = io.query(query).await?;
+        let location = |it: &ListedSocket| Location {
+            node_id: it.node.unwrap_or_default(),
+            connection: it.session.generation,
+        };
+        let socket = |it: &ListedSocket| RemoteSocket::of(&it.session, it.connected);
         Ok(FetchSocketsResponse {
-            locations: locations.collect(),
-            sockets: sockets.into_iter().map(messages::remote_socket).collect(),
+            locations: page.iter().map(location).collect(),
+            sockets: page
+                .iter()
+                .map(socket)
+                .map(messages::remote_socket)
+                .collect(),
             next: next.map_or_else(String::new, |id| id.to_string()),
         })
     }
 
     /// Returns a page of a room's members, and their total count.
-    pub(crate) fn members(&self, request: MembersRequest) -> Result<MembersResponse, Refusal> {
+    pub(crate) async fn members(
+        &self,
+        request: MembersRequest,
+    ) -> Result<MembersResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let room = messages::room(request.room)?;
         check_lengths(&io, [&room].into_iter())?;
@@ -56,7 +60,15 @@ impl Operations {
             Some(0) => 0,
             limit => messages::limit(limit.unwrap_or(0), limits::MEMBERS_PAGE_MAX)?,
         };
-        let (page, offset) = io.members(&room, after, limit, request.away);
+        let query = RoomMembers {
+            namespace: io.namespace().into(),
+            room,
+            after,
+            limit,
+            bytes_max: limits::PAGE_BYTES_MAX,
+            include_away: request.away,
+        };
+        let (offset, (page, _)) = io.query(query).await?;
         let (mut members, mut bytes, mut next) = (Vec::new(), 0, page.next);
         let mut last = None;
         for member in &page.members {
@@ -78,11 +90,16 @@ impl Operations {
     }
 
     /// Returns a page of a namespace's rooms.
-    pub(crate) fn rooms(&self, request: RoomsRequest) -> Result<RoomsResponse, Refusal> {
+    pub(crate) async fn rooms(&self, request: RoomsRequest) -> Result<RoomsResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
-        let after = (!request.after.is_empty()).then_some(request.after.as_str());
-        let mut rooms = io.search_rooms(&request.search, after, limit + 1);
+        let query = Rooms {
+            namespace: io.namespace().into(),
+            search: request.search,
+            after: Some(request.after).filter(|after| !after.is_empty()),
+            limit: limit + 1,
+        };
+        let (_, mut rooms) = io.query(query).await?;
         let more = rooms.len() > limit;
         rooms.truncate(limit);
         let last = rooms.last().filter(|_| more);

@@ -61,7 +61,7 @@ impl Operations {
     }
 
     /// Returns a page of the revocations in effect.
-    pub(crate) fn revocations(
+    pub(crate) async fn revocations(
         &self,
         request: &RevocationsRequest,
     ) -> Result<RevocationsResponse, Refusal> {
@@ -73,7 +73,7 @@ impl Operations {
             _ => return Err(Refusal::invalid("after must be the `next` of a page")),
         };
         let io = self.io(String::new())?;
-        let page = io.revocations_after(after.as_ref(), limit + 1);
+        let page = io.revocations_after(after, limit + 1).await?;
         let last = page.get(limit - 1).filter(|_| page.len() > limit);
         let next = match last.map(|last| (&last.identity, &last.token)) {
             Some((Some(identity), _)) => format!("identity:{identity}"),

@@ -26,7 +26,7 @@ async fn pages_list_each_revocation_once() {
     let mut after = String::new();
     for next in ["identity:a", "identity:token:b", "token:a", ""] {
         let request = RevocationsRequest { after, limit: 1 };
-        let page = operations.revocations(&request).unwrap();
+        let page = operations.revocations(&request).await.unwrap();
         assert_eq!((page.revocations.len(), &*page.next), (1, next));
         assert!(page.revocations[0].complete);
         after = page.next;

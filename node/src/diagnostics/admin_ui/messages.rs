@@ -1,7 +1,7 @@
 //! Builds the payloads that the Admin UI expects.
 
 use roomcast_base::clock::unix_ms;
-use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord, Session};
+use roomcast_state::{LifecycleKind, LifecycleRecord, Session};
 use serde_json::{Value, json};
 
 use crate::diagnostics::{NamespaceStats, Totals};
@@ -50,15 +50,14 @@ pub(super) fn is_room(record: &LifecycleRecord) -> bool {
 
 /// Converts a lifecycle record to the name and arguments of an Admin UI event.
 pub(super) fn change(
-    view: &GroupState,
     record: &LifecycleRecord,
+    session: Option<&Session>,
 ) -> Option<(&'static str, Vec<Value>)> {
     let id = record.socket.to_string();
     let (namespace, now) = (&*record.namespace, unix_ms());
     Some(match &record.kind {
         LifecycleKind::Connected | LifecycleKind::Back => {
-            let session = view.session_by_id(&record.socket)?;
-            (SOCKET_CONNECTED, vec![socket(session), now.into()])
+            (SOCKET_CONNECTED, vec![socket(session?), now.into()])
         }
         LifecycleKind::Joined { room } => {
             ("room_joined", list(json!([namespace, &**room, id, now])))
@@ -74,8 +73,7 @@ pub(super) fn change(
         ),
         LifecycleKind::Expired => return None,
         LifecycleKind::Updated => {
-            let session = view.session_by_id(&record.socket)?;
-            let data = socket(session)["data"].take();
+            let data = socket(session?)["data"].take();
             let update = json!({ "id": id, "nsp": namespace, "data": data });
             ("socket_updated", vec![update])
         }

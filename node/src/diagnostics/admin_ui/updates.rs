@@ -7,11 +7,12 @@ use std::time::Duration;
 use roomcast_core::ids::{NodeId, Position};
 use roomcast_core::limits;
 use roomcast_state::Event;
+use roomcast_state::queries::{ConnectedSessions, RecentRecords};
 use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::messages;
-use crate::adapter::{Adapter, Stamped};
+use crate::adapter::{Adapter, NoReplica, Stamped};
 use crate::diagnostics::{Diagnostics, Totals};
 use crate::socketio::Socket;
 
@@ -58,7 +59,9 @@ impl Updates {
     /// Runs until the client disconnects or its password is no longer valid.
     pub(super) async fn run(self, is_authorized: impl Fn() -> bool + Send) {
         let adapter = Arc::clone(&self.socket.adapter);
-        let mut through = self.begin(&adapter);
+        let Ok(mut through) = self.begin(&adapter).await else {
+            return self.socket.close_for_retry();
+        };
         let mut before = BTreeMap::new();
         let mut every = interval(TICK_INTERVAL);
         every.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -70,7 +73,7 @@ impl Updates {
             if !is_authorized() {
                 return self.socket.disconnect(true);
             }
-            self.sessions(&adapter, &mut through);
+            self.sessions(&adapter, &mut through).await;
             if tick == 0 {
                 self.nodes(&mut before).await;
             }
@@ -79,52 +82,52 @@ impl Updates {
 
     /// Sends the connected sockets, up to a limit. Returns each group's position, after which
     /// changes must be sent.
-    fn begin(&self, adapter: &Adapter) -> Vec<Position> {
+    async fn begin(&self, adapter: &Adapter) -> Result<Vec<Position>, NoReplica> {
         let (mut sockets, mut bytes) = (Vec::new(), 0);
         let mut through = Vec::new();
         for group in adapter.groups() {
-            let view = group.view();
-            for session in view.sessions().filter(|session| view.is_connected(session)) {
+            let limit = limits::ADMIN_UI_SOCKETS_MAX - sockets.len();
+            let (position, sessions) = group.query(ConnectedSessions { limit }).await?;
+            for session in &sessions {
                 let socket = messages::socket(session);
                 bytes += socket.to_string().len();
-                let is_full = sockets.len() >= limits::ADMIN_UI_SOCKETS_MAX;
-                if is_full || bytes > limits::ADMIN_UI_BYTES_MAX {
+                if bytes > limits::ADMIN_UI_BYTES_MAX {
                     break;
                 }
                 sockets.push(socket);
             }
-            through.push(view.position());
+            through.push(position);
         }
         self.send("all_sockets", vec![Value::from(sockets)]);
-        through
+        Ok(through)
     }
 
-    fn sessions(&self, adapter: &Adapter, through: &mut [Position]) {
+    async fn sessions(&self, adapter: &Adapter, through: &mut [Position]) {
         for (group, through) in adapter.groups().iter().zip(through) {
-            let view = group.view();
-            let fresh = view.records().rev();
-            let fresh = fresh.take_while(|record| record.position > *through);
-            let fresh: Vec<_> = fresh.take(limits::ADMIN_UI_SOCKETS_MAX).collect();
+            let (after, limit) = (*through, limits::ADMIN_UI_SOCKETS_MAX);
+            let Ok((position, fresh)) = group.query(RecentRecords { after, limit }).await else {
+                continue;
+            };
             // A newly announced socket includes its current rooms, so skip its joins and leaves.
             let mut announced = BTreeSet::new();
-            for record in fresh.iter().rev() {
+            for (record, session) in &fresh {
                 if messages::is_room(record) && announced.contains(&record.socket) {
                     continue;
                 }
-                if let Some((name, args)) = messages::change(&view, record) {
+                if let Some((name, args)) = messages::change(record, session.as_deref()) {
                     if name == messages::SOCKET_CONNECTED {
                         announced.insert(record.socket);
                     }
                     self.send(name, args);
                 }
             }
-            *through = view.position();
+            *through = position;
         }
     }
 
     async fn nodes(&self, before: &mut BTreeMap<NodeId, Totals>) {
         let nodes = self.diagnostics.totals().await;
-        let namespaces = self.diagnostics.namespaces().await;
+        let namespaces = self.diagnostics.namespaces().await.unwrap_or_default();
         // The counts are cluster-wide. Report them for one node, and zero for the others.
         let first = nodes.iter().map(|(node, _)| *node).min();
         for (node, totals) in nodes {

@@ -5,10 +5,10 @@
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
+use roomcast_state::queries::RosterMember;
 use serde_json::{Map, Value, json};
 
 use crate::pubsub::members::{data_json, member_bytes, member_json, status_json};
-use crate::socketio::RosterMember;
 
 /// The size of a socket ID in a list.
 const ID_BYTES: usize = 25;

@@ -186,7 +186,7 @@ impl Presence {
 
     /// Runs a room's task. Requests are handled between two diffs.
     async fn serve(&self, key: Key, io: Io, mut requests: mpsc::Receiver<Queued>) {
-        let mut room = Room::open(io, key.1.clone(), self.authorizer.clone());
+        let mut room = Room::new(io, key.1.clone(), self.authorizer.clone());
         let mut ticks = tokio::time::interval(limits::PRESENCE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -194,10 +194,13 @@ impl Presence {
             // Take the requests before reading the state, so that a response includes everything
             // that its client has already seen.
             let pending: Vec<Queued> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
-            room.catch_up();
+            let is_current = room.catch_up(!pending.is_empty()).await;
             let mut responses = Responses::default();
             for (request, _share) in pending {
-                room.take(request, &mut responses);
+                match is_current {
+                    true => room.take(request, &mut responses).await,
+                    false => room.take_without_members(request),
+                }
                 consume_budget().await;
             }
             let ended = room.ended();

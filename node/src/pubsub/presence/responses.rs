@@ -9,13 +9,14 @@ use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
+use roomcast_state::queries::{ChangedMembers, RosterMember};
 use serde_json::{Value, json};
 
 use super::diff::{Diff, diff_fields};
 use crate::pubsub::members::fit_page;
-use crate::socketio::{Io, RosterMember};
+use crate::socketio::Io;
 
-/// The most responses that are cached. Further ones are encoded for each request.
+/// The most responses that are cached. After that, a request for changes gets the members instead.
 const CACHED_MAX: usize = 64;
 
 /// The first response to a subscription.
@@ -43,18 +44,34 @@ pub(super) struct Responses(Vec<(Start, Arc<str>)>);
 
 impl Responses {
     /// Returns the arguments of the acknowledgement, as a JSON array.
-    pub(super) fn get(&mut self, listing: Listing<'_>, start: Start) -> Arc<str> {
-        if let Some((_, response)) = self.0.iter().find(|(known, _)| *known == start) {
-            return Arc::clone(response);
+    pub(super) async fn get(&mut self, listing: Listing<'_>, start: Start) -> Arc<str> {
+        if let Some(response) = self.cached(start) {
+            return response;
         }
         let response = match start {
-            Start::Members(after) => encode(listing.page(after)),
-            Start::Since(from) => match listing.since(from) {
+            Start::Members(after) => return self.page(listing, after),
+            Start::Since(_) if self.0.len() >= CACHED_MAX => return self.page(listing, None),
+            Start::Since(from) => match listing.since(from).await {
                 Some(changes) => encode(changes),
-                None => self.get(listing, Start::Members(None)),
+                None => self.page(listing, None),
             },
         };
-        if self.0.len() < CACHED_MAX {
+        self.cache(start, response)
+    }
+
+    fn page(&mut self, listing: Listing<'_>, after: Option<SocketId>) -> Arc<str> {
+        let start = Start::Members(after);
+        let cached = self.cached(start);
+        cached.unwrap_or_else(|| self.cache(start, encode(listing.page(after))))
+    }
+
+    fn cached(&self, start: Start) -> Option<Arc<str>> {
+        let (_, response) = self.0.iter().find(|(known, _)| *known == start)?;
+        Some(Arc::clone(response))
+    }
+
+    fn cache(&mut self, start: Start, response: Arc<str>) -> Arc<str> {
+        if self.0.len() < CACHED_MAX || start == Start::Members(None) {
             self.0.push((start, Arc::clone(&response)));
         }
         response
@@ -82,11 +99,17 @@ impl Listing<'_> {
     }
 
     /// Returns the changes since an offset, unless they are unavailable or too large.
-    fn since(self, from: Offset) -> Option<Value> {
+    async fn since(self, from: Offset) -> Option<Value> {
+        let query = ChangedMembers {
+            namespace: self.io.namespace().into(),
+            room: self.room.to_owned(),
+            after: self.io.position_of(from)?,
+        };
+        let (_, changed) = self.io.query(query).await.ok()?;
         // A member that changes in the next diff is reported twice: in its old state here, and in
         // its new state there.
         let mut diff = Diff::default();
-        for id in self.io.roster(self.room).changed_since(from)? {
+        for id in changed? {
             diff.replace(id, self.members.get(&id));
         }
         let mut object = diff_fields(self.room, from, self.end, self.members.len());

@@ -1,10 +1,13 @@
 //! The presence state of one room: its members as of the last diff, and its subscribers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_proto::offset::Offset;
+use roomcast_state::queries::{RoomChanges, RoomUpdate, RosterMember};
 use serde_json::{Map, Value};
 
 use super::diff::{Diff, diff_fields};
@@ -12,7 +15,7 @@ use super::responses::{Listing, Responses, Start};
 use crate::auth::policy::Right;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::reply::{Code, Refusal, reply};
-use crate::socketio::{Ack, Io, MoveNotice, OperationError, RosterMember, Socket};
+use crate::socketio::{Ack, Io, MoveNotice, OperationError, Socket};
 
 /// A client's request to a room's task.
 #[derive(Debug)]
@@ -73,8 +76,10 @@ pub(super) struct Room {
     members: BTreeMap<SocketId, RosterMember>,
     /// The offset of the last diff.
     end: Offset,
-    /// The offset at which the members were last read.
-    read: Offset,
+    /// The offset at which the members were last read; `None` before the first read.
+    read: Option<Offset>,
+    /// That offset and the number of members, for the subscribers that move to another node.
+    latest: Arc<Mutex<(Offset, usize)>>,
     subscribers: BTreeMap<ConnectionId, Subscriber>,
     /// Connections whose subscription has ended or was rejected.
     ended: Vec<ConnectionId>,
@@ -83,14 +88,18 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// Reads the room's current members.
-    pub(super) fn open(io: Io, name: String, authorizer: Option<Authorizer>) -> Self {
-        let roster = io.roster(&name);
-        let (members, end) = (by_id(roster.members()), roster.offset());
+    /// Creates a room whose members [`Self::catch_up`] will read.
+    pub(super) fn new(io: Io, name: String, authorizer: Option<Authorizer>) -> Self {
+        let end = Offset {
+            epoch: 0,
+            index: 0,
+            op: 0,
+        };
         Self {
-            members,
+            members: BTreeMap::new(),
             end,
-            read: end,
+            read: None,
+            latest: Arc::new(Mutex::new((end, 0))),
             subscribers: BTreeMap::new(),
             ended: Vec::new(),
             authorizer,
@@ -110,13 +119,16 @@ impl Room {
         std::mem::take(&mut self.ended)
     }
 
-    /// Sends a diff if the membership has changed, and drops subscribers that are gone.
-    pub(super) fn catch_up(&mut self) {
-        let (diff, end) = self.changes();
-        if !diff.is_empty() {
-            self.drop_unpermitted();
-            self.send_diff(diff, end);
-        }
+    /// Sends a diff if the membership has changed, and drops subscribers that are gone. Returns
+    /// whether the members are current.
+    ///
+    /// A thin gateway learns of other nodes' changes with a delay. `has_requests` makes it ask.
+    pub(super) async fn catch_up(&mut self, has_requests: bool) -> bool {
+        let is_unchanged = match self.read {
+            Some(read) if !has_requests => !self.io.may_have_changed(&self.name, read).await,
+            _ => false,
+        };
+        let is_current = is_unchanged || self.update().await.is_ok();
         let (members, ended) = (&self.members, &mut self.ended);
         self.subscribers.retain(|connection_id, subscriber| {
             let has_gone = subscriber.socket.is_gone();
@@ -128,6 +140,7 @@ impl Room {
             !(has_gone || has_left)
         });
         self.notify_lagging();
+        is_current
     }
 
     /// Drops subscribers that have lost the `presence` right since they subscribed.
@@ -145,33 +158,53 @@ impl Room {
         });
     }
 
-    /// Updates the members, and returns the diff and its offset.
-    fn changes(&mut self) -> (Diff, Offset) {
-        let mut diff = Diff::default();
-        let roster = self.io.roster(&self.name);
-        let now = roster.offset();
-        if let Some(changed_since) = roster.changed_since(self.read) {
-            for id in changed_since {
-                let member = roster.member(&id);
-                diff.note(self.members.get(&id), member.as_ref());
-                match member {
-                    Some(member) => self.members.insert(id, member),
-                    None => self.members.remove(&id),
-                };
+    /// Reads the changes of the members, and sends their diff.
+    async fn update(&mut self) -> Result<(), OperationError> {
+        let query = RoomChanges {
+            namespace: self.io.namespace().into(),
+            room: self.name.clone(),
+            after: self.read.and_then(|read| self.io.position_of(read)),
+        };
+        let (now, update) = self.io.query(query).await?;
+        match (self.read.replace(now), update) {
+            (None, RoomUpdate::All(members)) => (self.members, self.end) = (by_id(members), now),
+            (_, update) => {
+                let diff = self.apply(update);
+                if !diff.is_empty() {
+                    self.drop_unpermitted();
+                    self.send_diff(diff, now);
+                }
             }
-        } else {
-            // The lifecycle records have a gap, so compare the full lists.
-            let members = by_id(roster.members());
-            let before = self.members.values();
-            let gone = before.filter(|member| !members.contains_key(&member.id));
-            gone.for_each(|member| diff.note(Some(member), None));
-            for (id, member) in &members {
-                diff.note(self.members.get(id), Some(member));
-            }
-            self.members = members;
         }
-        self.read = now;
-        (diff, now)
+        *self.latest.lock() = (now, self.members.len());
+        Ok(())
+    }
+
+    fn apply(&mut self, update: RoomUpdate) -> Diff {
+        let mut diff = Diff::default();
+        match update {
+            RoomUpdate::Changes(changes) => {
+                for (id, member) in changes {
+                    diff.note(self.members.get(&id), member.as_ref());
+                    match member {
+                        Some(member) => self.members.insert(id, member),
+                        None => self.members.remove(&id),
+                    };
+                }
+            }
+            // The lifecycle records have a gap, so compare the full lists.
+            RoomUpdate::All(members) => {
+                let members = by_id(members);
+                let before = self.members.values();
+                let gone = before.filter(|member| !members.contains_key(&member.id));
+                gone.for_each(|member| diff.note(Some(member), None));
+                for (id, member) in &members {
+                    diff.note(self.members.get(id), Some(member));
+                }
+                self.members = members;
+            }
+        }
+        diff
     }
 
     fn send_diff(&mut self, diff: Diff, end: Offset) {
@@ -209,17 +242,17 @@ impl Room {
     }
 
     /// Handles a request. Called between two diffs, with the responses since the last one.
-    pub(super) fn take(&mut self, request: Request, responses: &mut Responses) {
+    pub(super) async fn take(&mut self, request: Request, responses: &mut Responses) {
         match request {
             Request::End { connection_id, .. } => {
                 self.subscribers.remove(&connection_id);
                 request.ended();
             }
-            Request::Subscribe(subscribe) => self.subscribe(subscribe, responses),
+            Request::Subscribe(subscribe) => self.subscribe(subscribe, responses).await,
         }
     }
 
-    fn subscribe(&mut self, subscribe: Subscribe, responses: &mut Responses) {
+    async fn subscribe(&mut self, subscribe: Subscribe, responses: &mut Responses) {
         let Subscribe {
             socket,
             ack,
@@ -241,10 +274,10 @@ impl Room {
             members: &self.members,
             end: self.end,
         };
-        let response = responses.get(listing, start);
+        let response = responses.get(listing, start).await;
         // The socket can move after the acknowledgement has been sent.
-        let room = self.name.clone();
-        let notice = socket.before_move(move |socket| ask_to_resubscribe(socket, &room));
+        let (room, latest) = (self.name.clone(), Arc::clone(&self.latest));
+        let notice = socket.before_move(move |socket| ask_to_resubscribe(socket, &room, &latest));
         // Send immediately, so that the response precedes the first diff.
         ack.send_now(response.as_bytes());
         if socket.is_gone() {
@@ -257,6 +290,23 @@ impl Room {
                 _notice: notice,
             };
             self.subscribers.insert(connection_id, subscriber);
+        }
+    }
+
+    /// Handles a request while the members cannot be read.
+    pub(super) fn take_without_members(&mut self, request: Request) {
+        match &request {
+            Request::End { connection_id, .. } => {
+                self.subscribers.remove(connection_id);
+                request.ended();
+            }
+            Request::Subscribe(subscribe) => {
+                let connection_id = subscribe.socket.connection_id();
+                if !self.subscribers.contains_key(&connection_id) {
+                    self.ended.push(connection_id);
+                }
+                Self::reject(request, OperationError::Unavailable);
+            }
         }
     }
 
@@ -278,11 +328,11 @@ fn gap_notice(room: &str, offset: Offset, count: usize) -> Map<String, Value> {
 }
 
 /// Sends a diff with `more`, and returns whether it was sent.
-fn ask_to_resubscribe(socket: &Socket, room: &str) -> bool {
-    let io = socket.io();
-    let roster = io.roster(room);
-    let diff = gap_notice(room, roster.offset(), roster.page(None, 0, true).count);
-    let is_sent = io
+fn ask_to_resubscribe(socket: &Socket, room: &str, latest: &Mutex<(Offset, usize)>) -> bool {
+    let (offset, count) = *latest.lock();
+    let diff = gap_notice(room, offset, count);
+    let is_sent = socket
+        .io()
         .local_event("presence", Value::from(diff))
         .is_ok_and(|mut event| event.send_to(socket));
     metrics::presence_diffs("more").increment(u64::from(is_sent));

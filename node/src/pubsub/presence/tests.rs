@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use roomcast_core::limits;
+use roomcast_state::queries::{RoomChanges, RoomUpdate};
 use serde_json::{Value, json};
 
 use super::responses::{Listing, Responses, Start};
@@ -258,24 +259,31 @@ async fn equal_requests_between_two_diffs_share_one_response() {
     let node = node().await;
     let io = Io::new(Arc::clone(&node.adapter), "/".into());
     let _ann = client(&node, "ann", Some("r")).await;
-    let roster = io.roster("r");
-    let members = roster.members().into_iter().map(|it| (it.id, it));
+    let query = RoomChanges {
+        namespace: "/".into(),
+        room: "r".to_owned(),
+        after: None,
+    };
+    let Ok((end, RoomUpdate::All(members))) = io.query(query).await else {
+        panic!("a first read lists all members");
+    };
+    let members = members.into_iter().map(|it| (it.id, it));
     let listing = Listing {
         io: &io,
         room: "r",
         members: &members.collect(),
-        end: roster.offset(),
+        end,
     };
     let mut responses = Responses::default();
-    let page = responses.get(listing, Start::Members(None));
-    let changes = responses.get(listing, Start::Since(listing.end));
+    let page = responses.get(listing, Start::Members(None)).await;
+    let changes = responses.get(listing, Start::Since(listing.end)).await;
     assert!(page.contains("ann") && !changes.contains("ann"));
     for (start, expected) in [
         (Start::Members(None), &page),
         (Start::Since(listing.end), &changes),
         (Start::Since("zzzz.1.1".parse().unwrap()), &page),
     ] {
-        assert!(Arc::ptr_eq(&responses.get(listing, start), expected));
+        assert!(Arc::ptr_eq(&responses.get(listing, start).await, expected));
     }
     node.end().await;
 }

@@ -203,7 +203,8 @@ async fn a_replay_ends_at_the_last_event_that_was_sent() {
     let is_trimmed = |node: &Node| {
         node.adapter.groups()[0]
             .view()
-            .ends_join_replay(&id, ReplayPoint { join, event })
+            .session_by_id(&id)
+            .is_some_and(|session| session.ends_join_replay(ReplayPoint { join, event }))
     };
     node.until("trimmed replay", is_trimmed).await;
     node.end().await;

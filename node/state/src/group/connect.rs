@@ -13,6 +13,7 @@ use roomcast_proto::command::resume::Offset;
 
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};
+use super::thin::Touch;
 use super::{GroupState, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, OpContext};
 use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
@@ -93,11 +94,12 @@ impl GroupState {
         self.record_change(ctx.position, &session, LifecycleKind::Connected);
         self.record_joins(ctx.position, &session, &rooms);
         self.session_index.insert(&session);
+        self.own(&session);
         self.sessions.insert(id, Arc::new(session));
         if let Some(pid) = pid {
             self.pids.insert(pid, id);
         }
-        self.own(&id);
+        self.touch(&id, || Touch::Attached);
         effects.push(Effect::Joined {
             position: ctx.position,
             socket: id,
@@ -583,6 +585,7 @@ impl GroupState {
             wall_ms,
         } = ctx;
         self.prune(&socket);
+        self.touch(&socket, || Touch::Owner);
         let session = self.session_mut(&socket);
         let (old_owner, old_presence) = (session.owner, session.presence);
         let old_generation = session.generation;
@@ -617,7 +620,7 @@ impl GroupState {
                 self.record_change_by_id(position, &socket, LifecycleKind::Back);
             }
             Presence::Connected => {
-                self.disown(old_owner, &socket);
+                self.disown(old_owner, &Arc::clone(&self.sessions[&socket]));
                 effects.push(Effect::Fenced {
                     position,
                     socket,
@@ -626,7 +629,12 @@ impl GroupState {
                 });
             }
         }
-        self.own(&socket);
+        self.own(&Arc::clone(&self.sessions[&socket]));
+        let at = position;
+        self.touch(&socket, || match resume.moved {
+            true => Touch::Moved { start, at },
+            false => Touch::Attached,
+        });
         Verdict::Recovered {
             socket,
             pid,
@@ -668,8 +676,8 @@ impl GroupState {
             return;
         }
         let session = Arc::clone(&self.sessions[&socket]);
-        if let Some(gateway) = self.gateway_of(&session) {
-            left.iter().for_each(|room| gateway.leave(&name, room));
+        if let Some(gateway) = self.route_of(&session) {
+            self.routes.leave(gateway, &name, &left);
         }
         self.record_leaves(position, &session, &left);
         effects.push(Effect::Left {

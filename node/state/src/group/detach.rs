@@ -26,6 +26,7 @@ impl GroupState {
             return;
         };
         let (position, node) = (ctx.position, producer.node);
+        self.routes.gateway_count -= usize::from(producer.gateway.is_some());
         self.retired.push_back(incarnation);
         if self.retired.len() > RETIRED_MAX {
             self.retired.pop_front();
@@ -81,6 +82,12 @@ impl GroupState {
     #[must_use]
     pub fn is_connected(&self, session: &Session) -> bool {
         session.is_connected() && !self.is_orphan(session)
+    }
+
+    /// Whether a session with this id exists and [`Self::is_connected`].
+    pub(super) fn is_socket_connected(&self, id: &SocketId) -> bool {
+        let session = self.sessions.get(id);
+        session.is_some_and(|session| self.is_connected(session))
     }
 
     /// Whether an incarnation was detached after a position, and the lifecycle records of some of

@@ -109,48 +109,6 @@ impl GroupState {
         Ok(OpResult::Done)
     }
 
-    /// Whether a client that has reached a point counts as having the whole replay.
-    #[must_use]
-    pub fn ends_join_replay(&self, socket: &SocketId, point: ReplayPoint) -> bool {
-        self.sessions
-            .get(socket)
-            .is_some_and(|session| session.completed_at(point) == point.join)
-    }
-
-    /// Returns the rooms for the gap notice of a join, if it has one.
-    #[must_use]
-    pub fn rooms_with_gap(&self, socket: &SocketId, join: Position) -> Vec<&str> {
-        let replays = self
-            .sessions
-            .get(socket)
-            .and_then(|session| session.replays.as_ref());
-        let intervals = replays
-            .into_iter()
-            .flat_map(|replays| replays.of_join(join));
-        intervals
-            .filter(|it| it.by_server && !it.is_complete)
-            .map(|it| &*it.room)
-            .collect()
-    }
-
-    /// Returns the first join after a position that replays events to a session.
-    #[must_use]
-    pub fn next_join_replay(&self, socket: &SocketId, after: Position) -> Option<Position> {
-        let intervals = &self.sessions.get(socket)?.replays.as_ref()?.intervals;
-        intervals
-            .iter()
-            .map(|it| it.join)
-            .filter(|join| *join > after)
-            .min()
-    }
-
-    /// Returns the point within a join replay at which a session's latest resume continued.
-    #[must_use]
-    pub fn resumed_within_replay(&self, socket: &SocketId) -> Option<ReplayPoint> {
-        let resumed = self.sessions.get(socket)?.replays.as_ref()?.resumed;
-        Some(resumed).filter(|point| *point != ReplayPoint::default())
-    }
-
     /// Returns the events of a join replay after a point. It examines at most `limit` events.
     /// `through` is the position of the join if the replay ends with this page.
     #[must_use]
@@ -191,30 +149,6 @@ impl GroupState {
         })
     }
 
-    /// Returns the rooms through which a join replays an event, or `None` if the event excludes the
-    /// session. As in a history page, the session's present rooms exclude it too.
-    #[must_use]
-    pub fn replayed_rooms(
-        &self,
-        socket: &SocketId,
-        join: Position,
-        event: &Event,
-    ) -> Option<Vec<Arc<str>>> {
-        let session = self.sessions.get(socket)?;
-        let excludes =
-            |room: &Arc<str>| session.is_in(room) || session.was_in(room, event.position);
-        let replays = session
-            .replays
-            .as_ref()
-            .filter(|_| !event.except.iter().any(excludes))?;
-        let is_replayed = |room: &&Arc<str>| {
-            replays
-                .of_membership(room, join)
-                .any(|it| it.contains(event.position))
-        };
-        Some(event.rooms.iter().filter(is_replayed).cloned().collect())
-    }
-
     /// Converts the five-part form of an offset.
     pub(super) fn replay_point(
         &self,
@@ -230,6 +164,50 @@ impl GroupState {
 }
 
 impl Session {
+    /// Whether a client that has reached a point counts as having the whole replay.
+    #[must_use]
+    pub fn ends_join_replay(&self, point: ReplayPoint) -> bool {
+        self.completed_at(point) == point.join
+    }
+
+    /// Returns the rooms for the gap notice of a join, if it has one.
+    #[must_use]
+    pub fn rooms_with_gap(&self, join: Position) -> Vec<&str> {
+        let intervals = self.replays.iter().flat_map(|it| it.of_join(join));
+        intervals
+            .filter(|it| it.by_server && !it.is_complete)
+            .map(|it| &*it.room)
+            .collect()
+    }
+
+    /// Returns the first join after a position that replays events to the session.
+    #[must_use]
+    pub fn next_join_replay(&self, after: Position) -> Option<Position> {
+        let joins = self.replays.as_ref()?.intervals.iter().map(|it| it.join);
+        joins.filter(|join| *join > after).min()
+    }
+
+    /// Returns the point within a join replay at which the latest resume continued.
+    #[must_use]
+    pub fn resumed_within_replay(&self) -> Option<ReplayPoint> {
+        Some(self.replays.as_ref()?.resumed).filter(|point| *point != ReplayPoint::default())
+    }
+
+    /// Returns the rooms through which a join replays an event, or `None` if the event excludes the
+    /// session. As in a history page, the session's present rooms exclude it too.
+    #[must_use]
+    pub fn replayed_rooms(&self, join: Position, event: &Event) -> Option<Vec<Arc<str>>> {
+        let excludes = |room: &Arc<str>| self.is_in(room) || self.was_in(room, event.position);
+        let replays = self.replays.as_ref();
+        let replays = replays.filter(|_| !event.except.iter().any(excludes))?;
+        let is_replayed = |room: &&Arc<str>| {
+            replays
+                .of_membership(room, join)
+                .any(|it| it.contains(event.position))
+        };
+        Some(event.rooms.iter().filter(is_replayed).cloned().collect())
+    }
+
     /// Returns the position after which the current membership has covered a room's events.
     fn seen_after(&self, room: &str, now: Position) -> Option<Position> {
         let latest = self

@@ -11,6 +11,8 @@
 //! - `moderation`: deleting events, and listing and lifting revocations.
 //! - `query`: reads of sessions, rooms, members and counts.
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
+//! - `queries`: the reads that a thin gateway sends to a replica.
+//! - `thin`: what a thin gateway receives and holds.
 //! - `snapshot`: encoding, decoding, and restoring from a backup.
 //!
 //! An entry is applied in this order: log time advances, due timers fire, the command runs, the
@@ -21,6 +23,7 @@ mod connect;
 mod detach;
 mod join_replay;
 mod moderation;
+pub mod queries;
 mod query;
 mod replay;
 mod retention;
@@ -28,6 +31,7 @@ mod rooms;
 mod sessions;
 mod shares;
 mod snapshot;
+pub mod thin;
 mod tokens;
 
 use std::sync::Arc;
@@ -47,16 +51,17 @@ use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
 pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 pub use snapshot::SnapshotError;
-pub(crate) use snapshot::{FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS};
+pub(crate) use snapshot::{FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS};
 
 use crate::backlog::{Backlog, Budget};
 use crate::bucket::{BUCKET_COUNT, default_table};
 use crate::effect::{Effect, EffectDetails, OpResult};
 use crate::lineage::Lineage;
 use crate::namespace::Namespace;
-use crate::producer::{AppliedBatch, Gateway, Producer, SequenceCheck};
+use crate::producer::{AppliedBatch, Producer, SequenceCheck};
 use crate::records::{Records, WallClock};
 use crate::revocations::Revocations;
+use crate::routes::Routes;
 use crate::session::Session;
 use crate::session_index::SessionIndex;
 use crate::settings::Settings;
@@ -99,6 +104,9 @@ const LEVEL_OF_SLICES: u32 = 8;
 /// The feature level at which rooms can have their own retention, and a join can replay a room's
 /// last events.
 pub const LEVEL_OF_ROOM_RULES: u32 = 8;
+
+/// The feature level at which every replica serves thin gateways.
+pub const LEVEL_OF_THIN_GATEWAYS: u32 = 8;
 
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.
@@ -163,6 +171,8 @@ pub struct GroupState {
     assigned_node: GivenNode,
     /// Registered incarnations.
     producers: OrdMap<Incarnation, Producer>,
+    /// The gateways of each room.
+    routes: Routes,
     /// Detached incarnations, oldest first; at most `RETIRED_MAX`.
     retired: Vector<Incarnation>,
     /// All sessions, including away ones.
@@ -255,6 +265,7 @@ impl GroupState {
             feature_level: 0,
             assigned_node: GivenNode::default(),
             producers: OrdMap::new(),
+            routes: Routes::default(),
             retired: Vector::new(),
             sessions: OrdMap::new(),
             pids: OrdMap::new(),
@@ -360,6 +371,7 @@ impl GroupState {
             false => Budget::UNLIMITED,
         };
         self.details.is_tick = command.body.is_none();
+        self.details.changes_header = command.body.is_some() && batch.is_none();
         self.run_timers(ctx, &mut effects);
         match (self.epoch(), &command.body) {
             (Some(_), body) => {
@@ -524,9 +536,8 @@ impl GroupState {
             let is_known = self.feature_level >= LEVEL_OF_GATEWAYS;
             let address = Some(register.address.as_str()).filter(|_| is_known);
             let fits = |address: &&str| (1..=ADDRESS_BYTES_MAX).contains(&address.len());
-            producer.gateway = address
-                .filter(fits)
-                .map(|address| Gateway::at(address.into()));
+            producer.gateway = address.filter(fits).map(Arc::from);
+            self.routes.gateway_count += usize::from(producer.gateway.is_some());
             self.producers.insert(incarnation, producer);
         }
         effects.push(Effect::Registered { node, incarnation });

@@ -6,7 +6,7 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_core::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::{Omitted, Publish};
 use roomcast_proto::omitted::omit;
@@ -213,7 +213,7 @@ impl GroupState {
     /// this group.
     pub fn gateways(&self) -> impl Iterator<Item = (NodeId, &Arc<str>, usize)> {
         self.producers.values().filter_map(|producer| {
-            let address = &producer.gateway.as_ref()?.address;
+            let address = producer.gateway.as_ref()?;
             Some((producer.node, address, producer.sessions.len()))
         })
     }
@@ -485,25 +485,12 @@ impl GroupState {
         self.room(namespace, room).is_some()
     }
 
-    fn member_ids(&self, namespace: &str, room: Option<&str>) -> Option<&Members> {
+    pub(super) fn member_ids(&self, namespace: &str, room: Option<&str>) -> Option<&Members> {
         let namespace = self.namespaces.get(namespace)?;
         match room {
             None => Some(&namespace.sessions),
             Some(room) => namespace.rooms.get(room).map(|room| &room.members),
         }
-    }
-
-    /// Returns the socket id of the session with this pid.
-    pub fn socket_of(&self, pid: &Pid) -> Option<SocketId> {
-        self.pids.get(pid).copied()
-    }
-
-    /// Returns the rooms that the session with this pid joined under its client's own permissions.
-    pub fn rooms_by_right(&self, pid: &Pid) -> Vec<Arc<str>> {
-        let id = self.pids.get(pid);
-        let session = id.and_then(|id| self.sessions.get(id));
-        let rooms = session.into_iter().flat_map(|of| of.rooms_by_right());
-        rooms.cloned().collect()
     }
 
     /// Whether a room is the private room of a session. It may outlive the session while its events
@@ -754,14 +741,10 @@ impl GroupState {
     /// gateway reads it from another node. Operations smaller than `bytes_min` are not inspected.
     #[must_use]
     pub fn for_gateway(&self, node: NodeId, entry: &Bytes, bytes_min: usize) -> Option<Bytes> {
-        let of_node = self.producers.values().filter(|p| p.node == node);
-        let gateways: Vec<_> = of_node.filter_map(|p| p.gateway.as_ref()).collect();
         omit(entry, bytes_min, |publish| {
+            let gateways = self.routes.gateways(&publish.namespace, &publish.rooms);
             // A broadcast with acknowledgements cannot be read from a log later.
-            let is_needed = publish.request.is_some()
-                || gateways
-                    .iter()
-                    .any(|g| g.is_in(&publish.namespace, &publish.rooms));
+            let is_needed = publish.request.is_some() || gateways.contains(&node);
             (!is_needed).then(|| describe_omitted(publish))
         })
     }

@@ -13,6 +13,7 @@ use crate::namespace::{EventMeta, Namespace};
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::room::Track;
 use crate::session::Session;
+use crate::wire::wire_struct;
 
 /// A page of the events that are pending for a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +101,8 @@ pub struct FollowCursor {
     /// The number of the next record.
     record: u64,
 }
+
+wire_struct! { FollowCursor { after, record } }
 
 /// One item of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,19 +193,6 @@ impl GroupState {
         }
         pending.lost = self.has_lost(session, namespace, after);
         Some(pending)
-    }
-
-    /// Returns those of `rooms` that the session was in at the position of a replayable event.
-    #[must_use]
-    pub fn rooms_at(
-        &self,
-        socket: &SocketId,
-        rooms: &[Arc<str>],
-        position: Position,
-    ) -> Vec<Arc<str>> {
-        let session = self.sessions.get(socket);
-        let was_in = |room: &&Arc<str>| session.is_some_and(|of| of.was_in(room, position));
-        rooms.iter().filter(was_in).cloned().collect()
     }
 
     /// Whether the session was in one of these rooms at the position of a replayable event.

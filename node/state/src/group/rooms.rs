@@ -9,6 +9,7 @@ use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
 use super::sessions::{Ending, bytes16};
+use super::thin::Touch;
 use super::{GroupState, LEVEL_OF_CHANNELS, LEVEL_OF_RIGHTS, OpContext, SERVER_TARGETS_MAX};
 use crate::effect::{AckRequest, Effect, Event, OpResult, Refusal, WindowCuts};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
@@ -122,8 +123,8 @@ impl GroupState {
             });
         }
         let session = Arc::clone(&self.sessions[socket]);
-        if let Some(gateway) = self.gateway_of(&session) {
-            rooms.iter().for_each(|room| gateway.enter(&name, room));
+        if let Some(gateway) = self.route_of(&session) {
+            self.routes.enter(gateway, &name, &rooms);
         }
         self.record_joins(position, &session, &rooms);
         effects.push(Effect::Joined {
@@ -143,6 +144,9 @@ impl GroupState {
             rooms
                 .iter()
                 .for_each(|room| session.mark_server_joined(room));
+            for room in rooms {
+                self.touch(socket, || Touch::Room(room.as_str().into()));
+            }
         }
     }
 
@@ -196,8 +200,8 @@ impl GroupState {
         }
         self.prune(socket);
         let session = Arc::clone(&self.sessions[socket]);
-        if let Some(gateway) = self.gateway_of(&session) {
-            rooms.iter().for_each(|room| gateway.leave(&name, room));
+        if let Some(gateway) = self.route_of(&session) {
+            self.routes.leave(gateway, &name, &rooms);
         }
         self.record_leaves(position, &session, &rooms);
         self.update_leavers(socket);
@@ -285,9 +289,9 @@ impl GroupState {
         }
         self.details.cuts.add(&name, &WindowCuts { keys, ..cuts });
         self.reconcile_namespace(&name);
-        let targets = (&rooms[..], &except[..]);
-        let request = publish.request;
-        let request = request.map(|number| self.request_acks(ctx, number, &name, targets));
+        self.route_event(position, &name, &rooms);
+        let request_acks = |number| self.request_acks(ctx, number, &name, (&rooms, &except));
+        let request = publish.request.map(request_acks);
         effects.push(Effect::Published(Arc::new(Event {
             position,
             namespace: name,
@@ -480,6 +484,7 @@ impl GroupState {
         }
         // Copy the data: a slice would keep the whole entry in memory.
         self.session_mut(&id).data = Bytes::copy_from_slice(&set.data);
+        self.touch(&id, || Touch::Data);
         self.record_change_by_id(ctx.position, &id, LifecycleKind::Updated);
         Ok(OpResult::Done)
     }

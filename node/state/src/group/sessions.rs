@@ -11,7 +11,6 @@ use roomcast_proto::command::revoke::Whose;
 use super::rooms::AFFECTED_MAX;
 use super::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, OpContext};
 use crate::effect::{Effect, ExpiredSession, OpResult, Refusal};
-use crate::producer::Gateway;
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::revocations::{Revocation, Revoked};
 use crate::session::{Presence, Session, truncate};
@@ -95,27 +94,23 @@ impl GroupState {
     }
 
     /// Registers a connected session with its owner.
-    pub(super) fn own(&mut self, id: &SocketId) {
-        if let Some(session) = self.sessions.get(id)
-            && let Some(producer) = self.producers.get_mut(&session.owner)
+    pub(super) fn own(&mut self, session: &Session) {
+        if let Some(producer) = self.owner_mut(session.owner)
+            && producer.sessions.insert(session.id).is_none()
+            && let Some(node) = producer.gateway_node()
         {
-            producer.own(session);
+            self.routes.add(node, session);
         }
     }
 
     /// Unregisters a session from its former owner.
-    pub(super) fn disown(&mut self, owner: Incarnation, id: &SocketId) {
-        if let Some(session) = self.sessions.get(id).cloned()
-            && let Some(producer) = self.owner_mut(owner)
+    pub(super) fn disown(&mut self, owner: Incarnation, session: &Session) {
+        if let Some(producer) = self.owner_mut(owner)
+            && producer.sessions.remove(&session.id).is_some()
+            && let Some(node) = producer.gateway_node()
         {
-            producer.disown(&session);
+            self.routes.remove(node, session);
         }
-    }
-
-    /// Returns the gateway that owns a session, if any.
-    pub(super) fn gateway_of(&mut self, session: &Session) -> Option<&mut Gateway> {
-        let owner = Some(session.owner).filter(|_| session.is_connected())?;
-        self.owner_mut(owner)?.gateway.as_mut()
     }
 
     pub(super) fn away(
@@ -327,7 +322,7 @@ impl GroupState {
         self.mark_presence(socket);
         self.timers.arm(expires_us, TimerKey::Session(*socket));
         self.record_change_by_id(ctx.position, socket, LifecycleKind::Away);
-        self.disown(owner, socket);
+        self.disown(owner, &Arc::clone(&self.sessions[socket]));
         true
     }
 
@@ -370,9 +365,7 @@ impl GroupState {
         if let Presence::Away { expires_us } = session.presence {
             self.timers.cancel(expires_us, TimerKey::Session(*socket));
         }
-        if let Some(producer) = self.owner_mut(session.owner) {
-            producer.disown(&session);
-        }
+        self.disown(session.owner, &session);
         self.unhold(socket, session.held_by());
         let name = Arc::clone(&session.namespace);
         let rooms: Vec<Arc<str>> = session.rooms().cloned().collect();

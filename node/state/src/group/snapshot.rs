@@ -59,7 +59,7 @@ const MAGIC: &[u8; 4] = b"RCGS";
 const VERSION: u8 = 11;
 
 /// The first format with the state of [`LEVEL_OF_SLICES`], and with room rules.
-const FORMAT_OF_SLICES: u8 = 11;
+pub(crate) const FORMAT_OF_SLICES: u8 = 11;
 
 /// The first format with the state of [`LEVEL_OF_JOIN_REPLAYS`].
 pub(crate) const FORMAT_OF_JOIN_REPLAYS: u8 = 10;
@@ -200,6 +200,8 @@ impl GroupState {
             .into_iter()
             .map(|producer| (producer.incarnation, producer))
             .collect();
+        let gateways = state.producers.values().filter(|it| it.gateway.is_some());
+        state.routes.gateway_count = gateways.count();
         state.retired = from.list(Reader::int)?.into_iter().collect();
         state.expired = from
             .list(|from| Ok(Pid(from.array()?)))?
@@ -357,9 +359,7 @@ impl GroupState {
         self.restore_subscriber(namespace, &mut session)?;
         match session.presence {
             Presence::Connected => {
-                if let Some(producer) = self.owner_mut(session.owner) {
-                    producer.own(&session);
-                }
+                self.own(&session);
                 self.hold(&id, session.held_by());
             }
             Presence::Away { expires_us } => {

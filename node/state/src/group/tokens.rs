@@ -7,6 +7,7 @@ use bytes::Bytes;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 
+use super::thin::Touch;
 use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS, OpContext};
 use crate::effect::{Effect, OpResult, Refusal};
 use crate::records::LifecycleKind;
@@ -40,6 +41,7 @@ impl GroupState {
     ) {
         self.session_index.remove(&self.sessions[socket]);
         self.session_mut(socket).token = token;
+        self.touch(socket, || Touch::Data);
         self.session_index.insert(&self.sessions[socket]);
         let session = self.session_mut(socket);
         if session.data_from_token && session.data != data {
@@ -73,6 +75,7 @@ impl GroupState {
     pub(super) fn add_grant(&mut self, socket: &SocketId, grant: RoomGrant) {
         self.remove_grant(socket, &grant.room);
         self.session_index.insert_grant(*socket, &grant);
+        self.touch(socket, || Touch::Room(Arc::clone(&grant.room)));
         let session = self.session_mut(socket);
         let (Ok(at) | Err(at)) = session.find_grant(&grant.room);
         session.grants.insert(at, grant);
@@ -82,6 +85,7 @@ impl GroupState {
         if let Ok(at) = self.sessions[socket].find_grant(room) {
             let grant = self.session_mut(socket).grants.remove(at);
             self.session_index.remove_grant(*socket, &grant);
+            self.touch(socket, || Touch::Room(grant.room));
         }
     }
 

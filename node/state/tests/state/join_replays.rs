@@ -71,8 +71,9 @@ impl Log {
         else {
             return None;
         };
-        let (mut events, mut resumed) = (Vec::new(), log.state.resumed_within_replay(&socket));
-        while let Some(join) = log.state.next_join_replay(&socket, start) {
+        let session = log.state.session_by_id(&socket).expect("a resumed session");
+        let (mut events, mut resumed) = (Vec::new(), session.resumed_within_replay());
+        while let Some(join) = session.next_join_replay(start) {
             let mut event = resumed.take().unwrap_or_default().event;
             while event != join {
                 let page = log
@@ -143,7 +144,8 @@ proptest! {
         prop_assert!(expected.iter().all(|at| *at > log.details.joins[&join].start));
         prop_assert_eq!(log.resume("p1 /"), Some(Vec::from_iter(expected)));
         let (again, _) = log.run(&format!("join s1#1 a b last={last}"));
-        prop_assert_eq!(log.state.next_join_replay(&script::socket_id(1), join), None, "{}", again);
+        let session = log.state.session_by_id(&script::socket_id(1)).unwrap();
+        prop_assert_eq!(session.next_join_replay(join), None, "{}", again);
     }
 }
 

@@ -23,5 +23,6 @@ mod retention;
 mod script;
 mod slices;
 mod steps;
+mod thin;
 mod transcripts;
 mod world;

@@ -1,6 +1,5 @@
 //! Attaches a socket to this node when its connect or resume is applied.
 
-use std::cell::OnceCell;
 use std::sync::Arc;
 
 use roomcast_base::edge::is_planted;
@@ -16,13 +15,9 @@ use crate::adapter::log::completion::{Attach, Attached, Opening};
 
 impl<S: SocketHooks> Fanout<S> {
     fn has_outstanding_acks(&self) -> bool {
-        let state = OnceCell::new();
-        self.recent_requests.may_be_acknowledged(|id| {
-            let state = state.get_or_init(|| self.replica.view());
-            state
-                .session_by_id(id)
-                .is_some_and(|session| state.is_connected(session))
-        })
+        let requests = &self.recent_requests;
+        self.replica
+            .with_state(|state| requests.may_be_acknowledged(|id| state.is_connected(id)))
     }
 
     /// `loss` is an earlier verdict that a resumed durable subscriber may not have received.
@@ -67,7 +62,7 @@ impl<S: SocketHooks> Fanout<S> {
                 socket.skip_ack_ids(position);
                 if let Some(point) = self
                     .replica
-                    .with_state(|state| state.resumed_within_replay(&id))
+                    .with_state(|state| state.own_session(&id)?.resumed_within_replay())
                     && !is_planted("join-replay-restarts")
                 {
                     socket.set_replayed(point);
@@ -130,7 +125,9 @@ impl<S: SocketHooks> Fanout<S> {
                     let mut encoded = Encoded::new(event, self.replica.epoch(), self.parser);
                     let own_rooms = || {
                         self.replica.with_state(|state| {
-                            state.rooms_at(&socket.id, &event.rooms, event.position)
+                            let session = state.own_session(&socket.id);
+                            let rooms = session.map(|it| it.rooms_at(&event.rooms, event.position));
+                            rooms.unwrap_or_default()
                         })
                     };
                     // Only the server requests acknowledgements.

@@ -10,6 +10,7 @@ use prost::Message;
 use roomcast_core::ids::NodeId;
 use roomcast_proto::command::{self, Command, command::Body};
 use roomcast_state::Settings;
+use roomcast_state::thin::SettingOrigin;
 use tokio::sync::watch;
 
 use crate::config::SETTINGS;
@@ -32,7 +33,7 @@ pub(crate) struct Changes {
     count: watch::Sender<u64>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct Seen {
     settings: Settings,
     /// Keyed by flag. A value that came from a snapshot has no entry.
@@ -67,6 +68,35 @@ impl Changes {
     pub(crate) fn restored(&self, settings: &Settings) {
         self.seen.lock().move_to(settings, None);
         self.count.send_modify(|count| *count += 1);
+    }
+
+    /// Called on a thin gateway, with the settings and the origins that its replica knows.
+    pub(crate) fn given(&self, settings: &Settings, origins: &[SettingOrigin]) {
+        let change = |origin: &SettingOrigin| {
+            let setting = SETTINGS.iter().find(|it| it.flag == origin.flag)?;
+            let (node, at_ms) = (origin.node, origin.at_ms);
+            Some((setting.flag, Change { node, at_ms }))
+        };
+        let given = Seen {
+            settings: settings.clone(),
+            last: origins.iter().filter_map(change).collect(),
+        };
+        let mut seen = self.seen.lock();
+        if *seen != given {
+            *seen = given;
+            drop(seen);
+            self.count.send_modify(|count| *count += 1);
+        }
+    }
+
+    /// Returns the last change of each setting, for a thin gateway.
+    pub(crate) fn origins(&self) -> Vec<SettingOrigin> {
+        let origin = |(flag, change): (&&str, &Change)| SettingOrigin {
+            flag: (*flag).to_owned(),
+            node: change.node,
+            at_ms: change.at_ms,
+        };
+        self.seen.lock().last.iter().map(origin).collect()
     }
 
     /// Subscribes to future changes.

@@ -59,8 +59,7 @@ pub(super) async fn propose(adapter: &Adapter, own: &Settings, keys: &[&'static 
 /// would never end, and would hold up all other changes.
 pub(super) fn is_supported(adapter: &Adapter, key: &Setting, own: &Settings) -> bool {
     adapter.groups().iter().all(|group| {
-        group.view().feature_level() >= key.feature_level()
-            || key.text(&in_force(group)) == key.text(own)
+        group.feature_level() >= key.feature_level() || key.text(&in_force(group)) == key.text(own)
     })
 }
 
@@ -108,7 +107,7 @@ fn partial(keys: impl Iterator<Item = &'static Setting>, from: &Settings) -> Opt
 }
 
 pub(super) fn in_force(group: &Group) -> Settings {
-    group.view().settings().to_command()
+    group.with_state(|state| state.settings().to_command())
 }
 
 /// Waits until the group is bootstrapped and this node holds its lease there.

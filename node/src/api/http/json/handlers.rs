@@ -116,28 +116,36 @@ pub(super) async fn revocations(
     State(operations): State<Shared>,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Revocations> {
-    respond(operations.revocations(&query::revocations(raw_query)?))
+    respond(
+        operations
+            .revocations(&query::revocations(raw_query)?)
+            .await,
+    )
 }
 
 pub(super) async fn sockets(
     State(operations): State<Shared>,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Sockets> {
-    respond(operations.fetch_sockets(query::fetch_sockets(raw_query)?))
+    respond(
+        operations
+            .fetch_sockets(query::fetch_sockets(raw_query)?)
+            .await,
+    )
 }
 
 pub(super) async fn members(
     State(operations): State<Shared>,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Members> {
-    respond(operations.members(query::members(raw_query)?))
+    respond(operations.members(query::members(raw_query)?).await)
 }
 
 pub(super) async fn rooms(
     State(operations): State<Shared>,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Rooms> {
-    respond(operations.rooms(query::rooms(raw_query)?))
+    respond(operations.rooms(query::rooms(raw_query)?).await)
 }
 
 pub(super) async fn history(

@@ -10,21 +10,39 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
-use roomcast_state::{Event, Recipients};
+
+use crate::effect::Event;
+use crate::recipients::Recipients;
 
 /// The maximum number of sockets to look up for each connecting client.
 const LOOKUPS_MAX: usize = 256;
 
 /// A bounded buffer of ack requests, oldest first.
 #[derive(Debug, Default)]
-pub(in crate::adapter) struct RecentRequests {
+pub struct RecentRequests {
     recent: VecDeque<(Arc<Event>, Recipients)>,
     bytes: usize,
+    /// Set if a replica has supplied the contents: the result of [`Self::may_be_acknowledged`].
+    given: Option<bool>,
 }
 
 impl RecentRequests {
+    /// Creates the buffer for the sockets that one entry attaches to a thin gateway, which does not
+    /// see the requests to other nodes' sockets. It retains no further requests.
+    pub(crate) fn given(may_be_acknowledged: bool, missed: Vec<(Arc<Event>, SocketId)>) -> Self {
+        let request = |(event, socket)| (event, Recipients::from_iter([socket]));
+        Self {
+            recent: missed.into_iter().map(request).collect(),
+            bytes: 0,
+            given: Some(may_be_acknowledged),
+        }
+    }
+
     /// Retains an ack request. Evicts the oldest requests when over the limit.
-    pub(in crate::adapter) fn note(&mut self, event: &Arc<Event>, recipients: &Recipients) {
+    pub fn note(&mut self, event: &Arc<Event>, recipients: &Recipients) {
+        if self.given.is_some() {
+            return;
+        }
         self.bytes += bytes(event);
         self.recent
             .push_back((Arc::clone(event), recipients.clone()));
@@ -38,23 +56,18 @@ impl RecentRequests {
 
     /// Whether a client may still acknowledge one of the requests on a new connection. This is the
     /// case if a recipient is no longer connected, and is assumed if there are too many to check.
-    pub(in crate::adapter) fn may_be_acknowledged(
-        &self,
-        is_here: impl Fn(&SocketId) -> bool,
-    ) -> bool {
+    pub fn may_be_acknowledged(&self, is_here: impl Fn(&SocketId) -> bool) -> bool {
         let mut lookups = 0;
-        self.recent.iter().any(|(_, recipients)| {
+        let is_outstanding = |(_, recipients): &(_, Recipients)| {
             lookups += recipients.candidate_count();
             lookups > LOOKUPS_MAX || !recipients.iter().all(&is_here)
-        })
+        };
+        self.given
+            .unwrap_or_else(|| self.recent.iter().any(is_outstanding))
     }
 
     /// The requests to `socket` after `start`, oldest first.
-    pub(in crate::adapter) fn after(
-        &self,
-        start: Position,
-        socket: SocketId,
-    ) -> impl Iterator<Item = &Arc<Event>> {
+    pub fn after(&self, start: Position, socket: SocketId) -> impl Iterator<Item = &Arc<Event>> {
         let later = self
             .recent
             .iter()
@@ -71,10 +84,13 @@ fn bytes(event: &Event) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::adapter::testing::{event, id};
+
+    fn id(number: u8) -> SocketId {
+        SocketId([number; 16])
+    }
 
     fn ask(recent_requests: &mut RecentRequests, index: u64, bytes: usize) {
-        let mut event = event(Position::new(index, 0), &[], &[]);
+        let mut event = Event::of(&Default::default(), Position::new(index, 0), 0);
         event.attachments = vec![vec![0; bytes].into()];
         recent_requests.note(&Arc::new(event), &Recipients::from_iter([id(1)]));
     }
@@ -90,7 +106,11 @@ mod tests {
         (2..5).for_each(|index| ask(&mut recent_requests, index, 0));
         assert_eq!(kept(&recent_requests, 2, 1), [3, 4]);
         assert_eq!(kept(&recent_requests, 0, 2), [0; 0], "another socket");
-        ask(&mut recent_requests, 5, limits::QUESTIONS_KEPT_BYTES_MAX);
+        ask(
+            &mut recent_requests,
+            5,
+            limits::QUESTIONS_KEPT_BYTES_MAX + 1,
+        );
         assert_eq!(
             kept(&recent_requests, 0, 1),
             [5],

@@ -1,0 +1,155 @@
+//! The reads that need the whole state. A node with a replica runs them itself. A thin gateway
+//! encodes them and sends them to a replica (docs/internals/design.md, "Reads").
+//!
+//! - `sessions`: sessions, lists of sockets, and revocations.
+//! - `rooms`: room members and their changes, and lists of rooms and namespaces.
+//! - `events`: the positions of events, for replays, history and streams.
+
+mod events;
+mod rooms;
+mod sessions;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+pub use events::{History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage};
+use roomcast_core::ids::{Position, SocketId};
+pub use rooms::{
+    ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
+    RoomMembers, RoomUpdate, Rooms, RosterMember, room_bucket,
+};
+pub use sessions::{
+    ConnectedSessions, FindSession, IsRevoked, ListedSocket, RecentRecords, RevocationOf,
+    Revocations, Sockets,
+};
+
+use super::{GroupState, HistoryPage, MembersPage, NamespaceCounts, SnapshotError};
+use crate::codec::{Reader, Writer};
+use crate::records::LifecycleRecord;
+use crate::revocations::{Revocation, Revoked};
+use crate::session::Session;
+use crate::wire::{Decoded, Wire};
+
+/// A read of a group's whole state.
+pub trait Query: Send + Sync {
+    /// The result.
+    type Output: Send;
+
+    /// Whether the query visits so much of the state that it needs a thread of its own.
+    const IS_SLOW: bool;
+
+    /// Runs the query.
+    fn run(&self, state: &GroupState) -> Self::Output;
+
+    /// Encodes the query for [`respond`].
+    fn encode(&self) -> Bytes;
+
+    /// Decodes the result of [`respond`]: the position of the state, and the query's result.
+    ///
+    /// # Errors
+    /// If the bytes are not a response to this kind of query.
+    fn decode(response: &[u8]) -> Result<(Position, Self::Output), SnapshotError>;
+}
+
+/// Returns the encoded state, for a backup.
+#[derive(Debug, Clone, Copy)]
+pub struct WholeState;
+
+impl WholeState {
+    fn read(self, state: &GroupState) -> Bytes {
+        state.encode()
+    }
+}
+
+/// Gives an empty encoding to queries without parameters.
+macro_rules! without_parameters {
+    ($($type:ty),+) => {$(
+        impl Wire for $type {
+            fn put(&self, _: &mut Writer) {}
+
+            fn get(_: &mut Reader<'_>) -> Decoded<Self> {
+                Ok(Self)
+            }
+        }
+    )+};
+}
+
+without_parameters!(WholeState, Inhabited, NamespaceSizes);
+
+/// Defines each query's tag on the wire and its result. The tag's range tells the query's cost.
+macro_rules! queries {
+    ($($tag:literal => $type:ty: $output:ty),+ $(,)?) => {
+        $(impl Query for $type {
+            type Output = $output;
+
+            const IS_SLOW: bool = $tag >= SLOW_TAGS;
+
+            fn run(&self, state: &GroupState) -> $output {
+                self.read(state)
+            }
+
+            fn encode(&self) -> Bytes {
+                let mut out = Writer::default();
+                out.byte($tag);
+                self.put(&mut out);
+                out.finish()
+            }
+
+            fn decode(response: &[u8]) -> Decoded<(Position, $output)> {
+                Wire::from_bytes(response)
+            }
+        })+
+
+        /// Runs an encoded query, and encodes its result.
+        ///
+        /// # Errors
+        /// If the request is not a valid query.
+        pub fn respond(state: &GroupState, request: &[u8]) -> Result<Bytes, SnapshotError> {
+            match request.split_first() {
+                $(Some(($tag, query)) => {
+                    let output = <$type>::from_bytes(query)?.run(state);
+                    Ok((state.position(), output).to_bytes())
+                })+
+                _ => Err(SnapshotError::Invalid("query")),
+            }
+        }
+    };
+}
+
+const UNPAGED_TAGS: u8 = 64;
+const SLOW_TAGS: u8 = 128;
+
+/// Whether an encoded query is slow; see [`Query::IS_SLOW`].
+#[must_use]
+pub fn is_slow(request: &[u8]) -> bool {
+    request.first().is_some_and(|tag| *tag >= SLOW_TAGS)
+}
+
+/// Whether the work of an encoded query can grow with a room or with the rate of changes.
+#[must_use]
+pub fn is_unpaged(request: &[u8]) -> bool {
+    request.first().is_some_and(|tag| *tag >= UNPAGED_TAGS)
+}
+
+queries! {
+    0 => FindSession: Option<Arc<Session>>,
+    1 => Sockets: (Vec<ListedSocket>, Option<SocketId>),
+    2 => ConnectedSessions: Vec<Arc<Session>>,
+    3 => RecentRecords: Vec<(LifecycleRecord, Option<Arc<Session>>)>,
+    4 => IsRevoked: bool,
+    5 => RevocationOf: Option<Revocation>,
+    6 => Revocations: Vec<(Revoked, u64, u64)>,
+    7 => RoomMembers: (MembersPage, Vec<Option<Arc<[u8]>>>),
+    8 => Rooms: Vec<(Arc<str>, usize)>,
+    9 => ExistingRooms: (usize, Vec<bool>),
+    10 => Inhabited: Vec<Arc<str>>,
+    11 => Replay: Option<ReplayPage>,
+    12 => History: HistoryPage,
+    13 => HistoryBefore: HistoryPage,
+    14 => Stream: StreamPage,
+    64 => RoomChanges: RoomUpdate,
+    65 => ChangedMembers: Option<Vec<SocketId>>,
+    66 => ChangedRooms: Option<Vec<u64>>,
+    128 => NamespaceSizes: Vec<NamespaceCounts>,
+    129 => WholeState: Bytes,
+}

@@ -1,0 +1,255 @@
+//! Queries of room members and their changes, and lists of rooms and namespaces.
+
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use roomcast_core::ids::{Position, SocketId};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::group::{
+    FollowItem, FollowPage, FollowQuery, GroupState, Member, MembersPage, MembersQuery,
+    NamespaceCounts,
+};
+use crate::records::LifecycleKind;
+use crate::wire::{wire_enum, wire_struct};
+
+/// A member with the status that its client has set. [`Member`] is released and cannot gain fields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RosterMember {
+    pub member: Member,
+    pub status: Option<Arc<[u8]>>,
+}
+
+wire_struct! { RosterMember { member, status } }
+
+impl Deref for RosterMember {
+    type Target = Member;
+
+    fn deref(&self) -> &Member {
+        &self.member
+    }
+}
+
+/// Lists a page of a room's members, and the status of each.
+#[derive(Debug, Clone)]
+pub struct RoomMembers {
+    pub namespace: Arc<str>,
+    pub room: String,
+    pub after: Option<SocketId>,
+    pub limit: usize,
+    /// The page ends after the member whose data and status exceed this total.
+    pub bytes_max: usize,
+    pub include_away: bool,
+}
+
+wire_struct! { RoomMembers { namespace, room, after, limit, bytes_max, include_away } }
+
+impl RoomMembers {
+    pub(super) fn read(&self, state: &GroupState) -> (MembersPage, Vec<Option<Arc<[u8]>>>) {
+        let mut page = state.members(&MembersQuery {
+            namespace: &self.namespace,
+            room: Some(&self.room),
+            after: self.after,
+            limit: self.limit,
+            include_away: self.include_away,
+        });
+        let status = |member: &Member| state.session_by_id(&member.id)?.status.clone();
+        let (mut statuses, mut bytes) = (Vec::new(), 0);
+        for member in &page.members {
+            if bytes > self.bytes_max {
+                page.next = Some(page.members[statuses.len() - 1].id);
+                break;
+            }
+            let status = status(member);
+            bytes += member.data.len() + status.as_deref().map_or(0, <[u8]>::len);
+            statuses.push(status);
+        }
+        page.members.truncate(statuses.len());
+        (page, statuses)
+    }
+}
+
+/// Lists the sockets whose membership of a room has changed after a position. The result is `None`
+/// if those lifecycle records are no longer retained or not yet written.
+#[derive(Debug, Clone)]
+pub struct ChangedMembers {
+    pub namespace: Arc<str>,
+    pub room: String,
+    pub after: Position,
+}
+
+wire_struct! { ChangedMembers { namespace, room, after } }
+
+impl ChangedMembers {
+    pub(super) fn read(&self, state: &GroupState) -> Option<Vec<SocketId>> {
+        state.changed_members(&self.namespace, &self.room, self.after)
+    }
+}
+
+/// Lists the [`room_bucket`]s of the rooms whose members may have changed after a position. The
+/// result is `None` if that is not known.
+#[derive(Debug, Clone, Copy)]
+pub struct ChangedRooms {
+    pub after: Position,
+}
+
+wire_struct! { ChangedRooms { after } }
+
+/// Maps a room to one of 65,536 numbers, so that a set of rooms has a bounded size.
+#[must_use]
+pub fn room_bucket(namespace: &str, room: &str) -> u64 {
+    xxh3_64_with_seed(room.as_bytes(), xxh3_64(namespace.as_bytes())) >> 48
+}
+
+impl ChangedRooms {
+    pub(super) fn read(self, state: &GroupState) -> Option<Vec<u64>> {
+        let records = &state.records;
+        if state.has_unrecorded_detach(self.after) || self.after < records.complete_after {
+            return None;
+        }
+        let newest_first = records.retained.iter().rev();
+        let (mut buckets, mut updated) = (BTreeSet::new(), BTreeSet::new());
+        for record in newest_first.take_while(|record| record.position > self.after) {
+            let namespace = &record.info.namespace;
+            buckets.insert(room_bucket(namespace, &record.socket.to_string()));
+            match &record.kind {
+                LifecycleKind::Joined { room } | LifecycleKind::Left { room } => {
+                    buckets.insert(room_bucket(namespace, room))
+                }
+                _ => updated.insert(record.socket),
+            };
+        }
+        // A room that the session has left since then has a record of its own.
+        for session in updated.iter().filter_map(|id| state.session_by_id(id)) {
+            let rooms = session.rooms();
+            buckets.extend(rooms.map(|room| room_bucket(&session.namespace, room)));
+        }
+        Some(buckets.into_iter().collect())
+    }
+}
+
+/// Brings a copy of a room's members, including away ones, up to date.
+#[derive(Debug, Clone)]
+pub struct RoomChanges {
+    pub namespace: Arc<str>,
+    pub room: String,
+    /// The position of the copy; `None` if there is no copy yet.
+    pub after: Option<Position>,
+}
+
+/// The result of [`RoomChanges`], in order of id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RoomUpdate {
+    /// The sockets that have changed, each with `None` if it is no longer a member.
+    Changes(Vec<(SocketId, Option<RosterMember>)>),
+    /// All members, because the changes are not known.
+    All(Vec<RosterMember>),
+}
+
+wire_struct! { RoomChanges { namespace, room, after } }
+wire_enum! { RoomUpdate { 0 => Changes(changes), 1 => All(members) } }
+
+impl RoomChanges {
+    pub(super) fn read(&self, state: &GroupState) -> RoomUpdate {
+        let member = |id: &SocketId| {
+            let session = state.session_by_id(id)?;
+            (session.namespace == self.namespace && session.is_in(&self.room)).then(|| {
+                RosterMember {
+                    member: state.as_member(session),
+                    status: session.status.clone(),
+                }
+            })
+        };
+        let changed = |after| state.changed_members(&self.namespace, &self.room, after);
+        match self.after.and_then(changed) {
+            Some(ids) => RoomUpdate::Changes(ids.iter().map(|id| (*id, member(id))).collect()),
+            None => {
+                let ids = state.member_ids(&self.namespace, Some(&self.room));
+                let ids = ids.into_iter().flat_map(|ids| ids.iter());
+                RoomUpdate::All(ids.filter_map(member).collect())
+            }
+        }
+    }
+}
+
+impl GroupState {
+    fn changed_members(&self, namespace: &str, room: &str, at: Position) -> Option<Vec<SocketId>> {
+        if self.has_unrecorded_detach(at) {
+            return None;
+        }
+        let query = FollowQuery {
+            namespace,
+            rooms: &[room.to_owned()],
+            events: false,
+            lifecycle: true,
+            // One page is enough, because retention bounds the number of records.
+            limit: usize::MAX - 1,
+            bytes_max: 0,
+        };
+        let FollowPage::Told { items, .. } = self.follow_page(&query, self.follow_cursor(at))
+        else {
+            return None;
+        };
+        let changed = items.iter().filter_map(|item| match item {
+            FollowItem::Record(record) => Some(record.socket),
+            FollowItem::Event(_) => None,
+        });
+        Some(changed.collect::<BTreeSet<_>>().into_iter().collect())
+    }
+}
+
+/// Lists a page of [`GroupState::search_rooms`].
+#[derive(Debug, Clone)]
+pub struct Rooms {
+    pub namespace: Arc<str>,
+    pub search: String,
+    pub after: Option<String>,
+    pub limit: usize,
+}
+
+wire_struct! { Rooms { namespace, search, after, limit } }
+
+impl Rooms {
+    pub(super) fn read(&self, state: &GroupState) -> Vec<(Arc<str>, usize)> {
+        let after = self.after.as_deref();
+        state.search_rooms(&self.namespace, &self.search, after, self.limit)
+    }
+}
+
+/// Counts a namespace's rooms, and checks which of some rooms exist.
+#[derive(Debug, Clone)]
+pub struct ExistingRooms {
+    pub namespace: Arc<str>,
+    pub rooms: Vec<String>,
+}
+
+wire_struct! { ExistingRooms { namespace, rooms } }
+
+impl ExistingRooms {
+    pub(super) fn read(&self, state: &GroupState) -> (usize, Vec<bool>) {
+        let exists = |room: &String| state.is_room(&self.namespace, room);
+        let existing = self.rooms.iter().map(exists).collect();
+        (state.room_count(&self.namespace), existing)
+    }
+}
+
+/// Lists the namespaces that have sessions.
+#[derive(Debug, Clone, Copy)]
+pub struct Inhabited;
+
+impl Inhabited {
+    pub(super) fn read(self, state: &GroupState) -> Vec<Arc<str>> {
+        state.inhabited()
+    }
+}
+
+/// Lists the size of each namespace.
+#[derive(Debug, Clone, Copy)]
+pub struct NamespaceSizes;
+
+impl NamespaceSizes {
+    pub(super) fn read(self, state: &GroupState) -> Vec<NamespaceCounts> {
+        state.namespace_counts().collect()
+    }
+}

@@ -1,0 +1,375 @@
+//! The state of a group on one node, and the reads that every kind of node can do without help.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use roomcast_core::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
+
+use super::copies::Change;
+use super::page::{Contents, Page, Summary};
+use super::update::EntryEffects;
+use crate::effect::Effect;
+use crate::group::{GivenNode, GroupState};
+use crate::session::{Presence, Session};
+use crate::settings::Settings;
+
+/// How long, in log time, a thin gateway keeps its copy of a session that it no longer owns. The
+/// session's disconnect handlers still read that copy.
+const DEPARTED_US: u64 = 30_000_000;
+/// The most such copies that one page removes.
+const FORGOTTEN_PER_PAGE: usize = 1024;
+
+/// A group's whole state, or the part that a thin gateway holds.
+///
+/// Its methods are correct for both. Any other read is a [`crate::queries::Query`].
+#[derive(Debug, Default)]
+pub struct LocalState {
+    /// On a thin gateway, it has only the fields of the header and the copies of sessions.
+    state: GroupState,
+    thin: Option<Box<Thin>>,
+}
+
+/// What a thin gateway holds in place of the other nodes' sessions.
+#[derive(Debug, Default)]
+struct Thin {
+    /// The entry after which the header was taken.
+    header_index: u64,
+    summary: Summary,
+    last_change: Position,
+    private_rooms: Vec<SocketId>,
+    /// The gateway's last detached incarnation.
+    detached: Incarnation,
+    /// The namespaces of the copies.
+    namespaces: BTreeMap<Arc<str>, NamespaceUse>,
+    /// When the gateway lost each session, with the generation of its copy. Oldest first.
+    departed: VecDeque<(u64, SocketId, u64)>,
+    /// The state that this one has replaced, and the log time of that. It has the sessions of the
+    /// sockets that were closing then.
+    former: Option<(u64, GroupState)>,
+}
+
+#[derive(Debug, Default)]
+struct NamespaceUse {
+    copies: usize,
+    room_count: usize,
+}
+
+impl From<GroupState> for LocalState {
+    fn from(state: GroupState) -> Self {
+        Self { state, thin: None }
+    }
+}
+
+impl LocalState {
+    /// Returns the part of a whole state that a thin gateway holds. It visits every room and
+    /// session.
+    #[must_use]
+    pub fn thin_part(whole: &GroupState, node: NodeId) -> Self {
+        let mut thin = Thin {
+            header_index: whole.index,
+            summary: whole.summary(),
+            last_change: whole.position(),
+            private_rooms: whole.unchecked_private_rooms(),
+            former: Some((whole.log_time_us, whole.clone())),
+            ..Thin::default()
+        };
+        let mut state = GroupState {
+            index: whole.index,
+            log_time_us: whole.log_time_us,
+            identity: whole.identity.clone(),
+            lineage: whole.lineage.clone(),
+            settings: whole.settings.clone(),
+            feature_level: whole.feature_level,
+            assigned_node: whole.assigned_node,
+            ..GroupState::new()
+        };
+        let producers = whole.producers.values().filter(|it| it.node == node);
+        let own: BTreeSet<Incarnation> = producers.map(|it| it.incarnation).collect();
+        for session in whole.sessions.values().filter(|it| own.contains(&it.owner)) {
+            thin.insert(&mut state, Arc::clone(session));
+        }
+        for (name, used) in &mut thin.namespaces {
+            used.room_count = whole.room_count(name);
+        }
+        let thin = Some(Box::new(thin));
+        Self { state, thin }
+    }
+
+    /// Returns the whole state, or `None` on a thin gateway.
+    #[must_use]
+    pub fn whole(&self) -> Option<&GroupState> {
+        self.thin.is_none().then_some(&self.state)
+    }
+
+    /// Like [`Self::whole`], for apply.
+    pub fn whole_mut(&mut self) -> Option<&mut GroupState> {
+        self.thin.is_none().then_some(&mut self.state)
+    }
+
+    /// Applies a page, and returns its entries. Returns `None` and changes nothing if the page does
+    /// not continue this state.
+    pub fn apply_page(&mut self, page: Page) -> Option<Vec<EntryEffects>> {
+        let (mark, mut entries) = (page.mark, page.entries);
+        if let Some(start) = page.start {
+            (page.header.is_some() && entries.is_empty()).then_some(())?;
+            let former = std::mem::take(&mut self.state);
+            self.state.identity = Some(start.identity);
+            self.thin = Some(Box::new(Thin {
+                private_rooms: start.private_rooms,
+                former: Some((mark.log_time_us, former)),
+                ..Thin::default()
+            }));
+        }
+        let (state, thin) = (&mut self.state, self.thin.as_mut()?);
+        if entries.first().is_some_and(|it| it.index <= state.index) {
+            return None;
+        }
+        // A gateway may have come from a replica that was further ahead.
+        state.index = state.index.max(mark.index);
+        state.log_time_us = state.log_time_us.max(mark.log_time_us);
+        thin.last_change = thin.last_change.max(mark.last_change);
+        if let Some((index, header)) = page.header.filter(|(at, _)| *at >= thin.header_index) {
+            thin.header_index = index;
+            thin.set_header(state, header);
+        }
+        entries.iter_mut().for_each(|it| thin.apply(state, it));
+        thin.forget_departed(state);
+        Some(entries)
+    }
+
+    /// Removes the state that a thin gateway had before its last start, as soon as no handler needs
+    /// it. Freeing it can be slow.
+    pub fn take_former(&mut self) -> Option<GroupState> {
+        let now_us = self.state.log_time_us;
+        let former = &mut self.thin.as_mut()?.former;
+        Some(
+            former
+                .take_if(|(at_us, _)| now_us - *at_us >= DEPARTED_US)?
+                .1,
+        )
+    }
+
+    /// See [`GroupState::position`].
+    #[must_use]
+    pub fn position(&self) -> Position {
+        self.state.position()
+    }
+
+    /// See [`GroupState::epoch`].
+    #[must_use]
+    pub fn epoch(&self) -> Option<u64> {
+        self.state.epoch()
+    }
+
+    /// See [`GroupState::group_of_bucket`].
+    #[must_use]
+    pub fn group_of_bucket(&self, bucket: u32) -> Option<GroupId> {
+        self.state.group_of_bucket(bucket)
+    }
+
+    /// See [`GroupState::settings`].
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        self.state.settings()
+    }
+
+    /// See [`GroupState::feature_level`].
+    #[must_use]
+    pub fn feature_level(&self) -> u32 {
+        self.state.feature_level()
+    }
+
+    /// See [`GroupState::given_node`].
+    #[must_use]
+    pub fn given_node(&self) -> GivenNode {
+        self.state.given_node()
+    }
+
+    /// See [`GroupState::has_offset`].
+    #[must_use]
+    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
+        self.state.has_offset(epoch, index)
+    }
+
+    /// See [`GroupState::restore_point`].
+    #[must_use]
+    pub fn restore_point(&self) -> Option<Position> {
+        self.state.restore_point()
+    }
+
+    /// Returns the session of a socket that is or recently was on this node. On a thin gateway it
+    /// is a copy, whose past memberships, status and cursor are those of the attach.
+    #[must_use]
+    pub fn own_session(&self, id: &SocketId) -> Option<&Session> {
+        let former = || self.thin.as_ref()?.former.as_ref()?.1.session_by_id(id);
+        self.state.session_by_id(id).or_else(former)
+    }
+
+    /// Whether [`Self::own_session`] has the current generation of a socket's session. A thin
+    /// gateway gets no updates for the sessions of an incarnation that it has lost.
+    #[must_use]
+    pub fn knows_generation(&self, id: &SocketId) -> bool {
+        let Some(thin) = &self.thin else {
+            return true;
+        };
+        match self.state.session_by_id(id) {
+            Some(copy) => copy.owner != thin.detached,
+            None => self.own_session(id).is_none(),
+        }
+    }
+
+    /// Whether the session of a socket of this node has a connection.
+    #[must_use]
+    pub fn is_connected(&self, id: &SocketId) -> bool {
+        self.state.is_socket_connected(id)
+    }
+
+    /// Whether a room is, or was, the private room of a session.
+    #[must_use]
+    pub fn is_private_room(&self, namespace: &str, id: SocketId) -> bool {
+        id.is_generated()
+            || match &self.thin {
+                Some(thin) => thin.private_rooms.binary_search(&id).is_ok(),
+                None => {
+                    self.state.sessions.contains_key(&id)
+                        || self.state.is_private(namespace, &id.to_string())
+                }
+            }
+    }
+
+    /// See [`GroupState::room_count`]. A thin gateway has the count from its sockets' last
+    /// operation in the namespace.
+    #[must_use]
+    pub fn room_count(&self, namespace: &str) -> usize {
+        match &self.thin {
+            Some(thin) => thin.namespaces.get(namespace).map_or(0, |it| it.room_count),
+            None => self.state.room_count(namespace),
+        }
+    }
+
+    /// Whether a session of any node may have changed after a position.
+    #[must_use]
+    pub fn may_have_changes_after(&self, position: Position) -> bool {
+        let thin = self.thin.as_ref();
+        thin.is_none_or(|thin| thin.last_change > position)
+    }
+
+    /// See [`GroupState::gateways`]. A thin gateway has the counts of its last header.
+    #[must_use]
+    pub fn gateways(&self) -> Vec<(NodeId, Arc<str>, usize)> {
+        match &self.thin {
+            Some(thin) => thin.summary.gateways.clone(),
+            None => self.state.gateway_list(),
+        }
+    }
+
+    /// Counts the connected and the away sessions of all nodes. A thin gateway has the counts of
+    /// its last header.
+    #[must_use]
+    pub fn session_counts(&self) -> (usize, usize) {
+        match &self.thin {
+            Some(thin) => (thin.summary.connected, thin.summary.away),
+            None => (self.state.connected_count(), self.state.away_count()),
+        }
+    }
+
+    /// See [`GroupState::last_event`]. A thin gateway has the position of its last header.
+    #[must_use]
+    pub fn last_event(&self) -> Position {
+        match &self.thin {
+            Some(thin) => thin.summary.last_event,
+            None => self.state.last_event(),
+        }
+    }
+
+    /// Counts the sessions that this node holds in memory.
+    #[must_use]
+    pub fn held_count(&self) -> usize {
+        self.state.sessions.len()
+    }
+}
+
+impl Thin {
+    fn set_header(&mut self, state: &mut GroupState, header: Contents) {
+        if let Some(identity) = &mut state.identity {
+            identity.epoch = header.epoch;
+        }
+        (state.lineage, state.settings) = (header.lineage, header.settings);
+        state.feature_level = header.feature_level;
+        state.assigned_node = header.assigned_node;
+        self.summary = header.summary;
+    }
+
+    fn apply(&mut self, state: &mut GroupState, entry: &mut EntryEffects) {
+        for effect in &entry.effects {
+            if let Effect::Detached { incarnation, .. } = effect {
+                self.detach(state, *incarnation);
+            }
+        }
+        for (id, change) in std::mem::take(&mut entry.sessions) {
+            match change {
+                Change::Remove => self.remove(state, &id),
+                Change::Replace(session) => self.insert(state, session),
+                // After a start, the gateway has no copies of its earlier incarnation's sessions.
+                Change::Patch(_) if !state.sessions.contains_key(&id) => {}
+                Change::Patch(patch) => {
+                    let (now_us, copy) = (state.log_time_us, state.session_mut(&id));
+                    let owner = copy.owner;
+                    patch.apply(copy);
+                    if copy.owner != owner {
+                        self.departed.push_back((now_us, id, copy.generation));
+                    }
+                }
+            }
+        }
+        for (namespace, count) in std::mem::take(&mut entry.room_counts) {
+            if let Some(used) = self.namespaces.get_mut(&namespace) {
+                used.room_count = count;
+            }
+        }
+    }
+
+    fn insert(&mut self, state: &mut GroupState, session: Arc<Session>) {
+        self.remove(state, &session.id);
+        let used = self.namespaces.entry(Arc::clone(&session.namespace));
+        used.or_default().copies += 1;
+        state.sessions.insert(session.id, session);
+    }
+
+    fn remove(&mut self, state: &mut GroupState, id: &SocketId) {
+        if let Some(copy) = state.sessions.remove(id)
+            && let Some(used) = self.namespaces.get_mut(&copy.namespace)
+        {
+            used.copies -= 1;
+            if used.copies == 0 {
+                self.namespaces.remove(&copy.namespace);
+            }
+        }
+    }
+
+    /// Marks the sessions of one of the gateway's incarnations as away. It gets no more updates
+    /// for them.
+    fn detach(&mut self, state: &mut GroupState, incarnation: Incarnation) {
+        self.detached = incarnation;
+        let owned = state.sessions.values().filter(|it| it.owner == incarnation);
+        for id in owned.map(|copy| copy.id).collect::<Vec<_>>() {
+            let (now_us, copy) = (state.log_time_us, state.session_mut(&id));
+            copy.presence = Presence::Away { expires_us: now_us };
+            self.departed.push_back((now_us, id, copy.generation));
+        }
+    }
+
+    fn forget_departed(&mut self, state: &mut GroupState) {
+        let kept_min = self.departed.len().saturating_sub(FORGOTTEN_PER_PAGE);
+        while let Some(&(at_us, id, generation)) = self.departed.front()
+            && state.log_time_us - at_us >= DEPARTED_US
+            && self.departed.len() > kept_min
+        {
+            self.departed.pop_front();
+            // A session that has returned to this gateway has a later generation.
+            if state.session_by_id(&id).map(|copy| copy.generation) == Some(generation) {
+                self.remove(state, &id);
+            }
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! One message from a replica to a thin gateway: how far the log has come, the group's header if it
+//! has changed, and the gateway's updates.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_core::ids::{NodeId, Position, SocketId};
+use roomcast_proto::kept;
+
+use super::update::{EntryEffects, Update};
+use crate::codec::{Reader, Writer};
+use crate::encoding::{read_identity, write_identity};
+use crate::group::{GivenNode, GroupIdentity, GroupState, SnapshotError};
+use crate::lineage::Lineage;
+use crate::settings::Settings;
+use crate::wire::{Decoded, Wire, wire_struct};
+
+/// How far the log has come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Mark {
+    /// The gateway has all of its updates through this entry, which may be one of Raft's own.
+    pub through: u64,
+    /// The last of those entries that the state has applied.
+    pub(super) index: u64,
+    pub(super) log_time_us: u64,
+    /// No session has changed after this position.
+    pub(super) last_change: Position,
+}
+
+/// Which node last changed a setting, and when.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SettingOrigin {
+    /// The setting's flag.
+    pub flag: String,
+    /// The node, if it is known.
+    pub node: Option<NodeId>,
+    /// Unix milliseconds by the leader's clock.
+    pub at_ms: u64,
+}
+
+/// The encoded parts of the state that do not grow with the number of sessions. A header is not
+/// tied to a mark: it may be newer than the gateway's position.
+#[derive(Debug, Clone, Default)]
+pub struct Header {
+    /// The entry after which it was taken.
+    pub index: u64,
+    /// The contents. They are equal if nothing has changed.
+    pub contents: Bytes,
+}
+
+/// The decoded contents of a [`Header`].
+#[derive(Debug)]
+pub(super) struct Contents {
+    pub(super) epoch: u64,
+    pub(super) lineage: Lineage,
+    pub(super) settings: Settings,
+    pub(super) origins: Vec<SettingOrigin>,
+    pub(super) feature_level: u32,
+    pub(super) assigned_node: GivenNode,
+    pub(super) summary: Summary,
+}
+
+/// What a thin gateway knows about the sessions of other nodes.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Summary {
+    /// See [`GroupState::gateways`].
+    pub(super) gateways: Vec<(NodeId, Arc<str>, usize)>,
+    pub(super) connected: usize,
+    pub(super) away: usize,
+    pub(super) last_event: Position,
+}
+
+/// What a gateway without a state needs in addition to a header.
+#[derive(Debug)]
+pub(super) struct Start {
+    pub(super) identity: GroupIdentity,
+    /// See [`GroupState::unchecked_private_rooms`].
+    pub(super) private_rooms: Vec<SocketId>,
+}
+
+wire_struct! { Mark { through, index, log_time_us, last_change } }
+wire_struct! { SettingOrigin { flag, node, at_ms } }
+wire_struct! { Header { index, contents } }
+wire_struct! {
+    Contents { epoch, lineage, settings, origins, feature_level, assigned_node, summary }
+}
+wire_struct! { Summary { gateways, connected, away, last_event } }
+wire_struct! { Start { identity, private_rooms } }
+
+impl Wire for GroupIdentity {
+    fn put(&self, out: &mut Writer) {
+        write_identity(out, self);
+    }
+
+    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+        read_identity(from)
+    }
+}
+
+impl GroupState {
+    /// Returns the mark for a gateway that has its updates through an applied entry.
+    #[must_use]
+    pub fn mark(&self, through: u64) -> Mark {
+        let detaches = self.backlog.detached.values().map(|(at, _)| *at);
+        let recorded = self.records.retained.back().map(|record| record.position);
+        let last_change = detaches.chain(recorded).max().unwrap_or_default();
+        Mark {
+            through,
+            index: self.index.min(through),
+            log_time_us: self.log_time_us,
+            last_change: last_change.max(self.records.complete_after),
+        }
+    }
+
+    /// Encodes the header. It visits every namespace.
+    #[must_use]
+    pub fn header(&self, origins: Vec<SettingOrigin>) -> Header {
+        let contents = Contents {
+            epoch: self.identity.as_ref().map_or(0, |identity| identity.epoch),
+            lineage: self.lineage.clone(),
+            settings: self.settings.clone(),
+            origins,
+            feature_level: self.feature_level,
+            assigned_node: self.assigned_node,
+            summary: self.summary(),
+        };
+        Header {
+            index: self.index,
+            contents: contents.to_bytes(),
+        }
+    }
+
+    pub(super) fn gateway_list(&self) -> Vec<(NodeId, Arc<str>, usize)> {
+        self.gateways()
+            .map(|(node, address, connected)| (node, Arc::clone(address), connected))
+            .collect()
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        Summary {
+            gateways: self.gateway_list(),
+            connected: self.connected_count(),
+            away: self.away_count(),
+            last_event: self.last_event(),
+        }
+    }
+
+    /// Returns the sorted ids of the private rooms that cannot be recognized by name, because an
+    /// earlier version generated them. No more of them appear at [`crate::LEVEL_OF_THIN_GATEWAYS`].
+    /// It visits every room.
+    pub(super) fn unchecked_private_rooms(&self) -> Vec<SocketId> {
+        let rooms = self.namespaces.values().flat_map(|it| it.rooms.iter());
+        let private = rooms.filter(|(_, room)| room.private);
+        let ids = private.filter_map(|(name, _)| SocketId::parse(name));
+        let mut ids: Vec<SocketId> = ids.filter(|id| !id.is_generated()).collect();
+        ids.sort_unstable();
+        ids
+    }
+}
+
+/// A decoded page.
+#[derive(Debug)]
+pub struct Page {
+    pub(super) start: Option<Start>,
+    /// How far the log has come.
+    pub mark: Mark,
+    /// The header's index and contents.
+    pub(super) header: Option<(u64, Contents)>,
+    pub(super) entries: Vec<EntryEffects>,
+}
+
+impl Page {
+    /// Encodes the first page for a gateway without a state. It visits every room.
+    #[must_use]
+    pub fn encode_start(state: &GroupState, origins: Vec<SettingOrigin>) -> Bytes {
+        let start = state.identity.clone().map(|identity| Start {
+            identity,
+            private_rooms: state.unchecked_private_rooms(),
+        });
+        (start, state.mark(state.index), Some(state.header(origins))).to_bytes()
+    }
+
+    /// Encodes a later page. `entry` returns the log entry of an update that has events.
+    ///
+    /// Returns `None` if an entry is missing or lacks one of the events.
+    #[must_use]
+    pub fn encode(
+        mark: Mark,
+        header: Option<Header>,
+        updates: &[Arc<Update>],
+        mut entry: impl FnMut(u64) -> Option<Bytes>,
+    ) -> Option<Bytes> {
+        let mut out = Writer::default();
+        (None::<Start>, mark, header).put(&mut out);
+        for update in updates {
+            out.int(update.index);
+            match update.has_events() {
+                true => out.bytes(&kept::keep(&entry(update.index)?, &update.events)?),
+                false => out.bytes(&[]),
+            }
+            out.bytes(&update.items);
+            out.count(update.recipients.len());
+            for (position, recipients) in &update.recipients {
+                (*position, recipients.to_vec()).put(&mut out);
+            }
+        }
+        Some(out.finish())
+    }
+
+    /// Decodes a page. Its events share the page's bytes.
+    ///
+    /// # Errors
+    /// If the page is corrupt.
+    pub fn decode(bytes: &Bytes) -> Result<Self, SnapshotError> {
+        let mut from = Reader::new(bytes);
+        let (start, mark, header): (_, Mark, Option<Header>) = Wire::get(&mut from)?;
+        let header = header.map(|it| Contents::from_bytes(&it.contents).map(|of| (it.index, of)));
+        let mut entries: Vec<EntryEffects> = Vec::new();
+        while !from.is_empty() {
+            let mut entry = EntryEffects {
+                index: from.int_up_to(mark.index, "entry index")?,
+                command: bytes.slice_ref(from.bytes()?),
+                ..EntryEffects::default()
+            };
+            if entries.last().is_some_and(|last| last.index >= entry.index) {
+                return Err(SnapshotError::Invalid("entry order"));
+            }
+            entry.read_items(from.bytes()?)?;
+            for (position, sockets) in Vec::<(Position, Vec<SocketId>)>::get(&mut from)? {
+                let recipients = sockets.into_iter().collect();
+                entry.details.recipients.insert(position, recipients);
+            }
+            entries.push(entry);
+        }
+        Ok(Self {
+            start,
+            mark,
+            header: header.transpose()?,
+            entries,
+        })
+    }
+
+    /// Whether the page replaces the gateway's state.
+    #[must_use]
+    pub fn is_start(&self) -> bool {
+        self.start.is_some()
+    }
+
+    /// Returns the origins of the settings, if the page has a header.
+    #[must_use]
+    pub fn origins(&self) -> Option<&[SettingOrigin]> {
+        Some(&self.header.as_ref()?.1.origins)
+    }
+}

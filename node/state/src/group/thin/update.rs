@@ -1,0 +1,412 @@
+//! What one entry means for one gateway: the effects that concern it, and the changes to its
+//! sessions. An update names its events by their operations, so it holds no payloads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
+use roomcast_proto::command::{Command, op::Kind};
+use roomcast_proto::ops::Ops;
+
+use super::copies::{Change, Touched};
+use super::journal::Touch;
+use crate::codec::{Reader, Writer};
+use crate::effect::{
+    AckRequest, Effect, EffectDetails, Event, JoinOutcome, OpResult, ResumeRefusal, Verdict,
+};
+use crate::group::{GroupState, SnapshotError};
+use crate::recent_requests::RecentRequests;
+use crate::recipients::Recipients;
+use crate::wire::{Decoded, Wire, wire_enum};
+
+/// The approximate memory of an update, without its contents.
+const UPDATE_BYTES: usize = 192;
+
+/// The encoded update of one entry for one gateway.
+#[derive(Debug)]
+pub struct Update {
+    /// The index of the entry.
+    pub index: u64,
+    /// The numbers of the operations whose events the gateway needs, in ascending order.
+    pub(super) events: Vec<u32>,
+    /// A sequence of [`Item`]s.
+    pub(super) items: Bytes,
+    /// The recipients of the gateway's own broadcasts with acknowledgements. They are listed only
+    /// when the update is sent, because apply must not visit them.
+    pub(super) recipients: Vec<(Position, Recipients)>,
+}
+
+/// A decoded update: what the fan-out of a node with a replica gets from apply.
+#[derive(Debug, Default)]
+pub struct EntryEffects {
+    /// The index of the entry.
+    pub index: u64,
+    /// The effects that concern the gateway, in order.
+    pub effects: Vec<Effect>,
+    /// Their details.
+    pub details: EffectDetails,
+    /// The entry, trimmed to the events among the effects. Empty if there are none.
+    pub command: Bytes,
+    /// Set if the entry attaches sockets: what they need to know of earlier ack requests.
+    pub requests: Option<RecentRequests>,
+    pub(super) sessions: Vec<(SocketId, Change)>,
+    pub(super) room_counts: Vec<(Arc<str>, usize)>,
+}
+
+/// One part of an update.
+#[derive(Debug)]
+enum Item {
+    Effect(Effect),
+    /// An [`Effect::Published`] whose event is in the entry.
+    Published(u32, Option<AckRequest>),
+    /// An [`Effect::Op`] for the operation after that of the previous one.
+    NextOp(OpResult),
+    Join(Position, JoinOutcome),
+    Takeover(Position),
+    /// The loss is encoded as the verdict of a failed resume.
+    Loss(Position, OpResult),
+    Session(SocketId, Change),
+    RoomCount(Arc<str>, usize),
+    /// Whether a client may still acknowledge a request, and what moved sockets have missed.
+    Requests(bool, Vec<(Arc<Event>, SocketId)>),
+}
+
+wire_enum! {
+    Item {
+        0 => Effect(effect),
+        1 => Published(op, request),
+        2 => NextOp(result),
+        3 => Join(position, outcome),
+        4 => Takeover(position),
+        5 => Loss(position, verdict),
+        6 => Session(socket, change),
+        7 => RoomCount(namespace, count),
+        8 => Requests(is_outstanding, missed),
+    }
+}
+
+wire_enum! {
+    Effect {
+        0 => Joined { position, socket, owner, namespace, rooms },
+        1 => Left { position, socket, owner, namespace, rooms },
+        2 => Published(event),
+        3 => Fenced { position, socket, owner, generation },
+        4 => Kicked { position, socket, owner, close },
+        5 => Revoked { position, socket, owner },
+        6 => CrowdedOut { position, socket, owner },
+        7 => WentAway { position, socket, owner },
+        8 => Ended { position, socket, owner, namespace, expired, limit },
+        9 => Expired { position, runner, session },
+        10 => Op { incarnation, sequence, op, position, result },
+        11 => Gap { incarnation, sequence, expected },
+        12 => UnknownProducer { incarnation, sequence },
+        13 => Registered { node, incarnation },
+        14 => Detached { position, node, incarnation },
+        15 => Founded { epoch, group },
+    }
+}
+
+/// The incarnation, the sequence number and the position of an operation.
+type OpId = (Incarnation, u64, Position);
+
+/// An update that is being written.
+#[derive(Default)]
+struct Draft {
+    items: Writer,
+    events: Vec<u32>,
+    recipients: Vec<(Position, Recipients)>,
+    last_op: Option<OpId>,
+    sessions: BTreeMap<SocketId, Touched>,
+    has_attaches: bool,
+    missed: Vec<(Arc<Event>, SocketId)>,
+    /// The namespaces in which the gateway's sockets may have created rooms.
+    namespaces: BTreeSet<Arc<str>>,
+}
+
+impl Draft {
+    fn add(&mut self, item: &Item) {
+        item.put(&mut self.items);
+    }
+
+    fn add_op(&mut self, (incarnation, sequence, position): OpId, result: &OpResult) {
+        let previous = self.last_op.replace((incarnation, sequence, position));
+        let (op, result) = (position.op, result.clone());
+        match previous == Some((incarnation, sequence, position.previous())) {
+            true => self.add(&Item::NextOp(result)),
+            false => self.add(&Item::Effect(Effect::Op {
+                incarnation,
+                sequence,
+                op,
+                position,
+                result,
+            })),
+        }
+    }
+
+    fn finish(mut self, state: &GroupState, requests: &RecentRequests) -> Update {
+        for (socket, touched) in std::mem::take(&mut self.sessions) {
+            let session = state.sessions.get(&socket);
+            self.namespaces
+                .extend(session.map(|it| Arc::clone(&it.namespace)));
+            self.add(&Item::Session(socket, touched.into_change(session)));
+        }
+        for namespace in std::mem::take(&mut self.namespaces) {
+            let count = state.room_count(&namespace);
+            self.add(&Item::RoomCount(namespace, count));
+        }
+        if self.has_attaches {
+            let is_outstanding = requests.may_be_acknowledged(|id| state.is_socket_connected(id));
+            let missed = std::mem::take(&mut self.missed);
+            self.add(&Item::Requests(is_outstanding, missed));
+        }
+        Update {
+            index: state.index,
+            events: self.events,
+            items: self.items.finish_small(),
+            recipients: self.recipients,
+        }
+    }
+}
+
+/// Splits the effects of the entry that a state has just applied among the gateways.
+struct Splitter<'a> {
+    state: &'a GroupState,
+    details: &'a EffectDetails,
+    /// The gateway that wrote the entry's batch.
+    producer: Option<NodeId>,
+    drafts: BTreeMap<NodeId, Draft>,
+}
+
+/// Returns the update of each gateway that the last applied entry concerns. `requests` already has
+/// that entry's ack requests.
+pub(super) fn split(
+    state: &GroupState,
+    (effects, details): (&[Effect], &EffectDetails),
+    requests: &RecentRequests,
+) -> Vec<(NodeId, Update)> {
+    let producer = effects.iter().find_map(|effect| match effect {
+        Effect::Op { incarnation, .. } => Some(*incarnation),
+        _ => None,
+    });
+    let mut splitter = Splitter {
+        state,
+        details,
+        producer: producer.and_then(|producer| state.gateway_node(producer)),
+        drafts: BTreeMap::new(),
+    };
+    effects.iter().for_each(|effect| splitter.effect(effect));
+    for (node, socket, touch) in &details.journal.touched {
+        let draft = splitter.draft(*node);
+        draft.sessions.entry(*socket).or_default().add(touch);
+        draft.has_attaches |= matches!(touch, Touch::Attached | Touch::Moved { .. });
+        if let Touch::Moved { start, at } = touch {
+            let missed = requests.after(*start, *socket);
+            let missed = missed.filter(|event| event.position < *at);
+            draft
+                .missed
+                .extend(missed.map(|event| (Arc::clone(event), *socket)));
+        }
+    }
+    let drafts = splitter.drafts.into_iter();
+    drafts
+        .map(|(node, draft)| (node, draft.finish(state, requests)))
+        .collect()
+}
+
+impl Splitter<'_> {
+    fn draft(&mut self, node: NodeId) -> &mut Draft {
+        self.drafts.entry(node).or_default()
+    }
+
+    /// Sends an effect to an incarnation, if that is a gateway, and returns its draft.
+    fn send(&mut self, to: Incarnation, effect: &Effect) -> Option<&mut Draft> {
+        let draft = self.draft(self.state.gateway_node(to)?);
+        draft.add(&Item::Effect(effect.clone()));
+        Some(draft)
+    }
+
+    fn effect(&mut self, effect: &Effect) {
+        match effect {
+            Effect::Published(event) => self.event(event),
+            Effect::Op {
+                incarnation,
+                sequence,
+                position,
+                result,
+                ..
+            } => self.operation((*incarnation, *sequence, *position), result),
+            Effect::Joined {
+                socket,
+                owner,
+                rooms,
+                ..
+            }
+            | Effect::Left {
+                socket,
+                owner,
+                rooms,
+                ..
+            } => {
+                if let Some(draft) = self.send(*owner, effect) {
+                    draft.sessions.entry(*socket).or_default().add_rooms(rooms);
+                }
+            }
+            Effect::WentAway { socket, owner, .. } | Effect::Ended { socket, owner, .. } => {
+                if let Some(draft) = self.send(*owner, effect) {
+                    draft.sessions.entry(*socket).or_default();
+                }
+            }
+            Effect::Fenced {
+                position, owner, ..
+            } => {
+                let is_takeover = self.details.takeovers.contains(position);
+                if let Some(draft) = self.send(*owner, effect).filter(|_| is_takeover) {
+                    draft.add(&Item::Takeover(*position));
+                }
+            }
+            Effect::Kicked { owner: to, .. }
+            | Effect::Revoked { owner: to, .. }
+            | Effect::CrowdedOut { owner: to, .. }
+            | Effect::Expired { runner: to, .. }
+            | Effect::Registered {
+                incarnation: to, ..
+            } => drop(self.send(*to, effect)),
+            // The state no longer says whether the node is a gateway.
+            Effect::Detached { node, .. } => self.draft(*node).add(&Item::Effect(effect.clone())),
+            // A gateway has seen its detach before its batches are rejected.
+            Effect::UnknownProducer { .. } | Effect::Gap { .. } | Effect::Founded { .. } => {}
+        }
+    }
+
+    fn event(&mut self, event: &Event) {
+        let (details, position) = (self.details, event.position);
+        let routes = &details.journal.routes;
+        let found = routes.binary_search_by_key(&position.op, |(op, _)| *op);
+        let nodes = found.map_or(&[][..], |at| &routes[at].1);
+        let mut requester = None;
+        if let Some(node) = self.producer {
+            let draft = self.draft(node);
+            draft.namespaces.insert(Arc::clone(&event.namespace));
+            if let Some(recipients) = details.recipients.get(&position) {
+                draft.recipients.push((position, recipients.clone()));
+                requester = Some(node).filter(|node| !nodes.contains(node));
+            }
+        }
+        for node in nodes.iter().copied().chain(requester) {
+            let draft = self.draft(node);
+            draft.events.push(position.op);
+            draft.add(&Item::Published(position.op, event.request.clone()));
+        }
+    }
+
+    /// Reports an operation to its gateway, and to the gateways for whose sockets it starts a
+    /// replay.
+    fn operation(&mut self, id: OpId, result: &OpResult) {
+        let (details, position) = (self.details, id.2);
+        if let Some(node) = self.producer {
+            let draft = self.draft(node);
+            draft.add_op(id, result);
+            if let Some(loss) = details.losses.get(&position) {
+                let verdict = OpResult::Resume(Verdict::NotRecovered(*loss));
+                draft.add(&Item::Loss(position, verdict));
+            }
+        }
+        let Some(join) = details.joins.get(&position) else {
+            return;
+        };
+        let mut replaying = BTreeMap::from_iter(self.producer.map(|node| (node, Vec::new())));
+        for (socket, owner) in &join.replaying {
+            if let Some(node) = self.state.gateway_node(*owner) {
+                replaying.entry(node).or_default().push((*socket, *owner));
+            }
+        }
+        for (node, replaying) in replaying {
+            if Some(node) != self.producer {
+                self.draft(node).add_op(id, result);
+            }
+            let outcome = JoinOutcome { replaying, ..*join };
+            self.draft(node).add(&Item::Join(position, outcome));
+        }
+    }
+}
+
+impl Update {
+    /// Whether sending the update needs its entry.
+    #[must_use]
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    /// The approximate memory that the update takes.
+    pub(super) fn bytes(&self) -> usize {
+        UPDATE_BYTES * (1 + self.recipients.len()) + self.items.len() + 4 * self.events.len()
+    }
+}
+
+impl EntryEffects {
+    /// Decodes the items of an update, whose `index` and `command` are set.
+    pub(super) fn read_items(&mut self, items: &[u8]) -> Decoded<()> {
+        let command = Command::decode(self.command.clone());
+        let command = command.map_err(|_| SnapshotError::Invalid("entry"))?;
+        let mut ops = command.body.and_then(Ops::of_command);
+        let (mut from, mut last_op) = (Reader::new(items), None);
+        while !from.is_empty() {
+            match Item::get(&mut from)? {
+                Item::Effect(effect) => self.push(effect, &mut last_op),
+                Item::NextOp(result) => {
+                    let (incarnation, sequence, previous): OpId =
+                        last_op.ok_or(SnapshotError::Invalid("operation"))?;
+                    let position = previous.next();
+                    let effect = Effect::Op {
+                        incarnation,
+                        sequence,
+                        op: position.op,
+                        position,
+                        result,
+                    };
+                    self.push(effect, &mut last_op);
+                }
+                Item::Published(op, request) => {
+                    let kind = ops.as_mut().and_then(|ops| ops.advance_to(op)?.kind);
+                    let Some(Kind::Publish(publish)) = kind else {
+                        return Err(SnapshotError::Invalid("event"));
+                    };
+                    let event = Event::of(&publish, Position::new(self.index, op), command.wall_ms);
+                    let event = Arc::new(Event { request, ..event });
+                    self.effects.push(Effect::Published(event));
+                }
+                Item::Join(at, outcome) => drop(self.details.joins.insert(at, outcome)),
+                Item::Takeover(at) => drop(self.details.takeovers.insert(at)),
+                Item::Loss(at, verdict) => drop(self.details.losses.insert(at, loss(&verdict)?)),
+                Item::Session(socket, change) => self.sessions.push((socket, change)),
+                Item::RoomCount(namespace, count) => self.room_counts.push((namespace, count)),
+                Item::Requests(is_outstanding, missed) => {
+                    self.requests = Some(RecentRequests::given(is_outstanding, missed));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, effect: Effect, last_op: &mut Option<OpId>) {
+        if let Effect::Op {
+            incarnation,
+            sequence,
+            position,
+            ..
+        } = effect
+        {
+            *last_op = Some((incarnation, sequence, position));
+        }
+        self.effects.push(effect);
+    }
+}
+
+fn loss(verdict: &OpResult) -> Decoded<ResumeRefusal> {
+    match verdict {
+        OpResult::Resume(Verdict::NotRecovered(reason)) => Ok(*reason),
+        _ => Err(SnapshotError::Invalid("a subscriber's loss")),
+    }
+}

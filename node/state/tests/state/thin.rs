@@ -1,0 +1,615 @@
+//! Compares thin gateways with a replica on the same random log: their effects, their copies of
+//! sessions, and the results of their queries.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
+use prost::Message;
+use roomcast_core::fuzz;
+use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
+use roomcast_proto::command::{Command, command::Body};
+use roomcast_state::queries::{self, Query};
+use roomcast_state::thin::{EntryEffects, LocalState, Page, Router};
+use roomcast_state::{
+    COMMAND_VERSION, Effect, EffectDetails, GroupState, HistoryFrom, OpResult, ReplayPoint,
+    Session, Verdict,
+};
+
+use crate::steps::{NAMESPACES, ROOMS, Step, step};
+use crate::world::World;
+
+/// Returns the log of these steps, in which every node is a gateway.
+fn log_of(steps: &[Step]) -> Vec<Bytes> {
+    let mut world = World::new();
+    let is_entry = |step: &&Step| !matches!(step, Step::Restore { .. });
+    steps.iter().filter(is_entry).for_each(|it| world.step(it));
+    let as_gateway = |entry: Bytes| {
+        let mut command = Command::decode(entry).expect("a command");
+        if let Some(Body::Register(register)) = &mut command.body {
+            register.address = format!("h:{}", register.node_id);
+        }
+        command.encode_to_vec().into()
+    };
+    world.entries.into_iter().map(as_gateway).collect()
+}
+
+/// A replica with its log.
+#[derive(Default)]
+struct Replica {
+    state: GroupState,
+    router: Router,
+    log: Vec<Bytes>,
+}
+
+impl Replica {
+    fn apply(&mut self, entry: &Bytes) -> (Vec<Effect>, EffectDetails) {
+        self.log.push(entry.clone());
+        let applied = self.state.apply_with_details(self.log.len() as u64, entry);
+        let (effects, details) = applied.expect("a known command");
+        self.router.route(&self.state, &effects, &details);
+        (effects, details)
+    }
+
+    /// Returns `None` if the updates after `index` are no longer retained.
+    fn page(&self, node: NodeId, index: u64) -> Option<Bytes> {
+        let updates = self.router.after(node, index, usize::MAX)?;
+        let mark = self.state.mark(self.log.len() as u64);
+        let entry = |index| self.log.get(index as usize - 1).cloned();
+        let header = self.state.header(Vec::new());
+        Some(Page::encode(mark, Some(header), &updates, entry).expect("the log has the events"))
+    }
+}
+
+/// The connected sockets with their owners and rooms, as a fan-out derives them from all effects.
+#[derive(Default)]
+struct Sockets {
+    connected: BTreeMap<SocketId, (Incarnation, BTreeSet<Arc<str>>)>,
+    namespaces: BTreeMap<SocketId, Arc<str>>,
+}
+
+impl Sockets {
+    fn follow(&mut self, effect: &Effect, index: u64) {
+        match effect {
+            Effect::Joined {
+                socket,
+                owner,
+                namespace,
+                rooms,
+                ..
+            } => {
+                if self.namespaces.insert(*socket, namespace.clone()).is_none() {
+                    self.connected.insert(*socket, (*owner, BTreeSet::new()));
+                }
+                if let Some((_, own)) = self.connected.get_mut(socket) {
+                    own.extend(rooms.iter().cloned());
+                }
+            }
+            Effect::Left { socket, rooms, .. } => {
+                if let Some((_, own)) = self.connected.get_mut(socket) {
+                    own.retain(|room| !rooms.contains(room));
+                }
+            }
+            Effect::WentAway { socket, .. } => drop(self.connected.remove(socket)),
+            Effect::Ended { socket, .. } => {
+                self.connected.remove(socket);
+                self.namespaces.remove(socket);
+            }
+            Effect::Detached { incarnation, .. } => {
+                self.connected.retain(|_, (owner, _)| owner != incarnation);
+            }
+            Effect::Op {
+                incarnation,
+                position,
+                result: OpResult::Resume(Verdict::Recovered { socket, rooms, .. }),
+                ..
+            } if position.index == index => {
+                let rooms = rooms.iter().cloned().collect();
+                self.connected.insert(*socket, (*incarnation, rooms));
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether the fan-out of an incarnation acts on an effect.
+    fn concerns(&self, effect: &Effect, details: &EffectDetails, own: Incarnation) -> bool {
+        match effect {
+            Effect::Published(event) => {
+                let is_target = |(id, (owner, rooms)): (_, &(_, BTreeSet<Arc<str>>))| {
+                    *owner == own
+                        && self.namespaces[id] == event.namespace
+                        && (event.rooms.is_empty() || event.rooms.iter().any(|r| rooms.contains(r)))
+                };
+                event.request.as_ref().map(|it| it.incarnation) == Some(own)
+                    || self.connected.iter().any(is_target)
+            }
+            Effect::Op {
+                incarnation,
+                position,
+                ..
+            } => {
+                let mut replaying = details.joins.get(position).into_iter();
+                *incarnation == own || replaying.any(|it| it.replaying.iter().any(|r| r.1 == own))
+            }
+            Effect::Joined { owner, .. }
+            | Effect::Left { owner, .. }
+            | Effect::Fenced { owner, .. }
+            | Effect::Kicked { owner, .. }
+            | Effect::Revoked { owner, .. }
+            | Effect::CrowdedOut { owner, .. }
+            | Effect::WentAway { owner, .. }
+            | Effect::Ended { owner, .. }
+            | Effect::Expired { runner: owner, .. }
+            | Effect::Registered {
+                incarnation: owner, ..
+            } => *owner == own,
+            _ => false,
+        }
+    }
+}
+
+/// Describes an effect with the details that the fan-out of `own` reads.
+fn describe(effect: &Effect, details: &EffectDetails, own: Incarnation) -> String {
+    match effect {
+        Effect::Published(event) => {
+            let is_own = event.request.as_ref().map(|it| it.incarnation) == Some(own);
+            let recipients = details.recipients.get(&event.position).filter(|_| is_own);
+            format!("{effect:?} {:?}", recipients.map(|it| it.to_vec()))
+        }
+        Effect::Op { position, .. } => {
+            let mut join = details.joins.get(position).cloned();
+            join.iter_mut()
+                .for_each(|join| join.replaying.retain(|(_, owner)| *owner == own));
+            format!("{effect:?} {join:?} {:?}", details.losses.get(position))
+        }
+        Effect::Fenced { position, .. } => {
+            format!("{effect:?} {}", details.takeovers.contains(position))
+        }
+        _ => format!("{effect:?}"),
+    }
+}
+
+/// The fields of a session that a gateway's copy keeps current.
+fn current_fields(it: &Session) -> String {
+    let rooms = (
+        Vec::from_iter(it.rooms()),
+        Vec::from_iter(it.rooms_by_right()),
+    );
+    let fixed = (&it.namespace, &it.identity, it.subscriber());
+    let owner = (it.owner, it.generation, it.presence);
+    format!(
+        "{fixed:?} {owner:?} {:?} {rooms:?} {:?}",
+        it.data,
+        it.room_grants()
+    )
+}
+
+struct Gateway {
+    node: NodeId,
+    local: LocalState,
+}
+
+impl Gateway {
+    fn receive(&mut self, page: &Bytes) -> Vec<EntryEffects> {
+        let page = Page::decode(page).expect("a valid page");
+        self.local.apply_page(page).expect("the next page")
+    }
+
+    fn incarnation(&self, state: &GroupState) -> Incarnation {
+        let producers = state.producer_incarnations().into_iter();
+        let mut own = producers.filter(|(node, _)| *node == self.node);
+        own.next().map_or(0, |(_, incarnation)| incarnation)
+    }
+
+    fn check_state(&self, state: &GroupState) {
+        let (local, own) = (&self.local, self.incarnation(state));
+        assert_eq!(local.position(), state.position());
+        assert_eq!(local.settings(), state.settings());
+        let counts = (state.connected_count(), state.away_count());
+        assert_eq!(local.session_counts(), counts);
+        for session in state.sessions() {
+            let copy = local.own_session(&session.id);
+            if session.owner == own {
+                assert_eq!(copy.map(current_fields), Some(current_fields(session)));
+            } else {
+                // A copy of another node's session must not look like this node's socket.
+                let copy = copy.filter(|_| local.knows_generation(&session.id));
+                assert!(copy.is_none_or(|copy| copy.owner != own), "{session:?}");
+            }
+        }
+    }
+}
+
+/// Runs a log through a replica and a gateway that becomes thin after entry `thin_from`.
+fn compare(log: &[Bytes], node: NodeId, thin_from: usize) {
+    let (mut replica, mut sockets) = (Replica::default(), Sockets::default());
+    let mut gateway: Option<Gateway> = None;
+    for (entry, index) in log.iter().zip(1..) {
+        let had_orphans = replica.state.has_unrecorded_detach(Position::ZERO);
+        let (effects, details) = replica.apply(entry);
+        let own = gateway.as_ref().map(|it| it.incarnation(&replica.state));
+        let own = own.unwrap_or_default();
+        let mut expected = Vec::new();
+        for effect in &effects {
+            let is_detach = matches!(effect, Effect::Detached { node: of, .. } if *of == node);
+            if is_detach || sockets.concerns(effect, &details, own) {
+                expected.push(describe(effect, &details, own));
+            }
+            sockets.follow(effect, index);
+        }
+        let Some(gateway) = &mut gateway else {
+            let local = LocalState::thin_part(&replica.state, node);
+            gateway = (index as usize >= thin_from).then_some(Gateway { node, local });
+            continue;
+        };
+        let page = replica.page(node, index - 1).expect("a retained update");
+        let mut received = Vec::new();
+        for entry in gateway.receive(&page) {
+            let described = entry.effects.iter();
+            received.extend(described.map(|it| describe(it, &entry.details, own)));
+        }
+        if had_orphans {
+            // The routing table has a detached incarnation's sessions until they are swept.
+            received.retain(|it| !it.starts_with("Published") || expected.contains(it));
+        }
+        assert_eq!(received, expected, "entry {index}");
+        gateway.check_state(&replica.state);
+    }
+}
+
+/// Checks that a query gives the same result through its encodings.
+fn check_query<Q: Query<Output: Debug>>(state: &GroupState, query: &Q) {
+    let response = queries::respond(state, &query.encode()).expect("a valid query");
+    let (position, output) = Q::decode(&response).expect("a valid response");
+    assert_eq!(position, state.position());
+    // The encoding omits a subscriber's pinned events.
+    if state.counts().spared == 0 {
+        assert_eq!(format!("{output:?}"), format!("{:?}", query.run(state)));
+    }
+}
+
+/// Runs `$check` with queries of every kind.
+macro_rules! each_query {
+    ($state:expr, $after:expr, $check:expr) => {{
+        use queries::*;
+        let (state, after, limit): (&GroupState, Position, usize) = ($state, $after, 3);
+        for session in state.sessions() {
+            let (socket, generation) = (session.id, session.generation);
+            let within = ReplayPoint::default();
+            $check(state, &FindSession::Id(socket));
+            let after = session
+                .next_join_replay(after)
+                .map_or(after, Position::previous);
+            $check(
+                state,
+                &Replay {
+                    socket,
+                    generation,
+                    after,
+                    within,
+                },
+            );
+        }
+        for (namespace, room) in NAMESPACES.into_iter().zip(ROOMS) {
+            let (namespace, room) = (|| Arc::from(namespace), || room.to_owned());
+            let (from, before) = (HistoryFrom::After(after), after);
+            $check(
+                state,
+                &History {
+                    namespace: namespace(),
+                    room: room(),
+                    from,
+                    limit,
+                },
+            );
+            $check(
+                state,
+                &HistoryBefore {
+                    namespace: namespace(),
+                    room: room(),
+                    before,
+                    limit,
+                },
+            );
+            $check(
+                state,
+                &ChangedMembers {
+                    namespace: namespace(),
+                    room: room(),
+                    after,
+                },
+            );
+            for after in [None, Some(after)] {
+                $check(
+                    state,
+                    &RoomChanges {
+                        namespace: namespace(),
+                        room: room(),
+                        after,
+                    },
+                );
+            }
+            $check(
+                state,
+                &ExistingRooms {
+                    namespace: namespace(),
+                    rooms: vec![room()],
+                },
+            );
+            let (from, rooms) = (StreamFrom::After(after), Vec::new());
+            let (events, lifecycle) = (true, true);
+            $check(
+                state,
+                &Stream {
+                    namespace: namespace(),
+                    rooms,
+                    events,
+                    lifecycle,
+                    from,
+                },
+            );
+            let (search, after) = (String::new, None);
+            let (rooms, except) = (Vec::new(), vec![room()]);
+            $check(
+                state,
+                &Sockets {
+                    namespace: namespace(),
+                    rooms,
+                    except,
+                    search: search(),
+                    after,
+                    limit,
+                },
+            );
+            $check(
+                state,
+                &Rooms {
+                    namespace: namespace(),
+                    search: search(),
+                    after: None,
+                    limit,
+                },
+            );
+            let (namespace, room) = (namespace(), room());
+            $check(
+                state,
+                &RoomMembers {
+                    namespace,
+                    room,
+                    after,
+                    limit,
+                    bytes_max: 1,
+                    include_away: true,
+                },
+            );
+        }
+        $check(state, &ConnectedSessions { limit });
+        $check(state, &RecentRecords { after, limit });
+        $check(
+            state,
+            &Revocations {
+                after: None,
+                limit,
+                now_ms: 0,
+            },
+        );
+        $check(state, &ChangedRooms { after });
+        $check(state, &Inhabited);
+        $check(state, &NamespaceSizes);
+        $check(state, &WholeState);
+    }};
+}
+
+fn check_changed_rooms(before: &GroupState, now: &GroupState) {
+    let after = before.position();
+    let Some(buckets) = (queries::ChangedRooms { after }).run(now) else {
+        return;
+    };
+    for session in before.sessions().chain(now.sessions()) {
+        for room in session.rooms() {
+            let all = queries::RoomChanges {
+                namespace: session.namespace.clone(),
+                room: room.to_string(),
+                after: None,
+            };
+            let members = |state| match all.run(state) {
+                queries::RoomUpdate::All(mut members) => {
+                    // A takeover changes only this time, and no diff reports that.
+                    members.iter_mut().for_each(|it| it.member.since_ms = 0);
+                    members
+                }
+                changes => panic!("{changes:?}"),
+            };
+            if !buckets.contains(&queries::room_bucket(&session.namespace, room)) {
+                assert_eq!(members(before), members(now), "{room}");
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_thin_gateway_gets_exactly_its_effects_and_its_sessions(
+        steps in prop::collection::vec(step(), 1..80),
+        node in 1..3u64,
+        thin_from in 1..30usize,
+    ) {
+        compare(&log_of(&steps), node, thin_from);
+    }
+
+    #[test]
+    fn a_query_gives_a_gateway_what_it_gives_a_replica(
+        steps in prop::collection::vec(step(), 1..60),
+        back in 0..20u64,
+    ) {
+        let mut world = World::new();
+        steps.iter().for_each(|step| world.step(step));
+        let after = Position::new(world.index.saturating_sub(back), 0);
+        each_query!(&world.state, after, check_query);
+    }
+
+    #[test]
+    fn the_changed_rooms_include_every_room_whose_members_differ(
+        earlier in prop::collection::vec(step(), 1..60),
+        later in prop::collection::vec(step(), 1..6),
+    ) {
+        let mut world = World::new();
+        earlier.iter().for_each(|step| world.step(step));
+        let before = world.state.clone();
+        later.iter().for_each(|step| world.step(step));
+        check_changed_rooms(&before, &world.state);
+    }
+}
+
+fn sample_log() -> Vec<Bytes> {
+    let mut runner = TestRunner::deterministic();
+    let step = |_| step().new_tree(&mut runner).expect("a step").current();
+    log_of(&Vec::from_iter((0..60).map(step)))
+}
+
+fn tick(elapsed_us: u64) -> Bytes {
+    let tick = Command {
+        version: COMMAND_VERSION,
+        elapsed_us,
+        ..Command::default()
+    };
+    tick.encode_to_vec().into()
+}
+
+#[test]
+fn a_replica_retains_updates_for_ten_seconds_and_reports_a_gap_after_that() {
+    let mut replica = Replica::default();
+    sample_log()[..3]
+        .iter()
+        .for_each(|it| drop(replica.apply(it)));
+    replica.apply(&tick(10_000_000));
+    let registration = replica.router.after(2, 1, 9).expect("no gap");
+    assert_eq!(Vec::from_iter(registration.iter().map(|it| it.index)), [3]);
+    replica.apply(&tick(1));
+    assert!(replica.page(2, 2).is_none() && replica.page(2, 3).is_some());
+    assert_eq!(replica.router.bytes(), 0);
+    let restored = Router::starting_at(&replica.state);
+    assert!(restored.after(2, 4, 9).is_none() && restored.after(2, 5, 9).is_some());
+}
+
+#[test]
+fn at_the_byte_limit_only_the_gateway_with_the_most_updates_has_a_gap() {
+    let mut replica = Replica::default();
+    for entry in sample_log() {
+        replica.apply(&entry);
+        let first = (0..).find(|index| replica.page(9, *index).is_some());
+        let has_all = |replica: &Replica, node| replica.page(node, first.unwrap()).is_some();
+        let count = |node| {
+            replica
+                .router
+                .after(node, first.unwrap(), 99)
+                .unwrap()
+                .len()
+        };
+        if count(1).min(count(2)) >= 2 {
+            let bytes = replica.router.bytes();
+            replica.router.shrink_to(bytes - 1);
+            assert!(has_all(&replica, 1) != has_all(&replica, 2) && has_all(&replica, 9));
+            return;
+        }
+    }
+    panic!("the log has too few updates");
+}
+
+#[test]
+fn a_gateway_that_starts_again_keeps_its_former_sessions_for_their_disconnect_handlers() {
+    let mut replica = Replica::default();
+    let mut log = sample_log().into_iter();
+    while replica.state.connected_count() == 0 {
+        replica.apply(&log.next().expect("a connect"));
+    }
+    let id = replica.state.sessions().next().expect("a session").id;
+    let local = LocalState::from(replica.state.clone());
+    let mut gateway = Gateway { node: 9, local };
+    gateway.receive(&Page::encode_start(&replica.state, Vec::new()));
+    assert!(gateway.local.take_former().is_none() && gateway.local.own_session(&id).is_some());
+    assert!(!gateway.local.is_connected(&id) && !gateway.local.knows_generation(&id));
+    for _ in 0..3 {
+        replica.apply(&tick(10_000_000));
+        gateway.receive(
+            &replica
+                .page(9, replica.log.len() as u64 - 1)
+                .expect("no gap"),
+        );
+    }
+    assert!(gateway.local.take_former().is_some() && gateway.local.own_session(&id).is_none());
+}
+
+#[test]
+fn a_new_gateway_holds_no_sessions_but_knows_the_private_rooms_of_earlier_versions() {
+    let mut replica = Replica::default();
+    for entry in sample_log() {
+        replica.apply(&entry);
+        let (node, local) = (9, LocalState::default());
+        let mut gateway = Gateway { node, local };
+        gateway.receive(&Page::encode_start(&replica.state, Vec::new()));
+        gateway.check_state(&replica.state);
+        assert_eq!(gateway.local.held_count(), 0);
+        // The test's ids have no check value.
+        for session in replica.state.sessions() {
+            assert!(
+                gateway
+                    .local
+                    .is_private_room(&session.namespace, session.id)
+            );
+        }
+        assert!(!gateway.local.is_private_room("/", SocketId([250; 16])));
+    }
+}
+
+#[test]
+fn fuzz_pages_for_a_thin_gateway() {
+    let mut replica = Replica::default();
+    let mut pages = Vec::new();
+    for (entry, index) in sample_log().iter().zip(0..) {
+        let before = replica.state.clone();
+        replica.apply(entry);
+        pages.extend(replica.page(2, index).map(|page| (before, page)));
+    }
+    pages.push((
+        GroupState::new(),
+        Page::encode_start(&replica.state, Vec::new()),
+    ));
+    fuzz::run(1500, |mutator| {
+        let at = mutator.below(pages.len());
+        let mut local = LocalState::thin_part(&pages[at].0, 2);
+        let page = match mutator.one_in(4) {
+            true => mutator.bytes(&pages[at].1),
+            false => mutator.varint(&pages[at].1),
+        };
+        let later = pages[at + 1..].iter().take(5).map(|it| it.1.clone());
+        let all = [page.into()].into_iter().chain(later);
+        let applied = all.map(|page| local.apply_page(Page::decode(&page).ok()?));
+        applied.collect::<Vec<_>>()[0].is_some()
+    });
+}
+
+#[test]
+fn fuzz_queries_and_their_responses() {
+    type Decode = fn(&[u8]) -> bool;
+    fn encoded<Q: Query>(state: &GroupState, query: &Q) -> (Bytes, Bytes, Decode) {
+        let response = queries::respond(state, &query.encode()).expect("a valid query");
+        (query.encode(), response, |bytes| Q::decode(bytes).is_ok())
+    }
+    let mut replica = Replica::default();
+    sample_log().iter().for_each(|it| drop(replica.apply(it)));
+    let mut all = Vec::new();
+    each_query!(&replica.state, Position::ZERO, |state, query| all
+        .push(encoded(state, query)));
+    fuzz::run(1500, |mutator| {
+        let (query, response, decode) = mutator.pick(&all);
+        let is_query = queries::respond(&replica.state, &mutator.varint(query)).is_ok();
+        is_query | decode(&mutator.varint(response))
+    });
+}
