@@ -308,10 +308,12 @@ impl Adapter {
         self.groups.get(id as usize)
     }
 
-    /// The most recently computed hash of a group's state.
+    /// The most recently computed hash of a group's state. A thin gateway has none, even if it
+    /// computed one while it was full.
     #[must_use]
     pub fn last_digest(&self, group: GroupId) -> Option<Digest> {
-        self.digests.last(group)
+        let last = self.digests.last(group);
+        last.filter(|_| !self.consensus().is_thin(group))
     }
 
     /// Hashes a group's state, which takes as long as a snapshot. Returns `None` if the group does

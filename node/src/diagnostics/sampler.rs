@@ -114,9 +114,8 @@ fn states(adapter: &Adapter) {
     for group in adapter.groups() {
         let label = group.id.to_string();
         metrics::feature_level(label.clone()).set(group.feature_level());
-        let Some(view) = group.replica.whole_view() else {
-            continue;
-        };
+        // A gateway that has become thin must not keep its last values.
+        let view = group.replica.whole_view().unwrap_or_default();
         let counts = view.counts();
         metrics::backlog(label.clone()).set(f64::from(u8::from(view.has_backlog())));
         metrics::events_kept(label.clone()).set(counts.events as f64);
