@@ -17,7 +17,7 @@ const MEMBERS: usize = 3;
 const DOOMED: usize = MEMBERS;
 const SURVIVOR: usize = MEMBERS + 1;
 /// Namespaces per connection, so that many sessions need few open files.
-const NAMESPACES: usize = 100;
+pub(crate) const NAMESPACES: usize = 100;
 const ROOMS: usize = 10;
 /// The time between two publishes of the bystander.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -27,7 +27,8 @@ pub(crate) async fn loss(settings: &Settings, table: &mut Table) -> io::Result<(
     let spec = spec_of(MEMBERS).gateways(2).flag("--groups", "1");
     let mut cluster = Cluster::start(&spec.flag("--resume-window", "10s")).await?;
     let gateway = cluster.clients()[DOOMED];
-    let connecting = stream::iter(0..settings.sessions / NAMESPACES).map(|_| connect(gateway));
+    let connections = stream::iter(0..settings.sessions / NAMESPACES);
+    let connecting = connections.map(|_| connect_sessions(gateway, ROOMS));
     connecting.buffer_unordered(100).try_collect::<()>().await?;
     let mut bystander = LeanSocket::connect(cluster.clients()[SURVIVOR]).await?;
     let before = publish_until(&mut bystander, sleep(settings.period)).await?;
@@ -73,8 +74,8 @@ pub(crate) async fn loss(settings: &Settings, table: &mut Table) -> io::Result<(
 }
 
 /// Opens a connection with a session in each namespace, and puts each session into the rooms.
-async fn connect(gateway: SocketAddr) -> io::Result<()> {
-    let rooms: Vec<String> = (0..ROOMS).map(|room| format!("hall{room}")).collect();
+pub(crate) async fn connect_sessions(gateway: SocketAddr, rooms: usize) -> io::Result<()> {
+    let rooms: Vec<String> = (0..rooms).map(|room| format!("hall{room}")).collect();
     let join = json!(["join", rooms]);
     let mut socket = LeanSocket::connect(gateway).await?;
     for namespace in 0..NAMESPACES {

@@ -6,13 +6,13 @@
 //! Environment:
 //! - `RUNS` (3), and `PERIOD_S` (10) per measurement.
 //! - `SOCKETS` (1000) in the room, and `CONNECTS` (10000) idle connections or presence watchers.
-//! - `SESSIONS` (100000) on the gateway that `loss` kills.
+//! - `SESSIONS` (100000) in `loss`, `thin` and `fleet`.
 //! - `PEERS=1` measures other servers in the same runs. `BESIDE` selects some, separated by `;`.
 //! - `NATS_SERVER` is the program that `publishers` compares with. `ROOMCAST_BIN` is ours.
 //! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers` and
 //!   `compression`, and from those that `PEERS=1` skips unless they are named:
 //!   `meta,doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`,
-//!   `loss,presence`.
+//!   `loss,presence,thin,fleet`.
 //! - `TMPDIR` holds the data, and should be on a real disk.
 
 mod away;
@@ -22,6 +22,7 @@ mod doors;
 mod durable;
 mod echo;
 mod fan_out;
+mod fleet;
 mod gateways;
 mod growth;
 mod hall;
@@ -40,6 +41,7 @@ mod rooms;
 mod sheet;
 mod slow;
 mod table;
+mod thin;
 
 use std::io;
 use std::time::Duration;
@@ -56,9 +58,9 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Time for allocators and logs to settle.
 const REST: Duration = Duration::from_secs(3);
 /// Long measurements that run only on Roomcast.
-const ALONE: [&str; 15] = [
+const ALONE: [&str; 17] = [
     "doors", "restart", "replay", "kept", "gateways", "growth", "upgrade", "slow", "durable",
-    "observed", "threads", "halls", "meta", "loss", "presence",
+    "observed", "threads", "halls", "meta", "loss", "presence", "thin", "fleet",
 ];
 
 struct Settings {
@@ -155,12 +157,7 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
         if settings.measures("kept") {
             kept::kept(settings, table).await?;
         }
-        if settings.measures("gateways") {
-            gateways::gateways(settings, table).await?;
-        }
-        if settings.measures("loss") {
-            loss::loss(settings, table).await?;
-        }
+        run_with_gateways(settings, table).await?;
         if settings.measures("presence") {
             presence::presence(settings, table).await?;
         }
@@ -188,6 +185,22 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
                 durable::durable(settings, &cluster, table).await?;
             }
         }
+    }
+    Ok(())
+}
+
+async fn run_with_gateways(settings: &Settings, table: &mut Table) -> io::Result<()> {
+    if settings.measures("gateways") {
+        gateways::gateways(settings, table).await?;
+    }
+    if settings.measures("thin") {
+        thin::thin(settings, table).await?;
+    }
+    if settings.measures("loss") {
+        loss::loss(settings, table).await?;
+    }
+    if settings.measures("fleet") {
+        fleet::fleet(settings, table).await?;
     }
     Ok(())
 }
