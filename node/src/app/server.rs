@@ -277,9 +277,10 @@ impl ServerBuilder {
     ///
     /// # Errors
     /// See [`ServerBuilder::start`].
-    pub async fn run(mut self) -> Result<(), ServeError> {
+    pub async fn run(self) -> Result<(), ServeError> {
+        let mut builder = self;
         // The caller gets no `Server`, so only its handlers can reach the node.
-        self.has_application = self.namespaces.is_some();
+        builder.has_application = builder.namespaces.is_some();
         let mut signals = EndSignals::take()?;
         let hangups = process::listen_for_sighup()?;
         let server = tokio::select! {
@@ -288,7 +289,7 @@ impl ServerBuilder {
                 tracing::info!(signal, "received a shutdown signal during startup");
                 return Ok(());
             }
-            server = self.start() => server?,
+            server = builder.start() => server?,
         };
         server.until(signals, hangups).await;
         Ok(())

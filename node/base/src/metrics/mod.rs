@@ -359,7 +359,7 @@ metrics_table! {
     Gauge gateway_update_bytes(group) "roomcast_gateway_update_bytes"
         "Bytes of recent effects that this member retains for thin gateways, by group";
     Gauge sessions_held(group) "roomcast_sessions_held"
-        "Sessions in this node's memory, by group. A thin gateway holds only its own.";
+        "Sessions in this node's memory, by group; a thin gateway holds only its own";
     Counter transfer_sent_bytes(kind) "roomcast_transfer_sent_bytes_total"
         "Bytes sent in bulk transfers, by kind: snapshot, history, state (to gateways), backup";
     Counter detaches() "roomcast_detaches_total"

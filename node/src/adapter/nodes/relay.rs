@@ -70,8 +70,8 @@ impl Relay {
 
     /// Sends an unlogged event to the other nodes. The event takes a part of `user`'s share.
     ///
-    /// A volatile event goes only to the gateways that have a socket in its rooms. A transient event
-    /// goes to all of them, because a second hop or a lagging replica could reorder or lose it.
+    /// A volatile event goes only to the gateways that have a socket in its rooms. A transient
+    /// event goes to all, because a second hop or a lagging replica could reorder or lose it.
     pub(crate) fn emit(
         &self,
         group: &Group,
