@@ -103,7 +103,11 @@ async fn restore_by_seeds(cluster: &Cluster, node: usize, from: &Path) -> Result
     restore_at(place, &cluster.data_dir(node), from).await
 }
 
-async fn restore_at(place: [&str; 4], dir: &Path, from: &Path) -> Result<String, String> {
+pub(crate) async fn restore_at(
+    place: [&str; 4],
+    dir: &Path,
+    from: &Path,
+) -> Result<String, String> {
     let (dir, from) = (dir.to_str().unwrap(), from.to_str().unwrap());
     let what = ["--data-dir", dir, "--from", from, "--new-cluster", WORD];
     roomcast(&[&["restore"], &place[..], &what].concat()).await

@@ -55,6 +55,7 @@ mod settings;
 mod slow_consumers;
 mod snapshots;
 mod subscribers;
+mod thin_gateways;
 mod tls;
 mod tokens;
 mod untrusted_users;

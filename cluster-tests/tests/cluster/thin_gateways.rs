@@ -1,0 +1,214 @@
+//! Tests that a gateway holds only its own sessions, receives only their events, and still gives
+//! the responses of a member.
+
+use std::time::Duration;
+
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::session::Session;
+use serde_json::{Value, json};
+
+use crate::backup::{restore_at, roomcast};
+
+const SOON: Duration = Duration::from_secs(20);
+const MEMBER: usize = 0;
+const BUSY: usize = 1;
+const EMPTY: usize = 2;
+const HELD: (&str, &[&str]) = ("roomcast_sessions_held", &[]);
+
+fn spec() -> ClusterSpec {
+    ClusterSpec::new(1).gateways(2).flag("--groups", "1")
+}
+
+async fn open(cluster: &Cluster, node: usize, identity: &str) -> Session {
+    let auth = json!({ "identity": identity });
+    let session = Session::open(cluster.addrs[node].client, "&recovery=1", &auth);
+    session.await.unwrap()
+}
+
+async fn get(cluster: &Cluster, node: usize, path: &str) -> Value {
+    let response = http::get(cluster.addrs[node].api, path).await.unwrap();
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    serde_json::from_str(&response.body).unwrap()
+}
+
+async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
+    http::metric(&cluster.metrics(node).await, name, &[])
+}
+
+/// Removes the position at which a response was read.
+fn without_offset(mut response: Value) -> Value {
+    response.as_object_mut().unwrap().remove("offset");
+    response
+}
+
+#[tokio::test]
+async fn a_gateway_without_sessions_reads_what_a_member_reads() {
+    let cluster = Cluster::start(&spec()).await.unwrap();
+    let mut ann = open(&cluster, MEMBER, "ann").await;
+    let mut bob = open(&cluster, BUSY, "bob").await;
+    for session in [&mut ann, &mut bob] {
+        session.join("r").await.unwrap();
+    }
+    let offset = bob.publish(json!("r"), "e", &[json!(1)]).await.unwrap();
+    let revoke = r#"{"token":"stolen"}"#;
+    let revoked = http::post(cluster.addrs[EMPTY].api, "/v1/revoke", revoke).await;
+    assert_eq!(revoked.unwrap().status, 200);
+    let held = cluster.wait_metric(HELD, |held| held == [2.0, 1.0, 0.0]);
+    held.await.unwrap();
+
+    for path in [
+        "/v1/sockets?namespace=/",
+        "/v1/members?room=r",
+        "/v1/rooms?namespace=/",
+        "/v1/history?room=r",
+        "/v1/namespaces",
+    ] {
+        let expected = without_offset(get(&cluster, MEMBER, path).await);
+        assert!(expected.to_string().len() > 30, "{expected}");
+        assert_eq!(without_offset(get(&cluster, EMPTY, path).await), expected);
+    }
+    let revocations = get(&cluster, EMPTY, "/v1/revocations").await;
+    assert_eq!(revocations["revocations"][0]["token"], "stolen");
+    let path = format!("/v1/explain?identity=bob&offset={offset}");
+    let explained = get(&cluster, EMPTY, &path).await.to_string();
+    assert!(explained.contains(bob.sid()), "{explained}");
+
+    let mut eve = open(&cluster, EMPTY, "eve").await;
+    for request in ["members", "history"] {
+        let expected = ann.ask(request, &[json!("r")]).await.unwrap();
+        let response = eve.ask(request, &[json!("r")]).await.unwrap();
+        assert_eq!(without_offset(response), without_offset(expected));
+    }
+    assert_eq!(
+        eve.ask("presence", &[json!("r")]).await.unwrap()["count"],
+        2
+    );
+    bob.ask("leave", &[json!("r")]).await.unwrap();
+    eve.wait_events(1, SOON).await.unwrap();
+    assert_eq!(eve.events[0][1]["leave"], json!([bob.sid()]));
+}
+
+#[tokio::test]
+async fn presence_queries_only_the_rooms_that_have_changed() {
+    let cluster = Cluster::start(&spec()).await.unwrap();
+    let mut bob = open(&cluster, BUSY, "bob").await;
+    let mut eve = open(&cluster, EMPTY, "eve").await;
+    for room in 0..30 {
+        eve.ask("presence", &[json!(room.to_string())])
+            .await
+            .unwrap();
+    }
+    let mut counts = Vec::new();
+    for room in 0..5 {
+        bob.join(&room.to_string()).await.unwrap();
+        eve.wait_events(room + 1, SOON).await.unwrap();
+        assert_eq!(eve.events[room][1]["join"][0]["identity"], "bob");
+        counts.push(metric(&cluster, EMPTY, "roomcast_gateway_queries_total").await);
+    }
+    assert!(counts[4] - counts[0] < 45.0, "{counts:?}");
+}
+
+#[tokio::test]
+async fn a_backup_from_a_gateway_has_the_events_of_all_nodes() {
+    let mut cluster = Cluster::start(&spec()).await.unwrap();
+    let mut bob = open(&cluster, BUSY, "bob").await;
+    bob.publish(json!("r"), "saved", &[]).await.unwrap();
+    let file = cluster.folder().join("backup");
+    let (api, to) = (cluster.addrs[EMPTY].api.to_string(), file.to_str().unwrap());
+    roomcast(&["backup", "--api", &api, "--to", to])
+        .await
+        .unwrap();
+    for node in [MEMBER, BUSY, EMPTY] {
+        cluster.nodes[node].kill9().unwrap();
+    }
+    cluster.wipe(MEMBER).unwrap();
+    let members = format!("1={}", cluster.addrs[MEMBER].peer);
+    let place = ["--node-id", "1", "--initial-cluster", &members];
+    let restored = restore_at(place, &cluster.data_dir(MEMBER), &file).await;
+    restored.unwrap();
+    cluster.restart(MEMBER).await.unwrap();
+    cluster.restart(EMPTY).await.unwrap();
+    let history = get(&cluster, EMPTY, "/v1/history?room=r").await;
+    assert_eq!(history["events"][0]["event"], "saved");
+}
+
+#[tokio::test]
+async fn events_go_only_to_the_gateways_that_have_their_room() {
+    let cluster = Cluster::start(&spec()).await.unwrap();
+    let mut ann = open(&cluster, MEMBER, "ann").await;
+    let mut bob = open(&cluster, BUSY, "bob").await;
+    let mut eve = open(&cluster, EMPTY, "eve").await;
+    bob.join("r").await.unwrap();
+    let applied = metric(&cluster, EMPTY, "roomcast_entries_applied_total").await;
+    for _ in 0..20 {
+        ann.publish(json!("r"), "logged", &[]).await.unwrap();
+    }
+    let volatile = [json!({ "rooms": ["r"], "volatile": true }), json!("e")];
+    for (sender, count) in [(&mut ann, 21), (&mut eve, 22)] {
+        bob.wait_events(count - 1, SOON).await.unwrap();
+        sender.ask("publish", &volatile).await.unwrap();
+        bob.wait_events(count, SOON).await.unwrap();
+    }
+    // The acknowledgement follows everything that the gateway was sent before.
+    eve.join("other").await.unwrap();
+    let now = metric(&cluster, EMPTY, "roomcast_entries_applied_total").await;
+    assert!(now - applied < 10.0, "{applied} and then {now}");
+    let relayed = metric(&cluster, EMPTY, "roomcast_relay_received_total").await;
+    assert_eq!(relayed, 0.0);
+}
+
+#[tokio::test]
+async fn a_full_gateway_becomes_thin_and_keeps_its_clients() {
+    // The lease outlasts the member's restart.
+    let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
+    let spec = spec.flag("--lease", "60s");
+    let spec = spec.node_flag(MEMBER, "--feature-level-max", "7");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let _ann = open(&cluster, MEMBER, "ann").await;
+    let mut bob = open(&cluster, BUSY, "bob").await;
+    bob.join("r").await.unwrap();
+    let held = cluster.wait_metric(HELD, |held| held == [2.0; 2]);
+    held.await.unwrap();
+
+    cluster.nodes[MEMBER].kill9().unwrap();
+    let args = cluster.nodes[MEMBER].args_mut();
+    let at = args.iter().position(|arg| arg == "--feature-level-max");
+    args.drain(at.unwrap()..at.unwrap() + 2);
+    cluster.restart(MEMBER).await.unwrap();
+    let mut ann = open(&cluster, MEMBER, "ann").await;
+    let mut published = 0;
+    while metric(&cluster, BUSY, HELD.0).await != 1.0 {
+        assert!(published < 1000, "the gateway stays full");
+        ann.publish(json!("r"), "e", &[json!(published)])
+            .await
+            .unwrap();
+        published += 1;
+        bob.wait_events(published, SOON).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    bob.publish(json!("r"), "e", &[json!(published)])
+        .await
+        .unwrap();
+    bob.wait_events(published + 1, SOON).await.unwrap();
+    let numbers = bob.events.iter().map(|event| event[1].as_u64().unwrap());
+    assert!(numbers.eq(0..=published as u64));
+}
+
+#[tokio::test]
+async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
+    let spec = spec().flag("--rooms-per-namespace", "64");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let mut ann = open(&cluster, MEMBER, "ann").await;
+    for room in 0..32 {
+        ann.join(&room.to_string()).await.unwrap();
+    }
+    // In the second half of the limit, a user may create two rooms and join any that exists.
+    let mut bob = open(&cluster, BUSY, "bob").await;
+    for (room, is_allowed) in [("a", true), ("b", true), ("c", false), ("7", true)] {
+        let ack = bob.ask("join", &[json!(room)]).await.unwrap();
+        assert_eq!(ack["ok"], is_allowed, "{room}: {ack}");
+    }
+    bob.ask("leave", &[json!("a")]).await.unwrap();
+    bob.join("c").await.unwrap();
+}
