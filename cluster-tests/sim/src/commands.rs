@@ -33,7 +33,8 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
     let first = args.seed.or(saved.as_ref().map(|plan| plan.seed));
     let first = first.unwrap_or_else(|| rand::random_range(1_000_000..1_000_000_000));
     let plan_of = |seed| {
-        let plan = saved.clone().unwrap_or_else(|| plan::generate(seed));
+        let mut plan = saved.clone().unwrap_or_else(|| plan::generate(seed));
+        plan.setup.gateways = args.gateways.unwrap_or(plan.setup.gateways);
         Plan {
             seed,
             planted: args.bug.clone().or(plan.planted),
@@ -46,6 +47,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
         .map(|path| format!(" PLAN={}", path.display()))
         .collect::<String>();
     options.extend(args.bug.iter().map(|bug| format!(" BUG={bug}")));
+    options.extend(args.gateways.map(|count| format!(" GATEWAYS={count}")));
     let Some(count) = args.seeds else {
         let (plan, outcome) = (plan_of(first), runner::run(&plan_of(first)));
         let (passed, trace) = (outcome.violation.is_none(), outcome.trace.clone());

@@ -75,6 +75,9 @@ struct RunArgs {
     /// Plant this bug
     #[arg(long, value_parser = PossibleValuesParser::new(planted::BUGS))]
     bug: Option<String>,
+    /// Start every cluster with this many gateways
+    #[arg(long)]
+    gateways: Option<usize>,
     /// List all failing seeds instead of explaining the first one
     #[arg(long)]
     keep_going: bool,

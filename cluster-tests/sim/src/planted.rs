@@ -25,4 +25,6 @@ pub(crate) const BUGS: &[&str] = &[
     "dead-node-not-detached",
     "status-hides-problems",
     "closed-connection-not-freed",
+    "gateway-skips-evicted-updates",
+    "gateway-reads-stale-replica",
 ];

@@ -173,20 +173,26 @@ async fn history(
     }
 }
 
-/// All nodes reach the same state.
+/// All nodes reach the same entry, and those with a replica have the same state there.
 async fn replicas_agree(run: &Run) -> Result<(), String> {
     let nodes = run.cluster.nodes();
     let statuses = nodes
         .iter()
         .map(|node| api::status_at(node, "/v1/status?hash=true"));
-    let mut states = BTreeSet::new();
-    for status in futures_util::future::join_all(statuses).await {
+    let statuses = futures_util::future::join_all(statuses).await;
+    let (mut positions, mut hashes) = (BTreeSet::new(), BTreeSet::new());
+    for (node, status) in nodes.iter().zip(statuses) {
         let groups = status.ok_or("a node does not respond")?.groups;
-        states.insert(Vec::from_iter(
-            groups.into_iter().map(|it| (it.applied, it.hash)),
-        ));
+        let counted = groups.iter().map(|it| (it.applied, it.connected, it.away));
+        positions.insert(Vec::from_iter(counted));
+        // A thin gateway has no hash.
+        if node.is_member() || groups.iter().all(|it| !it.hash.is_empty()) {
+            hashes.insert(Vec::from_iter(groups.into_iter().map(|it| it.hash)));
+        }
     }
-    (states.len() == 1)
+    (positions.len() == 1 && hashes.len() == 1)
         .then_some(())
-        .ok_or(format!("the nodes have the states {states:?}"))
+        .ok_or(format!(
+            "the nodes have the states {positions:?} {hashes:?}"
+        ))
 }
