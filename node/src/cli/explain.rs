@@ -8,9 +8,9 @@ use serde_json::Value;
 
 use super::client::ApiClient;
 use super::error::OperatorError;
-use super::text::{age, percent_encode, push};
+use super::text::{age, push};
 use crate::api::http::NodeReport;
-use crate::diagnostics::{Explanation, Severity, SocketProgress};
+use crate::diagnostics::{Explanation, Severity, SocketProgress, explain_path};
 
 /// The flags that conflict with `--refused` and `--slow`.
 const SUBJECT_FLAGS: [&str; 5] = ["socket", "identity", "offset", "key", "json"];
@@ -58,20 +58,9 @@ pub(super) async fn run(args: &Args) -> Result<String, OperatorError> {
     if args.slow {
         return list_all_nodes(client, "/v1/slow?", slow_lines).await;
     }
-    let mut path = "/v1/explain?".to_owned();
-    for (name, value) in [
-        ("namespace", Some(&args.namespace)),
-        ("socket", args.socket.as_ref()),
-        ("identity", args.identity.as_ref()),
-        ("offset", args.offset.as_ref()),
-        ("key", args.key.as_ref()),
-    ] {
-        if let Some(value) = value {
-            let value: String = value.bytes().map(percent_encode).collect();
-            push(&mut path, format_args!("{name}={value}&"));
-        }
-    }
-    let value = client.get(path.trim_end_matches('&')).await?;
+    let subject = [&args.socket, &args.identity, &args.offset, &args.key];
+    let path = explain_path(&args.namespace, subject.map(Option::as_deref));
+    let value = client.get(&path).await?;
     if args.json {
         return Ok(format!("{value:#}"));
     }

@@ -17,14 +17,6 @@ pub(super) fn escape_strings(value: &mut Value) {
     }
 }
 
-/// Percent-encodes one byte of a query value.
-pub(super) fn percent_encode(byte: u8) -> String {
-    if byte.is_ascii_alphanumeric() || b"-_.~/".contains(&byte) {
-        return char::from(byte).to_string();
-    }
-    format!("%{byte:02X}")
-}
-
 /// The approximate age of a timestamp in Unix milliseconds.
 pub(super) fn age(since_ms: u64) -> String {
     let then = Duration::from_millis(since_ms);
@@ -45,12 +37,6 @@ pub(super) fn push(text: &mut String, more: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_namespace_survives_its_way_through_a_query() {
-        let text: String = "/a b&ü".bytes().map(percent_encode).collect();
-        assert_eq!(text, "/a%20b%26%C3%BC");
-    }
 
     #[test]
     fn nested_names_are_escaped() {

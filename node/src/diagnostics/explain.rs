@@ -14,6 +14,7 @@ use roomcast_state::{Event, Fate, GroupState, Session};
 use serde::{Deserialize, Serialize};
 
 use super::delivery_status::{DeliveryStatus, Finding, ProgressReports};
+use super::paths::explain_path;
 use super::session_history;
 use crate::adapter::{Adapter, Group, NoReplica, offset};
 
@@ -81,21 +82,10 @@ impl ExplainQuery {
     /// Returns the path of the API request for this query.
     fn path(&self) -> String {
         let subject = &self.subject;
-        let parameters = [
-            ("namespace", Some(self.namespace.clone())),
-            ("socket", subject.socket.map(|id| id.to_string())),
-            ("identity", subject.identity.clone()),
-            ("offset", subject.offset.map(|offset| offset.to_string())),
-            ("key", subject.key.clone()),
-        ];
-        let given = parameters.into_iter().filter_map(|(name, value)| {
-            let encoded = value?
-                .bytes()
-                .map(|it| format!("%{it:02X}"))
-                .collect::<Vec<_>>();
-            Some(format!("{name}={}", encoded.concat()))
-        });
-        format!("/v1/explain?{}", Vec::from_iter(given).join("&"))
+        let socket = subject.socket.map(|id| id.to_string());
+        let offset = subject.offset.map(|offset| offset.to_string());
+        let subject = [&socket, &subject.identity, &offset, &subject.key];
+        explain_path(&self.namespace, subject.map(Option::as_deref))
     }
 }
 

@@ -8,6 +8,7 @@
 //! - `problems`: evaluates the rules against recent readings.
 //! - `causes`: orders problems by root cause.
 //! - `round_trips`: the measured round trips between nodes.
+//! - `paths`: the paths of requests for diagnostics.
 //! - `remote`: queries other nodes.
 //! - `gateways`: detects gateways that stopped responding.
 //! - `explain`: explains what happened to a socket or an event.
@@ -39,6 +40,7 @@ mod problems;
 mod round_trips;
 
 mod gateways;
+mod paths;
 mod remote;
 
 mod delivery_status;
@@ -55,6 +57,7 @@ pub(crate) use explain::{ExplainQuery, Explanation, Severity, Subject};
 pub(crate) use gateways::announce_shutdown;
 pub(crate) use local_sockets::SocketProgress;
 pub(crate) use namespaces::NamespaceStats;
+pub(crate) use paths::{explain_path, percent_encode};
 pub(crate) use problems::{Problem, Problems};
 pub(crate) use prometheus::alert_rules;
 pub(crate) use round_trips::RoundTrip;

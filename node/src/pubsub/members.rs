@@ -3,7 +3,7 @@
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::socketio::plain;
-use roomcast_state::queries::{RoomMembers, RosterMember};
+use roomcast_state::queries::RosterMember;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -40,14 +40,7 @@ pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Re
         return Err(Refusal::invalid(message));
     }
     let io = socket.io();
-    let query = RoomMembers {
-        namespace: io.namespace().into(),
-        room,
-        after,
-        limit,
-        bytes_max: limits::PAGE_BYTES_MAX,
-        include_away: options.away,
-    };
+    let query = io.members_query(room, after, limit, options.away);
     let _permit = socket.history_permit().await;
     let (offset, (page, statuses)) = io.query(query).await?;
     if !io.is_available() {

@@ -6,11 +6,10 @@
 use std::sync::Arc;
 
 use roomcast_core::ids::SocketId;
-#[cfg(doc)]
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
-use roomcast_state::queries::{ListedSocket, Query, Sockets};
+use roomcast_state::queries::{ListedSocket, Query, RoomMembers, Sockets};
 use roomcast_state::{MembersPage, MembersQuery, Session};
 use serde_json::Value;
 
@@ -113,6 +112,24 @@ impl Io {
         let group = self.group();
         let (position, output) = group.query(query).await?;
         Ok((offset(group.epoch(), position), output))
+    }
+
+    /// Returns the query for a page of a room's members.
+    pub(crate) fn members_query(
+        &self,
+        room: String,
+        after: Option<SocketId>,
+        limit: usize,
+        include_away: bool,
+    ) -> RoomMembers {
+        RoomMembers {
+            namespace: Arc::clone(&self.namespace),
+            room,
+            after,
+            limit,
+            bytes_max: limits::PAGE_BYTES_MAX,
+            include_away,
+        }
     }
 
     /// Whether this node holds a lease for the namespace. Its reads are then no older than the

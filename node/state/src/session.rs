@@ -211,6 +211,13 @@ impl Session {
         self.stayed_in(room, position, position)
     }
 
+    /// Whether the session was in one of these rooms at the position of a replayable event.
+    #[must_use]
+    pub fn is_excepted(&self, except: &[impl AsRef<str>], position: Position) -> bool {
+        let was_in = |room: &str| self.was_in(room, position);
+        except.iter().map(AsRef::as_ref).any(was_in)
+    }
+
     /// Returns those of `rooms` that the session was in at the position of a replayable event.
     #[must_use]
     pub fn rooms_at(&self, rooms: &[Arc<str>], position: Position) -> Vec<Arc<str>> {

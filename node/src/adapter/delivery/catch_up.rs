@@ -158,7 +158,7 @@ impl CatchUp {
         cursor: &mut Position,
     ) -> Result<(), Interrupted> {
         for (event, source) in self.read(due).await? {
-            if (event.except.iter()).any(|room| session.was_in(room, event.position)) {
+            if session.is_excepted(&event.except, event.position) {
                 continue;
             }
             let mut encoded = Encoded::new(&event, self.replica.epoch(), self.socket.parser);

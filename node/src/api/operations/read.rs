@@ -9,7 +9,7 @@ use roomcast_proto::api::{
     MembersResponse, RoomsRequest, RoomsResponse, history_request::From, history_response::Logged,
     rooms_response::Room,
 };
-use roomcast_state::queries::{ListedSocket, RoomMembers, Rooms};
+use roomcast_state::queries::{ListedSocket, Rooms};
 
 use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
@@ -60,14 +60,7 @@ impl Operations {
             Some(0) => 0,
             limit => messages::limit(limit.unwrap_or(0), limits::MEMBERS_PAGE_MAX)?,
         };
-        let query = RoomMembers {
-            namespace: io.namespace().into(),
-            room,
-            after,
-            limit,
-            bytes_max: limits::PAGE_BYTES_MAX,
-            include_away: request.away,
-        };
+        let query = io.members_query(room, after, limit, request.away);
         let (offset, (page, _)) = io.query(query).await?;
         let (mut members, mut bytes, mut next) = (Vec::new(), 0, page.next);
         let mut last = None;

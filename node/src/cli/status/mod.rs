@@ -12,10 +12,10 @@ use serde::Deserialize;
 use self::problems::{exit_code, format_problems};
 use super::client::ApiClient;
 use super::error::OperatorError;
-use super::text::{age, percent_encode, push};
+use super::text::{age, push};
 use crate::adapter::SettingInForce;
 use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
-use crate::diagnostics::{Problems, RoundTrip};
+use crate::diagnostics::{Problems, RoundTrip, percent_encode};
 
 /// The refresh interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);

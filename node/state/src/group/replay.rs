@@ -203,12 +203,8 @@ impl GroupState {
         except: &[impl AsRef<str>],
         position: Position,
     ) -> bool {
-        let Some(session) = self.sessions.get(socket) else {
-            return false;
-        };
-        except
-            .iter()
-            .any(|room| session.was_in(room.as_ref(), position))
+        let session = self.sessions.get(socket);
+        session.is_some_and(|session| session.is_excepted(except, position))
     }
 
     /// Returns at most `limit` events of a room (docs/internals/design.md, "Reads"). A room that
