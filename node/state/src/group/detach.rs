@@ -50,16 +50,24 @@ impl GroupState {
             max if max > 0 && self.budget.is_sliced => max,
             _ => u32::MAX,
         };
-        while let Some((incarnation, (_, producer))) = self.backlog.detached.get_min() {
-            match producer.sessions.get_min().copied() {
-                None => drop(self.backlog.detached.remove(&{ *incarnation })),
-                Some(_) if sessions_left == 0 || !self.budget.has_work() => return,
-                Some(socket) => {
-                    sessions_left -= 1;
-                    self.budget.spend(self.sessions[&socket].work());
-                    self.settle_orphan(ctx, &socket, effects);
-                }
+        while let Some(socket) = self.next_orphan()
+            && sessions_left > 0
+            && self.budget.has_work()
+        {
+            sessions_left -= 1;
+            self.budget.spend(self.sessions[&socket].work());
+            self.settle_orphan(ctx, &socket, effects);
+        }
+    }
+
+    /// Returns the next orphan to sweep. It forgets the incarnations before it, which have none.
+    pub(super) fn next_orphan(&mut self) -> Option<SocketId> {
+        loop {
+            let &(incarnation, (_, ref producer)) = self.backlog.detached.get_min()?;
+            if let Some(socket) = producer.sessions.get_min() {
+                return Some(*socket);
             }
+            self.backlog.detached.remove(&incarnation);
         }
     }
 

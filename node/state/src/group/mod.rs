@@ -418,6 +418,8 @@ impl GroupState {
         self.run_early_drops();
         self.budget.reserve();
         self.end_over_limit(ctx, effects);
+        // An ended subscriber may have been the last orphan, which would leave an empty backlog.
+        self.next_orphan();
         self.commit_records();
     }
 
