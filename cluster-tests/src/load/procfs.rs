@@ -1,16 +1,23 @@
-//! Reads the CPU time and memory of processes from `/proc`.
+//! Reads the CPU time and memory of processes.
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use nix::time::{ClockId, clock_getcpuclockid};
+use nix::unistd::Pid;
+
 /// `USER_HZ`, the unit of times in `/proc`. It is 100 on all common Linux systems.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// User and system time of a process so far; zero when it is gone.
+/// User and system time of a process so far; zero when it is gone. It reads the process's CPU
+/// clock, because `/proc` counts only in steps of 10 ms.
 #[must_use]
 pub fn cpu_time(pid: u32) -> Duration {
-    time_in(Path::new(&format!("/proc/{pid}")))
+    let clock = clock_getcpuclockid(Pid::from_raw(pid.cast_signed()));
+    clock
+        .and_then(ClockId::now)
+        .map_or(Duration::ZERO, Duration::from)
 }
 
 /// The CPU time of each thread of a process, the busiest first.
