@@ -27,6 +27,11 @@ pub const BATCHES_IN_FLIGHT_MAX: usize = 2;
 pub const BATCH_OPS_WORTHWHILE: usize = 64;
 /// The same threshold as [`BATCH_OPS_WORTHWHILE`], in bytes.
 pub const BATCH_BYTES_WORTHWHILE: usize = 64 * 1024;
+/// How long after a commit the next batch may wait for more operations, while operations overlap.
+pub const GROUP_COMMIT_DELAY: Duration = Duration::from_micros(900);
+/// The consecutive batches that must have overlapped with other operations before a batch waits.
+/// One caller's burst of operations overlaps only once.
+pub const GROUP_COMMIT_ROUNDS_MIN: u32 = 3;
 /// The number of connects, joins and disconnects in one batch that signals a burst.
 pub const BATCH_CROWD_MIN: usize = 3;
 /// The shortest pause after such a batch before the next batch of only those operations, unless

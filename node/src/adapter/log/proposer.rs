@@ -5,6 +5,8 @@
 //! own log shows its outcome, so neither a lost response nor a leader change loses or duplicates
 //! it.
 
+mod group_commit;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +21,7 @@ use roomcast_proto::command::{Batch, Command, Op, Register, command::Body, op::K
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
+use self::group_commit::GroupCommit;
 use super::completion::Failure;
 use super::leader_link::Leader;
 use super::lease::Lease;
@@ -33,6 +36,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 struct InFlight {
     sequence: u64,
+    op_count: usize,
     first_sent: Instant,
     command: Bytes,
     sent: Instant,
@@ -56,6 +60,7 @@ pub(crate) struct Proposer<L> {
     resend_after: Duration,
     /// After a batch with many connects or disconnects, more of them are collected until this time.
     coalesce_until: Option<Instant>,
+    group_commit: GroupCommit,
     metrics: Metrics,
 }
 
@@ -112,6 +117,7 @@ impl<L: Leader> Proposer<L> {
             next_sequence: 1,
             resend_after: RESEND_AFTER,
             coalesce_until: None,
+            group_commit: GroupCommit::default(),
             metrics: Metrics::new(),
         }
     }
@@ -174,8 +180,9 @@ impl<L: Leader> Proposer<L> {
     }
 
     async fn produce(&mut self, incarnation: Incarnation) -> Ended {
+        let mut now = Instant::now();
         loop {
-            let wake = self.next_wake();
+            let wake = self.next_wake(now);
             tokio::select! {
                 biased;
                 () = self.pending.changed.notified() => {}
@@ -194,34 +201,37 @@ impl<L: Leader> Proposer<L> {
             if !self.pending.is_registered() {
                 return Ended::Incarnation;
             }
-            let pending = &self.pending;
-            while self
-                .in_flight
-                .front()
-                .is_some_and(|batch| !pending.contains(batch.sequence))
-            {
-                if let Some(batch) = self.in_flight.pop_front() {
-                    self.metrics
-                        .seconds
-                        .record(batch.first_sent.elapsed().as_secs_f64());
-                }
-            }
-            while self.may_send() {
+            now = Instant::now();
+            self.remove_applied(now);
+            while self.may_send(now) {
                 self.send_batch(incarnation).await;
             }
             self.metrics.waiting.set(self.queue.len() as f64);
         }
     }
 
+    fn remove_applied(&mut self, now: Instant) {
+        while let Some(batch) = self.in_flight.front()
+            && !self.pending.contains(batch.sequence)
+        {
+            let seconds = (now - batch.first_sent).as_secs_f64();
+            self.metrics.seconds.record(seconds);
+            self.group_commit
+                .committed(now, batch.op_count, self.queue.len());
+            self.in_flight.pop_front();
+        }
+    }
+
     /// Whether to send the next batch now. While a batch is in flight, the next must be large
     /// enough to justify its own log entry, because an entry costs more than most operations do.
-    fn may_send(&self) -> bool {
+    fn may_send(&self, now: Instant) -> bool {
         let waiting = self.queue.len();
+        let is_held = self.group_commit.holds_until(now, waiting).is_some();
         match self.in_flight.len() {
             limits::BATCHES_IN_FLIGHT_MAX.. => false,
             _ if waiting >= limits::BATCH_OPS_WORTHWHILE => true,
-            0 if self.coalesce_until.is_none() => waiting > 0,
-            0 if self.queue.iter().any(|queued| !is_churn(&queued.op)) => true,
+            0 if !is_held && self.coalesce_until.is_none() => waiting > 0,
+            0 if !is_held && self.queue.iter().any(|queued| !is_churn(&queued.op)) => true,
             _ => {
                 let permits = self
                     .queue
@@ -238,6 +248,9 @@ impl<L: Leader> Proposer<L> {
     }
 
     fn enqueue(&mut self, first: Submission) {
+        if self.queue.is_empty() && self.in_flight.is_empty() {
+            self.group_commit.arrived_alone(Instant::now());
+        }
         self.queue.push_back(first);
         while self.has_capacity() {
             match self.submissions.try_recv() {
@@ -282,13 +295,15 @@ impl<L: Leader> Proposer<L> {
         };
         let command = encode(Body::Batch(batch.encode_to_vec().into()));
         self.metrics.sent.increment(1);
-        self.metrics.operations.increment(completions.len() as u64);
-        self.metrics.per_batch.record(completions.len() as f64);
+        let op_count = completions.len();
+        self.metrics.operations.increment(op_count as u64);
+        self.metrics.per_batch.record(op_count as f64);
         self.pending.add(sequence, completions);
         self.leader.send(command.clone()).await;
         let now = Instant::now();
         let batch = InFlight {
             sequence,
+            op_count,
             first_sent: now,
             command,
             sent: now,
@@ -306,7 +321,9 @@ impl<L: Leader> Proposer<L> {
         }
     }
 
-    fn next_wake(&self) -> Instant {
+    /// `now` must be the time that [`Self::may_send`] was last called with. With a later time, a
+    /// held batch could be left without a timer.
+    fn next_wake(&self, now: Instant) -> Instant {
         let resend = self
             .in_flight
             .front()
@@ -318,8 +335,9 @@ impl<L: Leader> Proposer<L> {
             .min();
         // All submissions have the same timeout, so the first deadline is the earliest.
         let expire = self.queue.iter().find_map(|submission| submission.deadline);
-        let far = Instant::now() + Duration::from_secs(60);
-        [resend, give_up, expire, self.coalesce_until]
+        let held = self.group_commit.holds_until(now, self.queue.len());
+        let far = now + Duration::from_secs(60);
+        [resend, give_up, expire, held, self.coalesce_until]
             .into_iter()
             .flatten()
             .min()

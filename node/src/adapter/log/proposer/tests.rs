@@ -290,6 +290,7 @@ async fn while_batches_are_in_flight_the_next_one_collects() {
     rig.apply(2, 2).await;
     assert_eq!(rig.batches(), []);
     rig.apply(3, 2).await;
+    pass(limits::GROUP_COMMIT_DELAY).await;
     assert_eq!(rig.batches(), [batch(4, "f")]);
     rig.apply(4, 1).await;
     assert!(!rig.pending.is_busy());
@@ -475,4 +476,75 @@ async fn a_proposer_ends_with_its_senders() {
     } = Rig::registered().await;
     drop(submissions);
     task.await.unwrap();
+}
+
+/// Overlaps enough batches to start a group commit. Batch 3 has just been applied, and `d` waits.
+async fn with_overlapping_operations() -> Rig {
+    assert_eq!(limits::GROUP_COMMIT_ROUNDS_MIN, 3);
+    let rig = Rig::registered().await;
+    rig.submit(&["a"]).await;
+    for (sequence, next) in [(1, "b"), (2, "c"), (3, "d")] {
+        rig.submit(&[next]).await;
+        rig.apply(sequence, 1).await;
+    }
+    assert_eq!(rig.batches(), [batch(1, "a"), batch(2, "b"), batch(3, "c")]);
+    rig
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_batch_leaves_after_the_delay() {
+    let rig = with_overlapping_operations().await;
+    pass(limits::GROUP_COMMIT_DELAY).await;
+    assert_eq!(rig.batches(), [batch(4, "d")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_that_wait_for_their_acknowledgements_share_batches_without_a_delay() {
+    let rig = with_overlapping_operations().await;
+    rig.submit(&["e"]).await;
+    assert_eq!(rig.batches(), [batch(4, "d e")]);
+    for sequence in 5..10 {
+        rig.apply(sequence - 1, 2).await;
+        rig.submit(&["f"]).await;
+        rig.submit(&["g"]).await;
+        assert_eq!(rig.batches(), [batch(sequence, "f g")]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_operation_is_not_held() {
+    let rig = with_overlapping_operations().await;
+    rig.submit(&["e"]).await;
+    rig.apply(4, 2).await;
+    rig.submit_large("f").await;
+    assert_eq!(rig.batches(), [batch(4, "d e"), batch(5, "f")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_ends_the_group_commit() {
+    let rig = with_overlapping_operations().await;
+    rig.submit(&["e"]).await;
+    rig.apply(4, 2).await;
+    pass(limits::GROUP_COMMIT_DELAY).await;
+    rig.submit(&["f", "g"]).await;
+    rig.apply(5, 2).await;
+    rig.submit(&["h"]).await;
+    assert_eq!(rig.batches()[1..], [batch(5, "f g"), batch(6, "h")]);
+}
+
+/// Time does not advance, so a held batch would never be sent.
+#[tokio::test(start_paused = true)]
+async fn a_lone_caller_is_never_held_whatever_the_size_of_its_bursts() {
+    let rig = Rig::registered().await;
+    let mut sequence = 0;
+    for burst in (0..200).map(|round| 1 + round * round % 7) {
+        // The first operation of a burst leaves before the others arrive.
+        rig.submit(&["first"]).await;
+        rig.submit(&vec!["rest"; burst - 1]).await;
+        for op_count in [1, burst - 1].into_iter().filter(|count| *count > 0) {
+            sequence += 1;
+            assert_eq!(rig.batches().len(), 1, "batch {sequence}");
+            rig.apply(sequence, op_count as u32).await;
+        }
+    }
 }
