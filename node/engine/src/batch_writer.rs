@@ -7,7 +7,8 @@
 //! left to the session task.
 //!
 //! Batch writers start when the [`WriteScope`] is dropped, so each connection receives all frames
-//! of that scope in one write.
+//! of that scope in one write. If one writer suffices, the scope's own task does its work, because
+//! starting a task would wake another thread.
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
@@ -16,7 +17,7 @@ use super::session::SessionHandle;
 
 /// Maximum sessions per batch writer. Each writer is a task, so the writes for a large room spread
 /// over all threads and other tasks can run in between.
-const SESSIONS_PER_WRITER_MAX: usize = 16;
+pub(crate) const SESSIONS_PER_WRITER_MAX: usize = 16;
 
 thread_local! {
     /// Sessions that wait for a batch writer. `None` outside a [`WriteScope`].
@@ -40,7 +41,11 @@ impl WriteScope {
 
 impl Drop for WriteScope {
     fn drop(&mut self) {
-        let mut sessions = PENDING.take().unwrap_or_default().into_iter();
+        let sessions = PENDING.take().unwrap_or_default();
+        if sessions.len() <= SESSIONS_PER_WRITER_MAX {
+            return sessions.iter().for_each(write);
+        }
+        let mut sessions = sessions.into_iter();
         while sessions.len() > 0 {
             let chunk: Vec<_> = sessions.by_ref().take(SESSIONS_PER_WRITER_MAX).collect();
             tokio::spawn(async move { chunk.iter().for_each(write) });

@@ -10,6 +10,7 @@ use tokio::io::{AsyncReadExt, BufWriter};
 use tokio::time::sleep;
 
 use super::{PIPE_BYTES, Rig, masked, message_frame, opened, rig, rig_with, small};
+use crate::batch_writer::SESSIONS_PER_WRITER_MAX;
 use crate::outbox::{Batch, Outbox};
 use crate::transport::FrameSink;
 use crate::websocket::WebSocketSink;
@@ -70,6 +71,28 @@ async fn what_is_gathered_is_one_write_and_wakes_no_task() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_fan_out_writes_at_once_and_a_large_one_starts_tasks() {
+    for (count, queued) in [
+        (SESSIONS_PER_WRITER_MAX, 0),
+        (SESSIONS_PER_WRITER_MAX + 1, 1),
+    ] {
+        let mut rigs = Vec::new();
+        for _ in 0..count {
+            rigs.push(idle_rig().await);
+        }
+        let write_scope = WriteScope::begin();
+        for rig in &rigs {
+            rig.session.try_push(&message_frame("a")).unwrap();
+        }
+        drop(write_scope);
+        assert!(rigs.iter().all(|it| it.session.outbox_depth().0 == queued));
+        for rig in &mut rigs {
+            expect(rig, "a").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_frame_that_a_courier_has_begun_is_finished_before_anything_else() {
     let large = "x".repeat(3 * PIPE_BYTES);
     for pings_first in [true, false] {
@@ -77,7 +100,6 @@ async fn a_frame_that_a_courier_has_begun_is_finished_before_anything_else() {
         gather(&rig.session, &["a", &large, "b"]);
         if pings_first {
             // A pong is already queued when the task takes over.
-            rig.session.outbox().write_lent().unwrap();
             let pong = crate::Frames::websocket_pong(b"p");
             rig.session.outbox().push_pong(pong);
         } else {
@@ -101,7 +123,6 @@ async fn a_close_that_drops_what_waits_does_not_cut_a_couriers_frame() {
     let mut rig = idle_rig().await;
     let large = "x".repeat(3 * PIPE_BYTES);
     gather(&rig.session, &[&large, "dropped"]);
-    rig.session.outbox().write_lent();
     let reason = CloseReason::SlowConsumer;
     assert!(!reason.flushes());
     rig.session.close(reason);
@@ -115,9 +136,9 @@ async fn a_courier_that_finds_its_client_gone_leaves_the_end_to_the_task() {
     let Rig {
         client, session, ..
     } = idle_rig().await;
-    gather(&session, &["a"]);
     drop(client);
-    assert_eq!(session.outbox().write_lent(), None);
+    gather(&session, &["a"]);
+    assert_eq!(session.outbox_depth().0, 1);
     assert_eq!(session.closed().await, CloseReason::TransportError);
 }
 
