@@ -27,13 +27,16 @@ impl Socket {
 }
 
 impl Io {
-    /// Whether a room's members may have changed after an offset.
-    pub(crate) async fn may_have_changed(&self, room: &str, offset: Offset) -> bool {
-        let Some(after) = self.position_of(offset) else {
-            return true;
-        };
-        let room = (self.namespace(), room);
-        self.group().may_have_changed(room, after).await
+    /// Returns the offset up to which a room's members have not changed after `offset`, or `None`
+    /// if they may have.
+    pub(crate) async fn unchanged_through(&self, room: &str, offset: Offset) -> Option<Offset> {
+        let (room, after) = ((self.namespace(), room), self.position_of(offset)?);
+        let Position { index, op } = self.group().unchanged_through(room, after).await?;
+        Some(Offset {
+            index,
+            op,
+            ..offset
+        })
     }
 
     /// Returns the position of an offset of this log.

@@ -31,12 +31,28 @@ struct Known {
     asked: Option<Instant>,
 }
 
+impl Known {
+    /// Returns the position up to which a bucket is known not to have changed after `after`.
+    fn unchanged_through(&self, bucket: u64, after: Position) -> Option<Position> {
+        let changed = self.buckets.get(&bucket).copied().unwrap_or_default();
+        (after >= self.since.max(changed)).then(|| self.through.max(after))
+    }
+}
+
 impl Group {
-    /// Whether a room's members may have changed after a position. A thin gateway learns of a
-    /// change with a delay. Other nodes always return true, because their queries are cheap.
-    pub(crate) async fn may_have_changed(&self, room: (&str, &str), after: Position) -> bool {
+    /// Returns the position up to which a room's members have not changed after `after`, or `None`
+    /// if they may have. The caller should continue from that position, because the cost of a later
+    /// query grows with the changes of all rooms since then.
+    ///
+    /// A thin gateway learns of a change with a delay. Other nodes always return `None`, because
+    /// their queries are cheap.
+    pub(crate) async fn unchanged_through(
+        &self,
+        room: (&str, &str),
+        after: Position,
+    ) -> Option<Position> {
         if self.with_state(|state| state.whole().is_some()) {
-            return true;
+            return None;
         }
         let known = &mut *self.recent_changes.0.lock().await;
         let restores = Some(self.replica.restores());
@@ -59,7 +75,31 @@ impl Group {
             }
             known.asked = Some(Instant::now());
         }
-        let changed = known.buckets.get(&room_bucket(room.0, room.1));
-        after < known.since || changed.is_some_and(|at| after < *at)
+        known.unchanged_through(room_bucket(room.0, room.1), after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quiet_room_advances_to_the_last_known_position() {
+        let at = |index| Position::new(index, 0);
+        let known = Known {
+            since: at(10),
+            through: at(90),
+            buckets: BTreeMap::from([(1, at(50))]),
+            ..Known::default()
+        };
+        for (bucket, after, through) in [
+            (0, 9, None),
+            (0, 10, Some(90)),
+            (0, 95, Some(95)),
+            (1, 49, None),
+            (1, 50, Some(90)),
+        ] {
+            assert_eq!(known.unchanged_through(bucket, at(after)), through.map(at));
+        }
     }
 }

@@ -76,7 +76,7 @@ pub(super) struct Room {
     members: BTreeMap<SocketId, RosterMember>,
     /// The offset of the last diff.
     end: Offset,
-    /// The offset at which the members were last read; `None` before the first read.
+    /// The offset at which the members were last current; `None` before the first read.
     read: Option<Offset>,
     /// That offset and the number of members, for the subscribers that move to another node.
     latest: Arc<Mutex<(Offset, usize)>>,
@@ -124,11 +124,15 @@ impl Room {
     ///
     /// A thin gateway learns of other nodes' changes with a delay. `has_requests` makes it ask.
     pub(super) async fn catch_up(&mut self, has_requests: bool) -> bool {
-        let is_unchanged = match self.read {
-            Some(read) if !has_requests => !self.io.may_have_changed(&self.name, read).await,
-            _ => false,
+        let unchanged = match self.read {
+            Some(read) if !has_requests => self.io.unchanged_through(&self.name, read).await,
+            _ => None,
         };
-        let is_current = is_unchanged || self.update().await.is_ok();
+        if let Some(through) = unchanged {
+            self.read = unchanged;
+            self.latest.lock().0 = through;
+        }
+        let is_current = unchanged.is_some() || self.update().await.is_ok();
         let (members, ended) = (&self.members, &mut self.ended);
         self.subscribers.retain(|connection_id, subscriber| {
             let has_gone = subscriber.socket.is_gone();
