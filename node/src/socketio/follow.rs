@@ -202,10 +202,11 @@ impl Follow {
                     is_split,
                 } => {
                     if items.is_empty() {
-                        // A gateway that has started again may be behind the cursor.
-                        let next = std::cmp::max_by_key(cursor, next, |it| it.after);
-                        self.cursor = Some(next);
-                        self.wait(next.after).await?;
+                        // A gateway that has started again may be behind the cursor. It cannot tell
+                        // whether the cursor's position has further items, so it sends no marker.
+                        let next = Some(next).filter(|next| next.after >= cursor.after);
+                        self.cursor = next.or(self.cursor);
+                        self.wait(next.map(|next| next.after)).await?;
                     } else if let Some(read) = self.read(items, is_split, cursor).await? {
                         self.items = read;
                         self.cursor = Some(next);
@@ -285,8 +286,8 @@ impl Follow {
             .push_back((Followed { offset, last, what }, Source::SERVER));
     }
 
-    /// Waits for entries after `delivered`, or queues a progress marker when one is due.
-    async fn wait(&mut self, delivered: Position) -> Result<(), OperationError> {
+    /// Waits for further entries, or queues a progress marker at `delivered` when one is due.
+    async fn wait(&mut self, delivered: Option<Position>) -> Result<(), OperationError> {
         // Unrelated entries may arrive continuously, and must not delay the marker.
         if Instant::now() < self.mark_at {
             if self.group.history.consensus.is_thin(self.group.id) {
@@ -300,7 +301,9 @@ impl Follow {
             }
         }
         self.mark_at = Instant::now() + limits::FOLLOW_MARK_EVERY;
-        self.push(delivered, What::Mark);
+        if let Some(delivered) = delivered {
+            self.push(delivered, What::Mark);
+        }
         Ok(())
     }
 
