@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use roomcast_core::limits;
@@ -14,7 +15,10 @@ use roomcast_state::thin::LocalState;
 use tokio::time::sleep;
 
 use super::hub::Hub;
-use crate::adapter::Adapter;
+use crate::adapter::{Adapter, Group};
+
+/// How often a gateway asks which namespaces have sessions.
+const RELEARN_EVERY: Duration = Duration::from_secs(30);
 
 /// The namespaces that have had sessions. Entries stay until the node stops, because sessions can
 /// expire while their clients wait.
@@ -55,24 +59,32 @@ impl ActiveNamespaces {
 }
 
 /// Records the active namespaces after this node has caught up. Their clients may reach this node
-/// only later.
+/// only later. A gateway repeats this, because a thin one does not see other nodes' sessions.
 pub(super) async fn learn(hub: Arc<Hub>) {
-    for group in hub.adapter.groups() {
-        loop {
-            if group.holds_lease()
-                && let Ok((_, names)) = group.query(Inhabited).await
-            {
-                break hub.active_namespaces.learn(names);
-            }
-            sleep(limits::BACKEND_MEMBERS_EVERY).await;
+    loop {
+        for group in hub.adapter.groups() {
+            learn_group(&hub, group).await;
         }
+        if !hub.adapter.consensus().is_gateway() {
+            return;
+        }
+        sleep(RELEARN_EVERY).await;
+    }
+}
+
+async fn learn_group(hub: &Hub, group: &Group) {
+    loop {
+        if group.holds_lease()
+            && let Ok((_, names)) = group.query(Inhabited).await
+        {
+            return hub.active_namespaces.learn(names);
+        }
+        sleep(limits::BACKEND_MEMBERS_EVERY).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::backend::{BackendSettings, Backends};
     use crate::config::{BackendConfig, Policy};

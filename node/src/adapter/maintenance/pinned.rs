@@ -42,6 +42,11 @@ impl Drop for PinnedEvents {
 
 /// Catches up with the leaders, then pins the current state of every group.
 pub(in crate::adapter) async fn pin(adapter: &Adapter) -> Result<PinnedEvents, String> {
+    let in_progress = || Err("a backup of this node is already in progress".to_owned());
+    // This check spares a thin gateway the transfer of the state. The one under the lock decides.
+    if adapter.pinned.lock().is_some() {
+        return in_progress();
+    }
     catch_up(adapter).await?;
     let mut fetched = Vec::new();
     for group in adapter.groups() {
@@ -53,7 +58,7 @@ pub(in crate::adapter) async fn pin(adapter: &Adapter) -> Result<PinnedEvents, S
     }
     let mut pinned = adapter.pinned.lock();
     if pinned.is_some() {
-        return Err("a backup of this node is already in progress".to_owned());
+        return in_progress();
     }
     // Take the views under the lock, so that any later reclaim sees them.
     let views: Vec<GroupState> = (fetched.into_iter().zip(adapter.groups()))
