@@ -27,7 +27,7 @@ const RESET_AFTER: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(200);
 /// A gateway that has heard from no replica for this long requests a new snapshot. An operator may
 /// have restored the cluster's disks, so the same indexes may now hold other entries. The gateway's
-/// leases have expired by then, so this disconnects no client.
+/// clients must then resume, even if a long lease has not expired yet.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
 
 const _: () = assert!(SILENT_MAX.as_millis() > 2 * REPORT_EVERY.as_millis());
