@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use roomcast_core::limits;
 use roomcast_proto::command;
+use roomcast_state::is_namespace_pattern;
 
 use super::pairs;
 use super::parse;
@@ -34,7 +35,7 @@ impl RetentionByNamespace {
         let mut overrides = BTreeMap::new();
         for (name, time) in pairs::split(text, "a duration", FORM)? {
             let reject = |problem: String| Err((problem, FORM.to_owned()));
-            if !is_pattern(name) {
+            if !is_namespace_pattern(name) {
                 return reject(format!("has `{name}`, which is not a valid namespace"));
             }
             let (max, min) = match time.split_once('/') {
@@ -85,10 +86,4 @@ pub(super) fn duration(name: &str, text: &str, form: &str) -> Result<Duration, I
     };
     let time = within(time, &RETENTION, parse::show_duration);
     time.map_err(|(problem, expected)| (format!("for {name}: {problem}"), expected))
-}
-
-pub(super) fn is_pattern(text: &str) -> bool {
-    let name = text.strip_suffix('*').unwrap_or(text);
-    let fits = name.len() <= limits::NAMESPACE_NAME_BYTES_MAX;
-    fits && name.starts_with('/') && !name.contains('*')
 }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use roomcast_core::limits;
 use roomcast_proto::command::RoomRetention;
+use roomcast_state::is_namespace_pattern;
 
-use super::overrides::{duration, is_pattern};
+use super::overrides::duration;
 use super::reader::Invalid;
 use super::{pairs, parse};
 
@@ -51,7 +52,8 @@ fn invalid(problem: String) -> Invalid {
 }
 
 fn parse_rule(name: &str, value: &str) -> Result<RoomRetention, Invalid> {
-    let Some((namespaces, rooms)) = name.split_once('#').filter(|(it, _)| is_pattern(it)) else {
+    let parts = name.split_once('#');
+    let Some((namespaces, rooms)) = parts.filter(|(it, _)| is_namespace_pattern(it)) else {
         return Err(invalid(format!(
             "has `{name}`, which does not start with a namespace and #"
         )));

@@ -90,6 +90,8 @@ pub use group::{
 };
 pub use group::{queries, thin};
 pub use join_replays::ReplayPoint;
+#[doc(hidden)]
+pub use overrides::is_namespace_pattern;
 pub use overrides::{RetentionOverride, RetentionOverrides};
 pub use recent_requests::RecentRequests;
 pub use recipients::Recipients;

@@ -97,7 +97,9 @@ impl RetentionOverride {
     }
 }
 
-pub(super) fn is_namespace_pattern(pattern: &str) -> bool {
+/// Whether a text is a namespace, or a prefix of namespaces followed by `*`.
+#[must_use]
+pub fn is_namespace_pattern(pattern: &str) -> bool {
     let name = pattern.strip_suffix('*').unwrap_or(pattern);
     name.starts_with('/') && !name.contains('*') && name.len() <= limits::NAMESPACE_NAME_BYTES_MAX
 }
