@@ -65,6 +65,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("upgrade without a move", Metric("roomcast_forwarded_upgrades_total{result=\"carried\"")),
     ("gateway changed its replica", Metric("roomcast_follow_changes_total")),
     ("gateway became thin with sessions", Call),
+    ("updates for a gateway evicted too early", Call),
     ("thin gateway started again", Metric("roomcast_gateway_restarts_total")),
     ("thin gateway read from a replica", Metric("roomcast_gateway_queries_total{outcome=\"done\"")),
     ("thin gateway's read failed", Metric("roomcast_gateway_queries_total{outcome=\"failed\"")),

@@ -75,6 +75,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         latency_ms: of(rng, &[1, 10, 30]),
         sync_ms: of(rng, &[0, 5, 30]),
         tcp_window_bytes: of(rng, &[4 << 10, 128 << 10]),
+        strains_gateways: rng.random(),
     }
 }
 

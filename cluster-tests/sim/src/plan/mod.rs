@@ -30,6 +30,9 @@ pub(crate) struct Plan {
 pub(crate) struct Setup {
     pub(crate) founders: usize,
     pub(crate) gateways: usize,
+    /// Whether members retain few updates for gateways, and gateways read from a member that they
+    /// do not follow.
+    pub(crate) strains_gateways: bool,
     pub(crate) groups: u32,
     /// Whether nodes discover each other with `seeds`, or with `initial_cluster`.
     pub(crate) uses_seeds: bool,
@@ -73,6 +76,7 @@ impl Default for Setup {
         Self {
             founders: 3,
             gateways: 0,
+            strains_gateways: false,
             groups: 2,
             uses_seeds: false,
             founder_keeps_config: false,

@@ -59,7 +59,13 @@ impl Simulator for Edge {
             true => small,
             false => value,
         };
+        let strained = |small| match plan().setup.strains_gateways {
+            true => small,
+            false => value,
+        };
         value.min(match name {
+            "gateway_update_bytes" => strained(4 << 10),
+            "reads_from_source" => strained(0),
             "snapshot_entries" => eagerly(20),
             "snapshot_check_ms" => eagerly(300),
             "sweep_sessions_max" => 1,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use roomcast_base::edge::{self, is_planted};
-use roomcast_base::metrics;
+use roomcast_base::{metrics, probe};
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use roomcast_proto::peer::follow_effects_response::Step;
@@ -139,6 +139,7 @@ impl Feed {
 
     fn updates(&self) -> Result<Vec<Arc<Update>>, Status> {
         let updates = self.group.replica.updates.after(self.gateway, self.sent);
+        probe!("updates for a gateway evicted too early", updates.is_none());
         let updates =
             updates.or_else(|| is_planted("gateway-skips-evicted-updates").then(Vec::new));
         updates.ok_or_else(|| Status::data_loss("the gateway's next updates are not retained"))

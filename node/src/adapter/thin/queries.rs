@@ -45,7 +45,7 @@ pub(crate) struct Queries {
     /// The free slots of each kind of query, so that one kind cannot starve another.
     slots: Mutex<BTreeMap<Option<u8>, Arc<Semaphore>>>,
     /// Lets the unpaged queries of all gateways occupy at most one thread of this replica.
-    unpaged: Semaphore,
+    unpaged: Arc<Semaphore>,
     /// The latest entry that a result has reflected, and the replica's count of restores then.
     seen: Mutex<(u64, u64)>,
 }
@@ -56,7 +56,7 @@ impl Queries {
             replica,
             history,
             slots: Mutex::default(),
-            unpaged: Semaphore::new(1),
+            unpaged: Arc::new(Semaphore::new(1)),
             seen: Mutex::default(),
         }
     }
@@ -99,7 +99,12 @@ impl Queries {
                 metrics::gateway_queries("overloaded").increment(1);
                 return Err(NoReplica);
             };
-            for node in consensus.replicas_to_read(group) {
+            let nodes = consensus.replicas_to_read(group);
+            // A sole replica is asked twice, because the connection to it may just have broken.
+            let attempts = nodes.len().max(2);
+            // The simulation also starts at the second replica, which may be behind the gateway.
+            let skipped = 1 - edge::tuned("reads_from_source", 1) as usize;
+            for node in nodes.into_iter().cycle().skip(skipped).take(attempts) {
                 match self.send_to(node, query.clone()).await {
                     Ok(response) => {
                         metrics::gateway_queries("done").increment(1);
@@ -166,8 +171,8 @@ impl Queries {
         };
         reaches(request.index_min).await?;
         let is_unpaged = queries::is_unpaged(&request.query);
-        let _turn = match is_unpaged && !queries::is_slow(&request.query) {
-            true => self.unpaged.acquire().await.ok(),
+        let turn = match is_unpaged && !queries::is_slow(&request.query) {
+            true => Arc::clone(&self.unpaged).acquire_owned().await.ok(),
             false => None,
         };
         let view = self.replica.whole_view();
@@ -175,7 +180,11 @@ impl Queries {
         let view =
             view.ok_or_else(|| Status::unavailable("this node has no replica of that log"))?;
         let index = view.position().index;
-        let respond = move || queries::respond(&view, &request.query);
+        let respond = move || {
+            // The work goes on if the gateway cancels its request, so the work holds the turn.
+            let _turn = turn;
+            queries::respond(&view, &request.query)
+        };
         let response = match is_unpaged {
             true => edge::spawn_blocking(respond).await,
             false => Ok(respond()),

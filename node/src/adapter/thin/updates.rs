@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_base::edge::tuned;
 use roomcast_core::ids::NodeId;
 use roomcast_core::limits;
 use roomcast_state::thin::{Header, Router, Update};
@@ -41,6 +42,10 @@ impl Updates {
     ) {
         let (inner, index) = (&mut *self.0.lock(), state.position().index);
         inner.applied = index;
+        // The newest updates stay even if they alone exceed the limit.
+        let bytes_max = limits::GATEWAY_UPDATE_BYTES_MAX as u64;
+        let bytes_max = tuned("gateway_update_bytes", bytes_max);
+        inner.router.shrink_to(bytes_max as usize);
         for gateway in inner.router.route(state, effects, details) {
             if let Some(feed) = inner.feeds.get(&gateway) {
                 feed.send_replace(index);

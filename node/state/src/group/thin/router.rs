@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use roomcast_core::ids::NodeId;
-use roomcast_core::limits::{GATEWAY_UPDATE_BYTES_MAX, GATEWAY_UPDATES_RETAINED};
+use roomcast_core::limits::GATEWAY_UPDATES_RETAINED;
 
 use super::update::{Update, split};
 use crate::effect::{Effect, EffectDetails};
@@ -61,7 +61,7 @@ impl Router {
     }
 
     /// Stores the updates of the entry that `state` has just applied, and returns their gateways.
-    /// It must be called after every entry.
+    /// It must be called after every entry. The caller limits the memory with [`Self::shrink_to`].
     pub fn route(
         &mut self,
         state: &GroupState,
@@ -73,7 +73,6 @@ impl Router {
             return Vec::new();
         }
         self.evict_old(state);
-        self.shrink_to(GATEWAY_UPDATE_BYTES_MAX);
         if state.routes.gateway_count == 0 && !details.changes_header {
             return Vec::new();
         }
