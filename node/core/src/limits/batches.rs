@@ -30,7 +30,7 @@ pub const BATCH_BYTES_WORTHWHILE: usize = 64 * 1024;
 /// How long after a commit the next batch may wait for more operations, while operations overlap.
 pub const GROUP_COMMIT_DELAY: Duration = Duration::from_micros(900);
 /// The consecutive batches that must have overlapped with other operations before a batch waits.
-/// One caller's burst of operations overlaps only once.
+/// One caller's burst overlaps only once, if it fits one batch.
 pub const GROUP_COMMIT_ROUNDS_MIN: u32 = 3;
 /// The number of connects, joins and disconnects in one batch that signals a burst.
 pub const BATCH_CROWD_MIN: usize = 3;

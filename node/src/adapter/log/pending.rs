@@ -23,6 +23,8 @@ pub(crate) struct Pending {
 struct Inner {
     incarnation: Incarnation,
     registered: bool,
+    /// Whether the proposer holds operations that are in no batch yet.
+    has_queued: bool,
     batches: BTreeMap<u64, Batch>,
 }
 
@@ -39,6 +41,7 @@ impl Pending {
         let mut inner = self.inner.lock();
         inner.incarnation = incarnation;
         inner.registered = false;
+        inner.has_queued = false;
         let left = std::mem::take(&mut inner.batches);
         left.into_values()
             .flat_map(|batch| batch.completions)
@@ -61,9 +64,14 @@ impl Pending {
             .insert(sequence, Batch { completions, open });
     }
 
-    /// Whether any batch is still in flight.
+    pub(crate) fn set_has_queued(&self, has_queued: bool) {
+        self.inner.lock().has_queued = has_queued;
+    }
+
+    /// Whether any batch is still in flight, or any operation waits for its batch.
     pub(crate) fn is_busy(&self) -> bool {
-        !self.inner.lock().batches.is_empty()
+        let inner = self.inner.lock();
+        inner.has_queued || !inner.batches.is_empty()
     }
 
     /// Whether this batch is still in flight.

@@ -206,6 +206,7 @@ impl<L: Leader> Proposer<L> {
             while self.may_send(now) {
                 self.send_batch(incarnation).await;
             }
+            self.pending.set_has_queued(!self.queue.is_empty());
             self.metrics.waiting.set(self.queue.len() as f64);
         }
     }
@@ -248,6 +249,7 @@ impl<L: Leader> Proposer<L> {
     }
 
     fn enqueue(&mut self, first: Submission) {
+        self.pending.set_has_queued(true);
         if self.queue.is_empty() && self.in_flight.is_empty() {
             self.group_commit.arrived_alone(Instant::now());
         }

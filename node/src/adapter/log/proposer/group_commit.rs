@@ -2,7 +2,7 @@
 //!
 //! A log entry costs far more than an operation, so operations that overlap in time should share
 //! one. Like PostgreSQL's `commit_delay`, the wait applies only while operations do overlap. A
-//! caller that waits for each acknowledgement never waits here.
+//! lone caller that waits for each acknowledgement never waits here.
 
 use roomcast_core::limits::{GROUP_COMMIT_DELAY, GROUP_COMMIT_ROUNDS_MIN};
 use tokio::time::Instant;

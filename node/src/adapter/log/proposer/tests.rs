@@ -492,10 +492,13 @@ async fn with_overlapping_operations() -> Rig {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_held_batch_leaves_after_the_delay() {
+async fn a_held_batch_leaves_after_the_delay_and_a_shutdown_waits_for_it() {
     let rig = with_overlapping_operations().await;
+    assert!(rig.pending.is_busy());
     pass(limits::GROUP_COMMIT_DELAY).await;
     assert_eq!(rig.batches(), [batch(4, "d")]);
+    rig.apply(4, 1).await;
+    assert!(!rig.pending.is_busy());
 }
 
 #[tokio::test(start_paused = true)]
@@ -534,7 +537,7 @@ async fn a_pause_ends_the_group_commit() {
 
 /// Time does not advance, so a held batch would never be sent.
 #[tokio::test(start_paused = true)]
-async fn a_lone_caller_is_never_held_whatever_the_size_of_its_bursts() {
+async fn a_lone_caller_with_small_bursts_is_never_held() {
     let rig = Rig::registered().await;
     let mut sequence = 0;
     for burst in (0..200).map(|round| 1 + round * round % 7) {
