@@ -201,12 +201,11 @@ impl Follow {
                     next,
                     is_split,
                 } => {
-                    if items.is_empty() {
-                        // A gateway that has started again may be behind the cursor. It cannot tell
-                        // whether the cursor's position has further items, so it sends no marker.
-                        let next = Some(next).filter(|next| next.after >= cursor.after);
-                        self.cursor = next.or(self.cursor);
-                        self.wait(next.map(|next| next.after)).await?;
+                    if items.is_empty() && next.after < cursor.after {
+                        self.catch_up(cursor.after).await?;
+                    } else if items.is_empty() {
+                        self.cursor = Some(next);
+                        self.wait(next.after).await?;
                     } else if let Some(read) = self.read(items, is_split, cursor).await? {
                         self.items = read;
                         self.cursor = Some(next);
@@ -286,8 +285,16 @@ impl Follow {
             .push_back((Followed { offset, last, what }, Source::SERVER));
     }
 
-    /// Waits for further entries, or queues a progress marker at `delivered` when one is due.
-    async fn wait(&mut self, delivered: Option<Position>) -> Result<(), OperationError> {
+    /// Waits for a gateway that has started again behind the cursor. Until then it cannot tell
+    /// whether the cursor's position has further items, so it must send no marker.
+    async fn catch_up(&self, cursor: Position) -> Result<(), OperationError> {
+        tokio::time::sleep(THIN_PAUSE).await;
+        let has_reached = self.group.history.reaches(cursor.index).await;
+        has_reached.then_some(()).ok_or(OperationError::Unavailable)
+    }
+
+    /// Waits for entries after `delivered`, or queues a progress marker when one is due.
+    async fn wait(&mut self, delivered: Position) -> Result<(), OperationError> {
         // Unrelated entries may arrive continuously, and must not delay the marker.
         if Instant::now() < self.mark_at {
             if self.group.history.consensus.is_thin(self.group.id) {
@@ -301,9 +308,7 @@ impl Follow {
             }
         }
         self.mark_at = Instant::now() + limits::FOLLOW_MARK_EVERY;
-        if let Some(delivered) = delivered {
-            self.push(delivered, What::Mark);
-        }
+        self.push(delivered, What::Mark);
         Ok(())
     }
 

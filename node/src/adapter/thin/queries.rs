@@ -101,7 +101,11 @@ impl Queries {
             };
             let nodes = consensus.replicas_to_read(group);
             // A sole replica is asked twice, because the connection to it may just have broken.
-            let attempts = nodes.len().max(2);
+            // A slow query is not repeated, because the first attempt may still be running.
+            let attempts = match queries::is_slow(&query) {
+                true => nodes.len(),
+                false => nodes.len().max(2),
+            };
             // The simulation also starts at the second replica, which may be behind the gateway.
             let skipped = 1 - edge::tuned("reads_from_source", 1) as usize;
             for node in nodes.into_iter().cycle().skip(skipped).take(attempts) {
