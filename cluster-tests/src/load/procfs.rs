@@ -14,10 +14,11 @@ const TICKS_PER_SECOND: u64 = 100;
 /// clock, because `/proc` counts only in steps of 10 ms.
 #[must_use]
 pub fn cpu_time(pid: u32) -> Duration {
-    let clock = clock_getcpuclockid(Pid::from_raw(pid.cast_signed()));
-    clock
-        .and_then(ClockId::now)
-        .map_or(Duration::ZERO, Duration::from)
+    let read = || {
+        let pid = Pid::from_raw(pid.try_into().ok()?);
+        clock_getcpuclockid(pid).and_then(ClockId::now).ok()
+    };
+    read().map_or(Duration::ZERO, Duration::from)
 }
 
 /// The CPU time of each thread of a process, the busiest first.
