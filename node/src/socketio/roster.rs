@@ -13,7 +13,7 @@ use super::arguments;
 use super::io::Io;
 use super::operation::{Operation, OperationError};
 use super::socket::Socket;
-use crate::adapter::{Stamped, socket_ref};
+use crate::adapter::{Stamped, offset, socket_ref};
 
 impl Socket {
     /// Replaces the socket's status with JSON text, or removes it if the text is empty. Returns
@@ -27,16 +27,12 @@ impl Socket {
 }
 
 impl Io {
-    /// Returns the offset up to which a room's members have not changed after `offset`, or `None`
-    /// if they may have.
-    pub(crate) async fn unchanged_through(&self, room: &str, offset: Offset) -> Option<Offset> {
-        let (room, after) = ((self.namespace(), room), self.position_of(offset)?);
-        let Position { index, op } = self.group().unchanged_through(room, after).await?;
-        Some(Offset {
-            index,
-            op,
-            ..offset
-        })
+    /// Returns the offset up to which a room's members have not changed after `read`, or `None` if
+    /// they may have.
+    pub(crate) async fn unchanged_through(&self, room: &str, read: Offset) -> Option<Offset> {
+        let (room, after) = ((self.namespace(), room), self.position_of(read)?);
+        let through = self.group().unchanged_through(room, after).await?;
+        Some(offset(read.epoch, through))
     }
 
     /// Returns the position of an offset of this log.
