@@ -36,6 +36,13 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
     http::metric(&cluster.metrics(node).await, name, &[])
 }
 
+/// Waits until each node holds this many sessions. A gateway that starts together with its cluster
+/// can hold all sessions for its first seconds.
+async fn wait_until_thin(cluster: &Cluster, sessions: [f64; 3]) {
+    let held = cluster.wait_metric(HELD, |held| held == sessions);
+    held.await.unwrap();
+}
+
 /// Removes the position at which a response was read.
 fn without_offset(mut response: Value) -> Value {
     response.as_object_mut().unwrap().remove("offset");
@@ -54,8 +61,7 @@ async fn a_gateway_without_sessions_reads_what_a_member_reads() {
     let revoke = r#"{"token":"stolen"}"#;
     let revoked = http::post(cluster.addrs[EMPTY].api, "/v1/revoke", revoke).await;
     assert_eq!(revoked.unwrap().status, 200);
-    let held = cluster.wait_metric(HELD, |held| held == [2.0, 1.0, 0.0]);
-    held.await.unwrap();
+    wait_until_thin(&cluster, [2.0, 1.0, 0.0]).await;
 
     for path in [
         "/v1/sockets?namespace=/",
@@ -94,6 +100,7 @@ async fn presence_queries_only_the_rooms_that_have_changed() {
     let cluster = Cluster::start(&spec()).await.unwrap();
     let mut bob = open(&cluster, BUSY, "bob").await;
     let mut eve = open(&cluster, EMPTY, "eve").await;
+    wait_until_thin(&cluster, [2.0, 1.0, 1.0]).await;
     for room in 0..30 {
         eve.ask("presence", &[json!(room.to_string())])
             .await
@@ -114,6 +121,7 @@ async fn a_backup_from_a_gateway_has_the_events_of_all_nodes() {
     let mut cluster = Cluster::start(&spec()).await.unwrap();
     let mut bob = open(&cluster, BUSY, "bob").await;
     bob.publish(json!("r"), "saved", &[]).await.unwrap();
+    wait_until_thin(&cluster, [1.0, 1.0, 0.0]).await;
     let file = cluster.folder().join("backup");
     let (api, to) = (cluster.addrs[EMPTY].api.to_string(), file.to_str().unwrap());
     roomcast(&["backup", "--api", &api, "--to", to])
@@ -140,6 +148,7 @@ async fn events_go_only_to_the_gateways_that_have_their_room() {
     let mut bob = open(&cluster, BUSY, "bob").await;
     let mut eve = open(&cluster, EMPTY, "eve").await;
     bob.join("r").await.unwrap();
+    wait_until_thin(&cluster, [3.0, 1.0, 1.0]).await;
     let applied = metric(&cluster, EMPTY, "roomcast_entries_applied_total").await;
     for _ in 0..20 {
         ann.publish(json!("r"), "logged", &[]).await.unwrap();
@@ -205,6 +214,7 @@ async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
     }
     // In the second half of the limit, a user may create two rooms and join any that exists.
     let mut bob = open(&cluster, BUSY, "bob").await;
+    wait_until_thin(&cluster, [2.0, 1.0, 0.0]).await;
     for (room, is_allowed) in [("a", true), ("b", true), ("c", false), ("7", true)] {
         let ack = bob.ask("join", &[json!(room)]).await.unwrap();
         assert_eq!(ack["ok"], is_allowed, "{room}: {ack}");
