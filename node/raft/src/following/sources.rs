@@ -1,8 +1,6 @@
 //! Chooses the replica that a gateway follows. Gateways prefer followers, so that they do not load
 //! the leader, and spread evenly over them.
 
-use std::collections::BTreeSet;
-
 use roomcast_core::ids::{GroupId, NodeId};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -11,8 +9,11 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(super) struct Sources {
     gateway: NodeId,
     group: GroupId,
-    /// The replicas that have failed since the last reset.
-    failed: BTreeSet<NodeId>,
+    /// The replicas that have failed in this round, in that order.
+    failed: Vec<NodeId>,
+    /// The replica that failed last in the previous round, which is the last choice in this one. A
+    /// second attempt at a stale replica would use up the rest of the gateway's lease.
+    last_choice: Option<NodeId>,
 }
 
 impl Sources {
@@ -20,19 +21,23 @@ impl Sources {
         Self {
             gateway,
             group,
-            failed: BTreeSet::new(),
+            failed: Vec::new(),
+            last_choice: None,
         }
     }
 
-    /// Returns the next replica to follow. If all have failed, returns `None` and resets.
+    /// Returns the next replica to follow. If all have failed, returns `None` and begins a new
+    /// round.
     pub(super) fn next(
         &mut self,
         nodes: impl Iterator<Item = NodeId>,
         leader: Option<NodeId>,
     ) -> Option<NodeId> {
         let open = nodes.filter(|node| !self.failed.contains(node));
-        let next = open.min_by_key(|node| (Some(*node) == leader, self.rank(*node)));
+        let order = |node| (self.has_failed(node), Some(node) == leader, self.rank(node));
+        let next = open.min_by_key(|node| order(*node));
         if next.is_none() {
+            self.last_choice = self.failed.pop();
             self.failed.clear();
         }
         next
@@ -45,21 +50,24 @@ impl Sources {
     }
 
     pub(super) fn failed(&mut self, node: NodeId) {
-        self.failed.insert(node);
+        self.failed.push(node);
     }
 
     /// Forgets all failures.
     pub(super) fn reset(&mut self) {
         self.failed.clear();
+        self.last_choice = None;
     }
 
     pub(super) fn has_failed(&self, node: NodeId) -> bool {
-        self.failed.contains(&node)
+        self.failed.contains(&node) || self.last_choice == Some(node)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -77,5 +85,20 @@ mod tests {
             assert_eq!(sources.next(1..=3, Some(2)), Some(order[0]), "anew");
         }
         assert_eq!(first, BTreeSet::from([1, 3]));
+    }
+
+    #[test]
+    fn a_new_round_tries_the_replica_that_just_failed_last() {
+        for (earlier, stale) in [(1, 3), (3, 1)] {
+            let mut sources = Sources::new(100, 0);
+            for node in [2, earlier, stale] {
+                sources.failed(node);
+            }
+            assert_eq!(sources.next(1..=3, Some(2)), None);
+            for expected in [earlier, 2, stale] {
+                assert_eq!(sources.next(1..=3, Some(2)), Some(expected));
+                sources.failed(expected);
+            }
+        }
     }
 }
