@@ -266,17 +266,19 @@ impl<L: Leader> Proposer<L> {
         let mut ops = Vec::new();
         let mut completions = Vec::new();
         let mut deadline: Option<Instant> = None;
-        let mut bytes = 0;
+        let (mut bytes, mut rooms) = (0, 0);
         while let Some(submission) = self.queue.front() {
-            let size = submission.op.encoded_len();
-            let full = ops.len() >= limits::BATCH_OPS_MAX || bytes + size > limits::BATCH_BYTES_MAX;
+            bytes += submission.op.encoded_len();
+            rooms += room_count(&submission.op);
+            let full = ops.len() >= limits::BATCH_OPS_MAX
+                || bytes > limits::BATCH_BYTES_MAX
+                || rooms > limits::BATCH_ROOMS_MAX;
             if full && !ops.is_empty() {
                 break;
             }
             let Some(submission) = self.queue.pop_front() else {
                 break;
             };
-            bytes += size;
             deadline = match (deadline, submission.deadline) {
                 (Some(a), Some(b)) => Some(a.min(b)),
                 (a, b) => a.or(b),
@@ -387,6 +389,16 @@ fn is_churn(op: &Op) -> bool {
         op.kind,
         Some(Connect(_) | Resume(_) | Join(_) | Away(_) | Disconnect(_))
     )
+}
+
+/// The number of rooms that the operation adds to a session or removes from it by name.
+fn room_count(op: &Op) -> usize {
+    match &op.kind {
+        Some(Kind::Connect(connect)) => connect.rooms.len(),
+        Some(Kind::Join(join)) => join.rooms.len(),
+        Some(Kind::Leave(leave)) => leave.rooms.len(),
+        _ => 0,
+    }
 }
 
 /// Encodes a command without its time fields, which the leader adds.

@@ -57,11 +57,11 @@ impl Leader for NotingLeader {
     }
 }
 
-/// A publish, or a join if its name begins with `+`.
+/// A publish, or a join if its name begins with `+`. Commas separate the rooms of a join.
 fn op(name: &str) -> Op {
     if name.starts_with('+') {
         let join = Join {
-            rooms: vec![name.to_owned()],
+            rooms: name.split_inclusive(',').map(str::to_owned).collect(),
             ..Join::default()
         };
         let kind = Some(Kind::Join(join));
@@ -324,6 +324,19 @@ async fn a_batch_has_a_largest_number_of_operations() {
         rig.batches(),
         [batch(2, &limits::BATCH_OPS_MAX.to_string())]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_has_a_largest_number_of_rooms() {
+    let rig = Rig::registered().await;
+    let half = "+,".repeat(limits::BATCH_ROOMS_MAX / 2);
+    let oversized = "+,".repeat(limits::BATCH_ROOMS_MAX + 1);
+    rig.submit(&[&half, "a", &half, "+b", &oversized]).await;
+    assert_eq!(rig.batches(), [batch(1, &format!("{half} a {half}"))]);
+    rig.apply(1, 3).await;
+    assert_eq!(rig.batches(), [batch(2, "+b")]);
+    rig.apply(2, 1).await;
+    assert_eq!(rig.batches(), [batch(3, &oversized)]);
 }
 
 #[tokio::test(start_paused = true)]
