@@ -320,7 +320,9 @@ impl StateMachine for Replica {
         let index = state.position().index;
         self.changes.restored(state.settings());
         self.updates.restored(&state);
-        *self.state.write() = state.into();
+        let former = std::mem::replace(&mut *self.state.write(), state.into());
+        // Freeing a large state is slow too, and must not hold the lock.
+        drop(edge::spawn_blocking(move || drop(former)));
         self.applied.send_replace(index);
         self.restores.fetch_add(1, Ordering::Release);
         self.report(Applied::Restored).await;

@@ -12,7 +12,7 @@ use proptest::test_runner::TestRunner;
 use prost::Message;
 use roomcast_core::fuzz;
 use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
-use roomcast_proto::command::{Command, command::Body};
+use roomcast_proto::command::{Command, Register, command::Body};
 use roomcast_state::queries::{self, Query};
 use roomcast_state::thin::{EntryEffects, LocalState, Page, Router};
 use roomcast_state::{
@@ -496,6 +496,30 @@ fn a_replica_retains_updates_for_ten_seconds_and_reports_a_gap_after_that() {
     assert_eq!(replica.router.bytes(), 0);
     let restored = Router::starting_at(&replica.state);
     assert!(restored.after(2, 4, 9).is_none() && restored.after(2, 5, 9).is_some());
+}
+
+#[test]
+fn many_expired_updates_are_freed_over_several_entries() {
+    let mut replica = Replica::default();
+    replica.apply(&sample_log()[0]);
+    for incarnation in 1..5_000 {
+        let register = Register {
+            node_id: 2,
+            incarnation,
+            address: "gateway:1".to_owned(),
+        };
+        let command = Command {
+            version: COMMAND_VERSION,
+            body: Some(Body::Register(register)),
+            ..Command::default()
+        };
+        replica.apply(&command.encode_to_vec().into());
+    }
+    let bytes = replica.router.bytes();
+    replica.apply(&tick(10_000_001));
+    assert!((1..bytes / 2).contains(&replica.router.bytes()));
+    replica.apply(&tick(1));
+    assert_eq!(replica.router.bytes(), 0);
 }
 
 #[test]

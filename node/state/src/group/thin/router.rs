@@ -14,6 +14,9 @@ use crate::effect::{Effect, EffectDetails};
 use crate::group::{GroupState, LEVEL_OF_THIN_GATEWAYS};
 use crate::recent_requests::RecentRequests;
 
+/// The most expired updates that one entry frees. Later entries free the rest.
+const EXPIRED_PER_ENTRY_MAX: usize = 4_096;
+
 /// Computes and retains the updates of one group.
 #[derive(Debug, Default)]
 pub struct Router {
@@ -102,8 +105,10 @@ impl Router {
     fn evict_old(&mut self, state: &GroupState) {
         let age_max_us = GATEWAY_UPDATES_RETAINED.as_micros() as u64;
         let age_max_us = age_max_us.max(state.settings.lease_ms.saturating_mul(1000));
+        let kept_min = self.order.len().saturating_sub(EXPIRED_PER_ENTRY_MAX);
         while let Some(&(at_us, node, index)) = self.order.front()
             && state.log_time_us - at_us > age_max_us
+            && self.order.len() > kept_min
         {
             self.order.pop_front();
             self.complete_after = index;
