@@ -19,7 +19,7 @@ use roomcast_state::queries::{self, Query};
 use roomcast_state::thin::LocalState;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::pieces;
 use crate::adapter::delivery::history::History;
@@ -101,20 +101,23 @@ impl Queries {
             };
             let nodes = consensus.replicas_to_read(group);
             // A sole replica is asked twice, because the connection to it may just have broken.
-            // A slow query is not repeated, because the first attempt may still be running.
-            let attempts = match queries::is_slow(&query) {
-                true => nodes.len(),
-                false => nodes.len().max(2),
-            };
+            let attempts = nodes.len().max(2);
             // The simulation also starts at the second replica, which may be behind the gateway.
             let skipped = 1 - edge::tuned("reads_from_source", 1) as usize;
-            for node in nodes.into_iter().cycle().skip(skipped).take(attempts) {
+            for &node in nodes.iter().cycle().skip(skipped).take(attempts) {
                 match self.send_to(node, query.clone()).await {
                     Ok(response) => {
                         metrics::gateway_queries("done").increment(1);
                         return Ok(response);
                     }
-                    Err(status) => tracing::debug!(group, node, %status, "a query has failed"),
+                    Err(status) => {
+                        tracing::debug!(group, node, %status, "a query has failed");
+                        // A sole replica may still be working on a slow query.
+                        let is_late = status.code() == Code::DeadlineExceeded;
+                        if is_late && nodes.len() == 1 && queries::is_slow(&query) {
+                            break;
+                        }
+                    }
                 }
             }
             metrics::gateway_queries("failed").increment(1);
