@@ -10,6 +10,7 @@ use toml::{Table, Value};
 use super::error::{ConfigError, Origin};
 use super::keys::{FILE_KEY, KEYS, Key, Section};
 use super::paths::{self, Found};
+use super::reader::Invalid;
 use super::text;
 
 /// Looks up an environment variable. Outside tests this is `std::env::var_os`.
@@ -202,24 +203,12 @@ impl Sources {
         let known = KEYS
             .iter()
             .find(|key| key.section == section && key.name() == name);
-        let text = match value {
-            // A list of `KEY=VALUE` pairs may be written as a TOML table.
-            Value::Table(pairs) if known.is_some_and(|key| key.value.contains('=')) => {
-                pairs_of(pairs)
-            }
-            value => text_of(value),
-        };
-        let (key, problem, expected) = match (known, text) {
-            (Some(key), Some(text)) => return self.insert(key, text, origin),
-            (Some(key), None) => {
-                let expected = format!("a string, a number or a list of strings ({})", key.value);
-                (
-                    key.path(),
-                    "has a value of an unsupported type".to_owned(),
-                    expected,
-                )
-            }
-            (None, _) => {
+        let (key, problem, expected) = match known {
+            Some(key) => match text_for(key, value) {
+                Ok(text) => return self.insert(key, text, origin),
+                Err((problem, expected)) => (key.path(), problem, expected),
+            },
+            None => {
                 let full = match section.table() {
                     "" => name.to_owned(),
                     table => format!("{table}.{name}"),
@@ -247,6 +236,25 @@ fn flag<'a>(flags: &'a [(&'static str, String)], key: &Key) -> Option<&'a str> {
         .map(|(_, text)| text.as_str())
 }
 
+/// Converts a value of the file to the text that the key's flag would have.
+fn text_for(key: &Key, value: &Value) -> Result<String, Invalid> {
+    let unsupported = "has a value of an unsupported type";
+    match value {
+        // A list of `KEY=VALUE` pairs may be written as a TOML table.
+        Value::Table(pairs) if key.value.contains('=') => pairs_of(pairs).map_err(|name| {
+            let expected = format!(
+                "a quoted name and a quoted value in each line ({})",
+                key.value
+            );
+            (format!("{unsupported} for `{name}`"), expected)
+        }),
+        value => text_of(value).ok_or_else(|| {
+            let expected = format!("a string, a number or a list of strings ({})", key.value);
+            (unsupported.to_owned(), expected)
+        }),
+    }
+}
+
 fn text_of(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -259,10 +267,13 @@ fn text_of(value: &Value) -> Option<String> {
     }
 }
 
-fn pairs_of(pairs: &Table) -> Option<String> {
-    let pair = |(name, value): (&String, &Value)| Some(format!("{name}={}", value.as_str()?));
-    let texts: Option<Vec<_>> = pairs.iter().map(pair).collect();
-    texts.map(|texts| texts.join(","))
+/// Fails with the first name whose value is not a string.
+fn pairs_of(pairs: &Table) -> Result<String, &str> {
+    let mut texts = Vec::new();
+    for (name, value) in pairs {
+        texts.push(format!("{name}={}", value.as_str().ok_or(name.as_str())?));
+    }
+    Ok(texts.join(","))
 }
 
 /// Suggests the most similar key of any section, or lists the section's keys if none is similar.

@@ -412,7 +412,8 @@ fn a_wrong_retention_of_a_namespace_is_refused_in_words() {
     }
     let message = only_error(&[], &[], "[cluster.retention_by_namespace]\n\"/a\" = 5\n");
     let words = "cluster.retention_by_namespace (file r.toml) has a value of an unsupported type";
-    assert!(message.starts_with(words), "{message}");
+    let expected = "a quoted name and a quoted value in each line (NAME=TIME,…)";
+    assert_eq!(message, format!("{words} for `/a`; expected: {expected}"));
 }
 
 #[test]
