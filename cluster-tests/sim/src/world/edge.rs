@@ -55,23 +55,17 @@ impl Simulator for Edge {
     }
 
     fn tuned(&self, name: &'static str, value: u64) -> u64 {
-        let eagerly = |small| match plan().setup.snapshots_eagerly {
-            true => small,
-            false => value,
-        };
-        let strained = |small| match plan().setup.strains_gateways {
-            true => small,
-            false => value,
-        };
+        let setup = &plan().setup;
+        let only_if = |is_set, small| if is_set { small } else { value };
         value.min(match name {
-            "gateway_update_bytes" => strained(4 << 10),
-            "reads_from_source" => strained(0),
-            "snapshot_entries" => eagerly(20),
-            "snapshot_check_ms" => eagerly(300),
+            "gateway_update_bytes" => only_if(setup.strains_gateways, 4 << 10),
+            "reads_from_source" => only_if(setup.strains_gateways, 0),
+            "snapshot_entries" => only_if(setup.snapshots_eagerly, 20),
+            "snapshot_check_ms" => only_if(setup.snapshots_eagerly, 300),
             "sweep_sessions_max" => 1,
-            "transfer_rate" => eagerly(64 << 10),
-            "log_segment_bytes" => plan().setup.log_segment_bytes,
-            "log_cache_bytes" => plan().setup.log_cache_bytes,
+            "transfer_rate" => only_if(setup.snapshots_eagerly, 64 << 10),
+            "log_segment_bytes" => setup.log_segment_bytes,
+            "log_cache_bytes" => setup.log_cache_bytes,
             "snapshot_chunk_bytes" => SNAPSHOT_CHUNK_BYTES,
             _ => panic!("unknown limit: {name}"),
         })

@@ -60,13 +60,18 @@ impl GroupState {
         }
     }
 
-    /// Returns the next orphan to sweep. It forgets the incarnations before it, which have none.
-    pub(super) fn next_orphan(&mut self) -> Option<SocketId> {
-        loop {
-            let &(incarnation, (_, ref producer)) = self.backlog.detached.get_min()?;
-            if let Some(socket) = producer.sessions.get_min() {
-                return Some(*socket);
-            }
+    /// Returns the next orphan to sweep.
+    fn next_orphan(&mut self) -> Option<SocketId> {
+        self.forget_swept();
+        let (_, (_, producer)) = self.backlog.detached.get_min()?;
+        producer.sessions.get_min().copied()
+    }
+
+    /// Forgets the detached incarnations before the first one that still has orphans.
+    pub(super) fn forget_swept(&mut self) {
+        while let Some(&(incarnation, (_, ref producer))) = self.backlog.detached.get_min()
+            && producer.sessions.is_empty()
+        {
             self.backlog.detached.remove(&incarnation);
         }
     }

@@ -419,7 +419,7 @@ impl GroupState {
         self.budget.reserve();
         self.end_over_limit(ctx, effects);
         // An ended subscriber may have been the last orphan, which would leave an empty backlog.
-        self.next_orphan();
+        self.forget_swept();
         self.commit_records();
     }
 
