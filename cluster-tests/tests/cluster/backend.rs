@@ -246,6 +246,28 @@ async fn the_sockets_of_the_others_go_on_when_the_backends_node_is_killed() {
 }
 
 #[tokio::test]
+async fn a_backend_works_through_a_thin_gateway_and_for_its_sockets() {
+    const KILLED: usize = 1;
+    let spec = ClusterSpec::new(1).gateways(2).flag("--groups", "1");
+    let spec = spec.flag("--backend-policies", "/app=wait");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    for gateway in [KILLED, 2] {
+        cluster.wait_thin(gateway).await.unwrap();
+    }
+    let backend = TestBackend::start(apis(&cluster, KILLED));
+    let senders = senders(&cluster, &[0, 2]);
+    all_go_on(&senders).await;
+    cluster.nodes[KILLED].kill9().unwrap();
+    until("the backend has connected to another node", || {
+        backend.with(|record| record.welcomes.len() > 1)
+    })
+    .await;
+    all_go_on(&senders).await;
+    nothing_is_lost(&senders, &[&backend]);
+    end(senders).await;
+}
+
+#[tokio::test]
 async fn nothing_is_in_doubt_when_the_backends_node_is_drained() {
     let cluster = cluster().await;
     let backend = TestBackend::start(apis(&cluster, 0));

@@ -36,9 +36,11 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
     http::metric(&cluster.metrics(node).await, name, &[])
 }
 
-/// Waits until each node holds this many sessions. A gateway that starts together with its cluster
-/// can hold all sessions for its first seconds.
+/// Waits until both gateways are thin, and each node holds this many sessions.
 async fn wait_until_thin(cluster: &Cluster, sessions: [f64; 3]) {
+    for gateway in [BUSY, EMPTY] {
+        cluster.wait_thin(gateway).await.unwrap();
+    }
     let held = cluster.wait_metric(HELD, |held| held == sessions);
     held.await.unwrap();
 }

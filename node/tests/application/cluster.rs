@@ -20,6 +20,8 @@ struct Cluster {
     people: Vec<Person>,
     /// The disconnects on all nodes, with their reasons.
     gone: Arc<Mutex<Vec<String>>>,
+    /// The first node's peer address.
+    seed: String,
     _dirs: Vec<TempDir>,
 }
 
@@ -35,7 +37,7 @@ impl Cluster {
             .zip(&peers)
             .map(|(id, p)| format!("{id}={}", address(p)))
             .collect();
-        let list = list.join(",");
+        let (list, seed) = (list.join(","), address(&peers[0]).to_string());
         let gone: Arc<Mutex<Vec<String>>> = Arc::default();
         let mut dirs = Vec::new();
         let mut starting = Vec::new();
@@ -63,6 +65,7 @@ impl Cluster {
             servers,
             people,
             gone,
+            seed,
             _dirs: dirs,
         };
         cluster
@@ -132,6 +135,34 @@ fn application(gone: &Arc<Mutex<Vec<String>>>) -> Namespace {
             async {}
         });
     named(namespace)
+}
+
+#[tokio::test]
+async fn a_gateway_with_an_application_holds_the_sockets_of_all_nodes() {
+    let mut cluster = Cluster::start().await;
+    let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await;
+    let peer = peer.expect("a free port");
+    let flags = [
+        ("role", "gateway".to_owned()),
+        ("seeds", cluster.seed.clone()),
+        ("client-addr", "127.0.0.1:0".to_owned()),
+        ("api-addr", "127.0.0.1:0".to_owned()),
+        ("peer-addr", peer.local_addr().expect("bound").to_string()),
+    ];
+    let config = ServeConfig::check(Sources::collect(&flags, &|_| None)).expect("valid flags");
+    let building = Server::builder(config).peer_listener(peer);
+    let building = building.namespace("/app", application(&cluster.gone));
+    let gateway = building.start().await.expect("it starts");
+    timeout(LIMIT, gateway.ready()).await.expect("it is ready");
+    let mut joe = Person::join(&gateway, "joe").await;
+    cluster.servers.push(gateway);
+    let has_all = |io: &Io| io.to("r").fetch_sockets().len() == 4;
+    cluster.until("every node lists four", has_all).await;
+    cluster.io().to("r").emit("e", 1).await.expect("written");
+    assert_eq!(joe.heard().await, json!(["e", 1]));
+    let gateway = cluster.servers.pop().expect("it was added");
+    timeout(LIMIT, gateway.shutdown()).await.expect("it ends");
+    cluster.end().await;
 }
 
 #[tokio::test]
