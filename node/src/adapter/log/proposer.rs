@@ -239,7 +239,8 @@ impl<L: Leader> Proposer<L> {
                     .iter()
                     .filter_map(|queued| queued.permit.as_ref());
                 let bytes: usize = permits.map(OwnedSemaphorePermit::num_permits).sum();
-                bytes >= limits::BATCH_BYTES_WORTHWHILE
+                let rooms: usize = self.queue.iter().map(|it| room_count(&it.op)).sum();
+                bytes >= limits::BATCH_BYTES_WORTHWHILE || rooms >= limits::BATCH_ROOMS_MAX
             }
         }
     }

@@ -332,10 +332,9 @@ async fn a_batch_has_a_largest_number_of_rooms() {
     let half = "+,".repeat(limits::BATCH_ROOMS_MAX / 2);
     let oversized = "+,".repeat(limits::BATCH_ROOMS_MAX + 1);
     rig.submit(&[&half, "a", &half, "+b", &oversized]).await;
-    assert_eq!(rig.batches(), [batch(1, &format!("{half} a {half}"))]);
+    let first = batch(1, &format!("{half} a {half}"));
+    assert_eq!(rig.batches(), [first, batch(2, "+b")]);
     rig.apply(1, 3).await;
-    assert_eq!(rig.batches(), [batch(2, "+b")]);
-    rig.apply(2, 1).await;
     assert_eq!(rig.batches(), [batch(3, &oversized)]);
 }
 
