@@ -319,10 +319,10 @@ impl StateMachine for Replica {
             .store(state.epoch().unwrap_or(0), Ordering::Release);
         let index = state.position().index;
         self.changes.restored(state.settings());
-        self.updates.restored(&state);
+        let updates = self.updates.restored(&state);
         let former = std::mem::replace(&mut *self.state.write(), state.into());
-        // Freeing a large state is slow too, and must not hold the lock.
-        drop(edge::spawn_blocking(move || drop(former)));
+        // Freeing a large state is slow too, and must not hold a lock.
+        drop(edge::spawn_blocking(move || drop((former, updates))));
         self.applied.send_replace(index);
         self.restores.fetch_add(1, Ordering::Release);
         self.report(Applied::Restored).await;

@@ -57,12 +57,13 @@ impl Updates {
         }
     }
 
-    /// Starts again after a snapshot has replaced the state.
-    pub(in crate::adapter) fn restored(&self, state: &GroupState) {
+    /// Starts again after a snapshot has replaced the state. Returns the former updates, which the
+    /// caller frees.
+    pub(in crate::adapter) fn restored(&self, state: &GroupState) -> Router {
         let inner = &mut *self.0.lock();
-        inner.router = Router::starting_at(state);
         inner.applied = state.position().index;
         inner.header_changed = inner.applied;
+        std::mem::replace(&mut inner.router, Router::starting_at(state))
     }
 
     /// Subscribes to the last entry that must be sent to a gateway at once.
