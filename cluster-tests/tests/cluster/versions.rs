@@ -45,7 +45,7 @@ async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_bac
     for (node, binary) in [(0, &new), (1, &new), (1, &old), (2, &new), (1, &new)] {
         update(&mut stage, node, binary).await;
     }
-    // A new gateway works alongside the released one, and is thin after that one's update.
+    // The new gateway becomes thin after the released gateway is updated.
     stage.cluster.join(&updated).await.unwrap();
     let seat = stage.seat(Make::Raw, NEW_GATEWAY, &["lobby"]).await;
     seat.unwrap();

@@ -12,7 +12,8 @@ pub(super) struct Sources {
     /// The replicas that have failed in this round, in that order.
     failed: Vec<NodeId>,
     /// The replica that failed last in the previous round, which is the last choice in this one. A
-    /// second attempt at a stale replica would use up the rest of the gateway's lease.
+    /// second attempt at a stale replica would use up the rest of the gateway's lease. As after
+    /// any failure, the gateway may then stay with the leader until that stream ends.
     last_choice: Option<NodeId>,
 }
 
