@@ -7,8 +7,8 @@ pub(crate) fn check(process: &Process, line: &str) {
     let name = &process.name;
     let is_current = process.disk.as_ref().is_some_and(|disk| {
         // A leader sends an entry before its own sync ends, so its peers can have a membership that
-        // a power loss took from it. A sole voter cannot tell that from an old copy.
-        let lost_membership = disk.has_lost_power.get() && line.contains("a later membership");
+        // a crash took from it. A sole voter cannot tell that from an old copy.
+        let lost_membership = disk.has_crashed.get() && line.contains("a later membership");
         !disk.was_put_back.get() && !lost_membership
     });
     let doubts = [

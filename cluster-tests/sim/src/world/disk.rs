@@ -81,7 +81,8 @@ pub(crate) struct Disk {
     pub(crate) root: PathBuf,
     /// Whether the operator has put back an earlier state.
     pub(crate) was_put_back: Cell<bool>,
-    pub(crate) has_lost_power: Cell<bool>,
+    /// Whether a crash or a power loss may have discarded entries that were not synced yet.
+    pub(crate) has_crashed: Cell<bool>,
     /// Whether the operator removes its node, which may then run without being a member.
     pub(crate) is_leaving: Cell<bool>,
     /// The additional time that a sync takes.
@@ -266,7 +267,7 @@ impl Disk {
 
     /// Discards a random part of what was not synced.
     pub(crate) fn lose_power(&self) {
-        self.has_lost_power.set(true);
+        self.has_crashed.set(true);
         self.verify();
         let mut image = self.image.take();
         let loses_all = one_in(3);

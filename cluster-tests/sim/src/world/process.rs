@@ -254,8 +254,10 @@ impl Process {
         if let Some(disk) = &self.disk {
             files::close_all(disk);
             disk.disarm();
-            if *end == End::PowerLost {
-                disk.lose_power();
+            match *end {
+                End::PowerLost => disk.lose_power(),
+                End::Killed | End::Exited(_) => disk.has_crashed.set(true),
+                End::Stopped | End::Refused(_) => {}
             }
         }
         self.is_gone.set(true);
