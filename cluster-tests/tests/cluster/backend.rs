@@ -224,13 +224,13 @@ async fn two_backends_share_the_sockets_and_one_takes_over_when_the_other_is_kil
     end(senders).await;
 }
 
-#[tokio::test]
-async fn the_sockets_of_the_others_go_on_when_the_backends_node_is_killed() {
-    let mut cluster = cluster().await;
-    let backend = TestBackend::start(apis(&cluster, 0));
-    let senders = senders(&cluster, &[1, 2]);
+/// Kills the node that a backend is connected to, and asserts that the sockets of the other nodes
+/// lose nothing.
+async fn kill_the_backends_node(mut cluster: Cluster, node: usize, others: &[usize]) {
+    let backend = TestBackend::start(apis(&cluster, node));
+    let senders = senders(&cluster, others);
     all_go_on(&senders).await;
-    cluster.nodes[0].kill9().unwrap();
+    cluster.nodes[node].kill9().unwrap();
     until("it is welcome elsewhere", || {
         backend.with(|record| record.welcomes.len() > 1)
     })
@@ -246,25 +246,19 @@ async fn the_sockets_of_the_others_go_on_when_the_backends_node_is_killed() {
 }
 
 #[tokio::test]
+async fn the_sockets_of_the_others_go_on_when_the_backends_node_is_killed() {
+    kill_the_backends_node(cluster().await, 0, &[1, 2]).await;
+}
+
+#[tokio::test]
 async fn a_backend_works_through_a_thin_gateway_and_for_its_sockets() {
-    const KILLED: usize = 1;
     let spec = ClusterSpec::new(1).gateways(2).flag("--groups", "1");
     let spec = spec.flag("--backend-policies", "/app=wait");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
-    for gateway in [KILLED, 2] {
+    let cluster = Cluster::start(&spec).await.unwrap();
+    for gateway in [1, 2] {
         cluster.wait_thin(gateway).await.unwrap();
     }
-    let backend = TestBackend::start(apis(&cluster, KILLED));
-    let senders = senders(&cluster, &[0, 2]);
-    all_go_on(&senders).await;
-    cluster.nodes[KILLED].kill9().unwrap();
-    until("the backend has connected to another node", || {
-        backend.with(|record| record.welcomes.len() > 1)
-    })
-    .await;
-    all_go_on(&senders).await;
-    nothing_is_lost(&senders, &[&backend]);
-    end(senders).await;
+    kill_the_backends_node(cluster, 1, &[0, 2]).await;
 }
 
 #[tokio::test]
