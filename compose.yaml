@@ -28,6 +28,7 @@ x-node: &node
 services:
   node1:
     <<: *node
+    build: . # for all nodes, because concurrent builds of one image name can collide
     environment:
       <<: *settings
       ROOMCAST_NODE_ID: 1

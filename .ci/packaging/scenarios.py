@@ -23,7 +23,7 @@ CLIENTS = 6
 DELIVERIES = "roomcast_deliveries_total"
 # Any other key of a service would have no effect here, so it must be added to `service` first.
 APPLIED = {"image", "command", "environment", "volumes", "read_only", "healthcheck", "ports", "stop_signal"}
-IGNORED = {"restart", "stop_grace_period"}
+IGNORED = {"build", "restart", "stop_grace_period"}
 # A proxy in the environment must not receive these requests.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 

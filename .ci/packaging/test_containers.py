@@ -10,7 +10,7 @@ import sys
 import unittest
 from pathlib import Path
 
-from support import ROOT, attempt, placeholder_image, run, scratch, tool
+from support import ROOT, VERSION, attempt, placeholder_image, run, scratch, tool
 
 # The scenario is process 1, so the kernel ends all other processes when the scenario ends.
 ISOLATION = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
@@ -27,11 +27,11 @@ def environment() -> dict[str, str]:
     return {"PATH": path, **{name: os.environ[name] for name in names if name in os.environ}}
 
 
-def compose_config() -> str:
+def compose_config(folder: Path = ROOT) -> str:
     """Returns compose.yaml as Docker Compose resolves it. Compose rejects an invalid file."""
     has_plugin = shutil.which("docker") and attempt("docker", "compose", "version").returncode == 0
     compose = ["docker", "compose"] if has_plugin else [tool("docker-compose")]
-    options = ["--env-file", os.devnull, "--file", str(ROOT / "compose.yaml")]
+    options = ["--env-file", os.devnull, "--file", str(folder / "compose.yaml")]
     return run(*compose, *options, "config", "--format", "json", env=environment())
 
 
@@ -61,6 +61,21 @@ class Containers(unittest.TestCase):
     def test_compose_is_valid_and_publishes_ports_on_loopback_only(self) -> None:
         services = json.loads(compose_config())["services"].values()
         self.assertEqual({port.get("host_ip") for each in services for port in each["ports"]}, {"127.0.0.1"})
+
+    def test_compose_builds_the_image_of_all_nodes_once(self) -> None:
+        services = json.loads(compose_config())["services"].values()
+        nodes = [each for each in services if not each["image"].startswith("haproxy:")]
+        self.assertEqual({node["image"] for node in nodes}, {f"roomcast:{VERSION}"})
+        builds = [node["build"] for node in nodes if "build" in node]
+        self.assertEqual(builds, [{"context": str(ROOT), "dockerfile": "Dockerfile"}])
+
+    def test_the_compose_file_of_the_archive_needs_no_source(self) -> None:
+        folder = scratch(self)
+        archive = run(ROOT / ".ci/archive", "/bin/echo", folder).strip()
+        run("tar", "-xzf", archive, "--strip-components=1", "-C", folder)
+        expected = json.loads(compose_config().replace(f'"{ROOT}/', f'"{folder}/'))
+        del expected["services"]["node1"]["build"]
+        self.assertEqual(json.loads(compose_config(folder)), expected)
 
     def test_compose_loses_no_event_when_a_node_is_killed(self) -> None:
         folder = scratch(self)
