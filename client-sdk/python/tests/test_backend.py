@@ -50,6 +50,8 @@ class Application(Backend):
             raise Refused("banned", "this user is banned")
         if auth.get("truncated"):
             raise Refused("banned", "\ud83d")
+        if "fail" in auth:
+            raise ConnectionError(auth["fail"])
         return "ada"
 
     async def connected(self, call: int, socket: Any) -> None:
@@ -166,10 +168,25 @@ async def test_an_error_with_a_lone_surrogate_reaches_the_client(cluster: Cluste
         async with Listener(cluster, backend.namespace) as client:
             with pytest.raises(RoomcastError, match=r"^no\?: é\?$"):
                 await client.call("refuse", "no\ud83d", "é\ud83d")
-            with pytest.raises(RoomcastError, match=r"^invalid: \?$"):
-                await client.call("fail", "\ud83d")
         with pytest.raises(Disconnected, match=r"banned: \?$"):
             await Listener(cluster, backend.namespace, auth={"truncated": True}).__aenter__()
+
+
+async def test_the_text_of_an_exception_stays_in_the_backend(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with serving(cluster, cluster.apis) as backend:
+        async with Listener(cluster, backend.namespace) as client:
+            with pytest.raises(RoomcastError, match=r"^internal: the handler failed$"):
+                await client.call("fail", "first secret")
+            with pytest.raises(RoomcastError, match=r"^internal: the handler failed$"):
+                await client.call("repeat", "a", "not a number")
+            with pytest.raises(RoomcastError, match=r"^invalid: the event has the wrong number"):
+                await client.call("repeat")
+        with pytest.raises(Disconnected, match=r"internal: the backend failed to check the client$"):
+            await Listener(cluster, backend.namespace, auth={"fail": "second secret"}).__aenter__()
+    assert "first secret" in caplog.text
+    assert "second secret" in caplog.text
 
 
 async def test_an_oversized_acknowledgement_fails_only_its_call(cluster: Cluster) -> None:

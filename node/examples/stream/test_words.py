@@ -48,6 +48,10 @@ class Words(unittest.TestCase):
             with self.subTest(lines=lines), model(status, *lines) as url:
                 self.assertRaises(words.ModelError, list, words.ask_model(url, "Who?"))
 
+    def test_readers_do_not_see_the_cause_of_a_failure(self) -> None:
+        with model(200) as url, self.assertRaisesRegex(words.ModelError, "^The model's server failed$"):
+            list(words.ask_model(f"{url}?key=a secret", "Who?"))
+
 
 if __name__ == "__main__":
     unittest.main()

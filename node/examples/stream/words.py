@@ -7,6 +7,7 @@ http://127.0.0.1:11434/v1/chat/completions. MODEL_NAME says which model; MODEL_K
 import json
 import os
 import re
+import sys
 import time
 import urllib.request
 from collections.abc import Iterable, Iterator
@@ -24,7 +25,7 @@ WORD_S = 0.12
 
 
 class ModelError(Exception):
-    """The model's server did not give a whole answer."""
+    """The model's server did not give a whole answer. Every reader sees this error's text."""
 
 
 def answer(question: str) -> Iterator[str]:
@@ -68,5 +69,6 @@ def ask_model(url: str, question: str) -> Iterator[str]:
                     if choice.get("finish_reason"):
                         return
     except (OSError, HTTPException, ValueError, KeyError) as error:
-        raise ModelError(f"The model's server failed: {error}") from error
+        print(f"The model's server failed: {error}", file=sys.stderr)
+        raise ModelError("The model's server failed") from error
     raise ModelError("The model's server broke off")

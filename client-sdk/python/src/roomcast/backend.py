@@ -6,10 +6,11 @@ connected.
 
 import asyncio
 import enum
+import inspect
 import itertools
 import json
 import logging
-from collections.abc import AsyncIterator, Awaitable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, NotRequired, TypedDict
 
 import grpc
@@ -62,11 +63,24 @@ def _error_text(value: object) -> str:
     return str(value)[:ERROR_CHARACTERS_MAX].encode(errors="replace").decode()
 
 
+def _call(handler: Callable[..., object], *args: object) -> object:
+    """Calls a handler. A wrong number of arguments is the client's mistake, unlike any other `TypeError`."""
+    try:
+        return handler(*args)
+    except TypeError:
+        try:
+            inspect.signature(handler).bind(*args)
+        except TypeError:
+            raise Refused("invalid", "the event has the wrong number of arguments") from None
+        raise
+
+
 class Backend:
     """Serves one namespace.
 
     The method `on_NAME(call, socket, *args)` handles the event NAME, and returns its acknowledgement.
     Every method that the backend calls may be a plain function or a coroutine function.
+    Clients see the text of `Refused`. Any other exception is logged, and clients see the code `internal`.
     """
 
     namespace = "/"
@@ -210,9 +224,9 @@ class Backend:
             self._send(done={"call": message.call, **outcome})
         except Refused as refused:
             self.__fail(message.call, refused.code, str(refused))
-        except Exception as error:
+        except Exception:
             _logger.exception("%s: a handler failed", self.name)
-            self.__fail(message.call, "invalid", str(error))
+            self.__fail(message.call, "internal", "the handler failed")
 
     def __fail(self, call: int, code: str, message: str) -> None:
         self._send(done={"call": call, "error": {"code": _error_text(code), "message": _error_text(message)}})
@@ -223,7 +237,7 @@ class Backend:
                 received = message.event.event
                 handler = getattr(self, f"on_{received.name}")
                 args = _payload.decode(received.args, received.attachments)
-                result = await resolve(handler(message.call, message.event.socket, *args))
+                result = await resolve(_call(handler, message.call, message.event.socket, *args))
                 return {"answer": _payload.encode([result])}
             case "connected":
                 self.__connections[message.connected.socket.id] = message.connected.connection
