@@ -28,7 +28,7 @@ class Application {}
 class RoomcastAdapter extends IoAdapter {
   override createIOServer(port: number, options?: ServerOptions): Server {
     const io = super.createIOServer(port, options);
-    useRoomcast(io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), clients: process.env.ROOMCAST_CLIENTS });
+    useRoomcast(io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), clients: process.env.ROOMCAST_CLIENTS, waitForListen: true });
     return io;
   }
 }

@@ -74,20 +74,39 @@ const guards = {
     const io = new Server(createServer());
     io.engine.use((request, _, next) => next(isOurs(request) ? undefined : new Error("foreign origin")));
     return io;
-  }],
+  }, undefined, "Bad request"],
 };
-Object.entries(guards).forEach(([name, [create, after]], number) => {
+Object.entries(guards).forEach(([name, [create, after, reason = "foreign origin"]], number) => {
   test(`${name} decides who connects`, async (t) => {
     const io = create(), namespace = `/guarded-${number}`;
     const roomcast = useRoomcast(io, { nodes });
     t.after(() => io.close());
     after?.(io);
-    io.of(namespace);
+    io.of(namespace).on("connection", () => undefined);
     await roomcast.ready();
     const from = (origin) => outcome(stranger(t, namespace, { extraHeaders: { origin } }));
-    assert.equal(await from("https://other.example"), "foreign origin");
+    assert.equal(await from("https://other.example"), reason);
     assert.equal(await from("https://ours.example"), "connected");
   });
+});
+
+test("only a reason that is meant for the client reaches it", async (t) => {
+  const secret = new Error("cannot connect to postgres://shop:example-password@db"), causes = [];
+  const guard = (stage, { headers }, next) => {
+    if (headers["x-fault"] === `${stage} throws`) throw secret;
+    next({ [`${stage} fails`]: secret, [`${stage} fails with text`]: secret.message }[headers["x-fault"]]);
+  };
+  await application(t, (io) => {
+    io.engine.use((request, _, next) => guard("engine", request, next));
+    io.of("/failing").use((_, next) => next(new Error("sign in first")));
+  }, { onError: ({ cause }) => causes.push(cause) }, {
+    allowRequest: (request, decide) => guard("allowRequest", request, (error) => decide(error, !error)),
+  });
+  for (const [fault, reason] of Object.entries({
+    "engine throws": "Bad request", "engine fails": "Bad request", "engine fails with text": "Bad request",
+    "allowRequest throws": "Bad request", "allowRequest fails": "Forbidden", "none": "sign in first",
+  })) assert.equal(await outcome(stranger(t, "/failing", { extraHeaders: { "x-fault": fault } })), reason, fault);
+  assert.deepEqual(causes, [secret, secret, secret.message, secret]);
 });
 
 class User {

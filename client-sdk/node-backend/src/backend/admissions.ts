@@ -38,6 +38,7 @@ export class Admissions {
   /** The clients in the middlewares, by `Admit.id`. */
   private readonly undecided = new Map<number, Connection>();
   private readonly accepted = new Map<string, Connection>();
+  private readonly revoked = new WeakSet<Connection>();
 
   constructor(private readonly application: Application) {}
 
@@ -115,7 +116,7 @@ export class Admissions {
 
   admit({ number: call, reply, link }: Call, { namespace, socket, handshake, websocket, auth, id }: Admit__Output): void {
     const { uplink, connections, recovers } = this.application;
-    const start = async () => {
+    const start = async (): Promise<void> => {
       const connection = this.create(link, namespace, socket, handshake, uplink.hasChannels ? websocket : undefined);
       this.undecided.set(id, connection);
       const decision = await this.decide(connection, auth);
@@ -123,6 +124,9 @@ export class Admissions {
       if (this.application.isHandingOver(link)) {
         connection.closed("transport close");
         reply({ admission: { call, unread: {} } });
+      } else if ("data" in decision && this.revoked.has(connection)) {
+        connection.closed("transport close");
+        await start();
       } else if ("data" in decision) {
         this.accepted.get(socket)?.closed("transport close");
         this.accepted.set(socket, connection);
@@ -137,6 +141,12 @@ export class Admissions {
     };
     if (connections.get(socket)) startUnlessClosing();
     else uplink.routes.whenCertain(startUnlessClosing);
+  }
+
+  /** Makes every client reconnect and pass the middlewares again, including the clients that are connecting. */
+  revokeAll(): void {
+    for (const connection of [...this.undecided.values(), ...this.entering.values()]) this.revoked.add(connection);
+    for (const connection of this.application.connections.all()) connection.close();
   }
 
   /** Ends an admission for which its node no longer waits. */
@@ -219,7 +229,8 @@ export class Admissions {
     const connection = admitted ?? this.create(link, namespace, sid, connected.handshake, channel?.report?.websocket);
     if (!admitted && "message" in await this.decide(connection, connected.auth)) return false;
     const { socket, pass } = connection, earlier = connections.get(sid);
-    if (!socket || !pass || connection.readyState !== "open" || (earlier && earlier.generation > connected.connection)) {
+    const isOutdated = this.revoked.has(connection) || (earlier && earlier.generation > connected.connection);
+    if (!socket || !pass || connection.readyState !== "open" || isOutdated) {
       connection.closed("transport close");
       return false;
     }

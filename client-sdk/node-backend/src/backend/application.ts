@@ -12,6 +12,7 @@ import type { Call, Link } from "./link.js";
 import { warnOfLimits, type RoomcastOptions } from "./options.js";
 import { ENDED, Processes } from "./processes.js";
 import { endReleased, shutDown } from "./shutdown.js";
+import { Startup } from "./startup.js";
 import { Uplink } from "./uplink.js";
 
 const SWEEP_MS = 15_000;
@@ -26,6 +27,7 @@ export class Application {
   readonly connections = new Connections(this);
   readonly admissions = new Admissions(this);
   readonly processes = new Processes(this);
+  startup: Startup;
   readonly recovers: boolean;
   readonly adopts: boolean;
   /** The `async` listeners of all sockets, including sockets that have ended. */
@@ -36,13 +38,16 @@ export class Application {
   hasStopped = false;
   /** The connections that were active in this turn of the event loop. */
   private readonly touched = new Set<Connection>();
+  /** The streams with calls from before the start. At protocol level 1, nodes cannot hold clients back. */
+  private readonly calledEarly = new Set<Link>();
   private sweeping: NodeJS.Timeout | undefined;
   private closing: Promise<void> | undefined;
 
-  constructor(readonly io: Server, options: RoomcastOptions) {
+  constructor(readonly io: Server, private readonly options: RoomcastOptions) {
     // The nodes recover sessions. Socket.IO's own recovery would send `socket.emit` to the room named after the socket.
     const { connectionStateRecovery, ...opts } = io._opts;
     [this.recovers, this.adopts] = [Boolean(connectionStateRecovery), options.adopt ?? false];
+    this.startup = this.createStartup();
     this.uplink = new Uplink(options, {
       called: (call) => { this.called(call); },
       reported: (report) => this.connections.get(report.socket)?.update(report),
@@ -56,8 +61,22 @@ export class Application {
       beforeWrite: () => { this.finishTurn(); },
     });
     Object.assign(io, { opts });
-    this.guards = new Guards(io, this.engine);
+    this.guards = new Guards(io, this.engine, this.uplink.report);
     for (const pattern of options.namespaces ?? []) this.uplink.namespaces.serve(pattern);
+  }
+
+  /** Call this before the uplink connects, so that the first Hello already reports an immediate start. */
+  private createStartup(): Startup {
+    return new Startup(this.io, this.options.waitForListen, {
+      countGuards: () => this.guards.count,
+      started: () => {
+        this.uplink.namespaces.start();
+        // A node repeats unread calls after their stream has ended.
+        for (const link of this.calledEarly) link.redial();
+        this.calledEarly.clear();
+      },
+      startedTooEarly: () => { this.admissions.revokeAll(); },
+    });
   }
 
   get isClosing(): boolean {
@@ -66,11 +85,13 @@ export class Application {
 
   /** Whether a stream's calls are returned unread, so that another process gets them. */
   isHandingOver(link: Link): boolean {
+    if (!this.startup.hasStarted) return true;
     return this.isClosing && (this.hasStopped || this.adopts || link.welcome?.level === 1);
   }
 
   close(closeServer: () => Promise<void>): Promise<void> {
     if (this.closing) return this.closing.then(closeServer);
+    this.startup.finish();
     return this.closing = shutDown(this, closeServer).finally(() => {
       clearInterval(this.sweeping);
       this.sweeping = undefined;
@@ -83,7 +104,9 @@ export class Application {
     void closing?.then(() => {
       if (this.closing !== closing) return;
       [this.closing, this.hasStopped] = [undefined, false];
+      this.startup = this.createStartup();
       this.uplink.reopen();
+      this.startup.watch();
     });
   }
 
@@ -102,6 +125,7 @@ export class Application {
 
   private called(call: Call): void {
     const { admit, connected, event, disconnected, expired, backendEvent } = call.message;
+    if (!this.startup.hasStarted && (admit ?? connected)) this.calledEarly.add(call.link);
     if (event) this.event(call, event);
     else if (admit) this.admissions.admit(call, admit);
     else if (connected) void this.admissions.connected(call, connected).then((done) => { call.reply({ done: { ...done, call: call.number } }); });

@@ -13,7 +13,10 @@ import { patternOf } from "./pattern.js";
 import { isDropped } from "./quiet.js";
 
 export interface Roomcast {
-  /** Resolves after the nodes have started to route the clients of all namespaces so far to this process. */
+  /**
+   * Resolves after the nodes know all namespaces so far. They then route clients to this process, unless it still waits for
+   * `listen()` (README.md, "Starting").
+   */
   ready: () => Promise<void>;
 }
 
@@ -35,7 +38,11 @@ export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastBacke
   replaceEngine(application, options.clients);
   servePatterns(application);
   replaceAdapter(application, options);
-  return { ready: () => application.uplink.ready(), flush: () => application.uplink.committed(), joinAfter };
+  const ready = () => {
+    application.startup.request();
+    return application.uplink.ready();
+  };
+  return { ready, flush: () => application.uplink.committed(), joinAfter };
 }
 
 async function joinAfter(socket: Socket, rooms: string | string[], after: unknown): Promise<{ complete: boolean }> {
@@ -82,6 +89,7 @@ function replaceEngine(application: Application, clients: string | undefined): v
   io.bind = (engine) => {
     passages.push(new Passage(engine as ListeningEngine, clients));
     application.guards.add(engine as GuardedEngine);
+    application.startup.watch();
     application.reopen();
     return io;
   };

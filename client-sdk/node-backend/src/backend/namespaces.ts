@@ -14,6 +14,8 @@ const REGISTRATIONS_MAX = 64;
 export class Namespaces {
   /** Whether this process wants no new clients. */
   isDraining = false;
+  /** Whether this process wants no clients yet. The nodes already learn that it decides who may connect. */
+  private isStarting = true;
   private readonly served = new Set<string>();
   private readonly prefixes: string[] = [];
   /** The names that belong to the main stream. */
@@ -40,6 +42,11 @@ export class Namespaces {
     }
   }
 
+  start(): void {
+    this.isStarting = false;
+    this.changed();
+  }
+
   drain(): void {
     this.isDraining = true;
     this.changed();
@@ -47,7 +54,7 @@ export class Namespaces {
 
   /** Starts again after `io.close()`. */
   reset(): void {
-    [this.isDraining, this.names] = [false, [...this.served]];
+    [this.isStarting, this.isDraining, this.names] = [true, false, [...this.served]];
   }
 
   /** The part of a new stream's Hello. */
@@ -61,7 +68,7 @@ export class Namespaces {
   }
 
   private describe(): Hello {
-    return { namespaces: registrations(this.names), draining: this.isDraining };
+    return { namespaces: registrations(this.names), draining: this.isStarting || this.isDraining };
   }
 
   private changed(): void {

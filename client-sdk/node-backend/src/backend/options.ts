@@ -21,9 +21,14 @@ export interface RoomcastOptions extends NodesOptions, BridgeOptions {
   clients?: string | undefined;
   /** Namespace patterns to serve in addition to those of `io.of`, such as `/game-*`. */
   namespaces?: readonly string[] | undefined;
+  /**
+   * With `true`, the server gets no client until its HTTP server listens, however long that takes. With `false`, it gets
+   * clients at once. By default, it waits for a limited time (README.md, "Starting").
+   */
+  waitForListen?: boolean | undefined;
 }
 
-const OWN_OPTIONS = new Set(["nodes", "token", "ca", "onError", "name", "adopt", "clients", "namespaces", "bridge", "channel"]);
+const OWN_OPTIONS = new Set(["nodes", "token", "ca", "onError", "name", "adopt", "clients", "namespaces", "bridge", "channel", "waitForListen"]);
 
 /** The server options without effect, each with Socket.IO's default and the nodes' setting that replaces it. */
 const IGNORED: Record<string, [unknown, string?]> = {

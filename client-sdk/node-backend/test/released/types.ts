@@ -1,7 +1,8 @@
-// Uses every type of the released version b9a3b6e. `npm run lint` checks that this program still compiles.
+// Uses every type of the released versions b9a3b6e and 4845316. `npm run lint` checks that this program still compiles.
 import { Server } from "socket.io";
 import {
   createAdapter, Emitter, useRoomcast, type AdapterOptions, type NodesOptions, type Roomcast, type RoomcastOptions,
+  RoomcastError, type EmitterOptions, type RoomcastBackend,
 } from "../../dist/esm/index.js";
 
 const nodes: NodesOptions = { nodes: ["127.0.0.1:4001"], token: undefined, ca: Buffer.alloc(0) };
@@ -19,3 +20,13 @@ emitter.socketsLeave(["a"]);
 emitter.disconnectSockets(true);
 await emitter.flush();
 await emitter.close();
+
+// Since 4845316.
+const onError = ({ code, event }: RoomcastError) => { console.error(code, event); };
+onError(new RoomcastError("too_large", "it has 2 MB", "line"));
+const emitting: EmitterOptions = { ...nodes, onError, channel: false, queueBytesMax: 1024 };
+await new Emitter(emitting).close();
+new Server().adapter(createAdapter({ ...adapter, onError, bridge: true, queueBytesMax: 1024 }));
+
+const fullMock: RoomcastBackend = { ...mock, flush: () => Promise.resolve(), joinAfter: () => Promise.resolve({ complete: true }) };
+for (const roomcast of [fullMock, useRoomcast(new Server(), { ...backend, onError, bridge: true, channel: "/chat" })]) await roomcast.flush();
