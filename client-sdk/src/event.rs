@@ -1,8 +1,10 @@
 //! The data that the application exchanges with a socket: arguments, events and state changes.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::socket::Responder;
@@ -25,6 +27,8 @@ pub struct Args {
     values: Vec<Value>,
     /// In the order of the placeholders' numbers.
     attachments: Vec<Bytes>,
+    /// The text that is sent in place of a value, by the index of that value.
+    texts: BTreeMap<usize, String>,
 }
 
 impl Args {
@@ -38,6 +42,7 @@ impl Args {
         Self {
             values,
             attachments,
+            texts: BTreeMap::new(),
         }
     }
 
@@ -46,6 +51,38 @@ impl Args {
     pub fn json(mut self, value: impl Into<Value>) -> Self {
         self.values.push(value.into());
         self
+    }
+
+    /// Appends a JSON argument that is sent exactly as written. A [`Value`], such as the one that
+    /// [`Args::values`] has for it, rounds numbers that do not fit 64 bits.
+    #[must_use]
+    pub fn raw_json(mut self, json: &RawValue) -> Self {
+        self.texts.insert(self.values.len(), json.get().to_owned());
+        self.json(crate::wire::read::<Value>(json.get().as_bytes()).unwrap_or_default())
+    }
+
+    /// Inserts an argument before all others.
+    pub(crate) fn prepend(mut self, value: impl Into<Value>) -> Self {
+        self.values.insert(0, value.into());
+        self.texts = self
+            .texts
+            .into_iter()
+            .map(|(index, text)| (index + 1, text))
+            .collect();
+        self
+    }
+
+    /// Returns the arguments as a JSON array, and the attachments.
+    pub(crate) fn encode(mut self) -> (String, Vec<Bytes>) {
+        let values = self.values.iter().enumerate();
+        let texts: Vec<String> = values
+            .map(|(index, value)| {
+                self.texts
+                    .remove(&index)
+                    .unwrap_or_else(|| value.to_string())
+            })
+            .collect();
+        (format!("[{}]", texts.join(",")), self.attachments)
     }
 
     /// Appends a binary argument.

@@ -21,6 +21,8 @@ pub(crate) struct Entry {
     pub(crate) mark: Option<(SessionNumber, Arc<str>)>,
     /// Whether the event's last argument is the node's metadata.
     pub(crate) has_meta: bool,
+    /// The event's JSON array, as it arrived.
+    pub(crate) json: String,
     /// The number and the pid of the session that has connected.
     pub(crate) session: Option<(SessionNumber, Option<String>)>,
 }
@@ -41,6 +43,7 @@ impl From<Notice> for Entry {
             notice,
             mark: None,
             has_meta: false,
+            json: String::new(),
             session: None,
         }
     }
@@ -88,6 +91,7 @@ impl InboxQueue {
     pub(crate) fn push_event(
         &mut self,
         event: Event,
+        json: &[u8],
         mark: Option<(SessionNumber, Arc<str>)>,
         has_meta: bool,
     ) {
@@ -100,6 +104,7 @@ impl InboxQueue {
             notice: Notice::Event(event),
             mark,
             has_meta,
+            json: String::from_utf8_lossy(json).into_owned(),
             session: None,
         });
     }
@@ -191,11 +196,11 @@ mod tests {
     #[test]
     fn a_flapping_connection_does_not_grow_an_inbox_that_nobody_reads() {
         let mut queue = InboxQueue::new(2);
-        queue.push_event(event("first"), None, false);
+        queue.push_event(event("first"), b"", None, false);
         for _ in 0..1000 {
             queue.push_state(disconnected());
         }
-        queue.push_event(event("second"), None, false);
+        queue.push_event(event("second"), b"", None, false);
         assert_eq!(queue.entries.len(), 2 + STATE_RUN_MAX);
         assert!(queue.is_full());
         assert!(matches!(queue.pop().unwrap().notice, Notice::Event(e) if e.name == "first"));
@@ -233,7 +238,7 @@ mod tests {
     fn offsets_are_those_of_the_session_and_without_repetition() {
         let mut queue = InboxQueue::new(9);
         for (session, offset) in [(1, "a"), (2, "b"), (2, "b"), (2, "c")] {
-            queue.push_event(event("e"), Some((session, offset.into())), false);
+            queue.push_event(event("e"), b"", Some((session, offset.into())), false);
         }
         let offsets: Vec<_> = queue.offsets(2).collect();
         assert_eq!(offsets, [Arc::from("b"), Arc::from("c")]);
@@ -242,9 +247,9 @@ mod tests {
     #[test]
     fn a_closed_inbox_swallows_everything() {
         let mut queue = InboxQueue::new(1);
-        queue.push_event(event("e"), None, false);
+        queue.push_event(event("e"), b"", None, false);
         assert_eq!(queue.close().len(), 1);
-        queue.push_event(event("e"), None, false);
+        queue.push_event(event("e"), b"", None, false);
         queue.push_state(disconnected());
         assert!(!queue.is_full() && queue.pop().is_none());
     }

@@ -28,15 +28,11 @@ pub(crate) fn event(
     if RESERVED_EVENT_NAMES.contains(&name) {
         return Err(EmitError::ReservedName(name.to_owned()));
     }
-    let (values, attachments) = args.into_parts();
-    let mut elements = Vec::with_capacity(values.len() + 1);
-    elements.push(Value::from(name));
-    elements.extend(values);
+    let (json, attachments) = args.prepend(name).encode();
     let id = match kind {
         OutgoingKind::Request(id) => Some(id),
         OutgoingKind::Emit | OutgoingKind::Ack => None,
     };
-    let json = Value::Array(elements).to_string();
     Ok(Outgoing {
         text: encode::event(namespace, json.as_bytes(), None, id, attachments.len()),
         attachments,
@@ -46,8 +42,7 @@ pub(crate) fn event(
 
 /// Encodes the ACK for the server's event `id`.
 pub(crate) fn ack(namespace: &Namespace, id: u64, args: Args) -> Outgoing {
-    let (values, attachments) = args.into_parts();
-    let json = Value::Array(values).to_string();
+    let (json, attachments) = args.encode();
     Outgoing {
         text: encode::ack(namespace, id, json.as_bytes(), attachments.len()),
         attachments,

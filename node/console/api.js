@@ -64,6 +64,29 @@ export function address(path, query) {
   return given.length > 0 ? `${path}?${parameters}` : path;
 }
 
+/**
+ * Parses a response. If the browser has `JSON.rawJSON`, the numbers in users' `args` and `data` keep
+ * all their digits when they are printed.
+ * @param {string} text
+ * @returns {any}
+ */
+export function parse(text) {
+  const json = /** @type {any} */ (JSON);
+  const parsed = json.parse(text);
+  if (!json.rawJSON || !/"(args|data)":/.test(text)) return parsed;
+  /** @type {(key: string, value: unknown, context: { source: string }) => unknown} */
+  const keep = (_, value, { source }) => (typeof value === "number" ? json.rawJSON(source) : value);
+  /** @type {(to: any, from: any) => void} */
+  const copy = (to, from) => {
+    for (const key of Object.keys(to)) {
+      if (key === "args" || key === "data") to[key] = from[key];
+      else if (to[key] instanceof Object) copy(to[key], from[key]);
+    }
+  };
+  copy(parsed, json.parse(text, keep));
+  return parsed;
+}
+
 /** @param {Response} response */
 async function refusal(response) {
   const said = await response.json().catch(() => null);
@@ -106,7 +129,7 @@ export async function read(path, query = {}) {
   const used = token();
   try {
     const response = await send(address(path, query), { signal: AbortSignal.timeout(ANSWER_MS) });
-    const answer = await response.json();
+    const answer = parse(await response.text());
     opened.add(path);
     return answer;
   } catch (error) {

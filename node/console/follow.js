@@ -1,7 +1,7 @@
 // @ts-check
 // Streams a room: its recent history, then every new event exactly once.
 
-import { Refusal, read, stream } from "./api.js";
+import { Refusal, parse, read, stream } from "./api.js";
 import { rest } from "./poll.js";
 
 const RETRY_MS = 2000;
@@ -65,8 +65,8 @@ export async function follow(namespace, room, last, follower, signal) {
       for await (const { id, event, data } of parsed(body)) {
         if (signal.aborted) return;
         follower.broken(null);
-        if (event === "event") follower.event(JSON.parse(data ?? ""));
-        if (event === "lifecycle") follower.lifecycle(JSON.parse(data ?? ""));
+        if (event === "event") follower.event(parse(data ?? ""));
+        if (event === "lifecycle") follower.lifecycle(parse(data ?? ""));
         if (event === "gap") follower.gap();
         after = id ?? after;
       }

@@ -52,9 +52,11 @@ pub mod client_port;
 mod compat;
 pub mod config;
 mod diagnostics;
+mod json_object;
 mod kubernetes;
 pub mod pubsub;
 pub mod socketio;
+mod spelling;
 #[cfg(test)]
 mod testing;
 

@@ -242,9 +242,7 @@ impl Publish {
 
     /// The arguments of the `publish` request.
     pub(super) fn request(self, event: &str, args: Args) -> Args {
-        let (mut values, attachments) = args.into_parts();
-        values.splice(0..0, [self.into_json(), event.into()]);
-        Args::from_parts(values, attachments)
+        args.prepend(event).prepend(self.into_json())
     }
 
     fn into_json(mut self) -> Value {

@@ -214,7 +214,7 @@ impl SocketCore {
             offset: offset.map(str::to_owned),
             ack: id.map(|id| Responder::new(Arc::downgrade(self), state.connection, id)),
         };
-        state.inbox.push_event(event, mark, state.has_meta);
+        state.inbox.push_event(event, data, mark, state.has_meta);
         self.readable.wake();
         Ok(())
     }

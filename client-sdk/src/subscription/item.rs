@@ -18,6 +18,15 @@ pub struct Message {
     pub event: Event,
     /// `None` if the server sends no metadata.
     pub meta: Option<Meta>,
+    pub(super) json: String,
+}
+
+impl Message {
+    /// The JSON array that the server sent: the name, the arguments, and then any metadata and
+    /// offset. Use it for numbers that do not fit 64 bits, which [`Event::args`] rounds.
+    pub fn raw_json(&self) -> &str {
+        &self.json
+    }
 }
 
 impl Deref for Message {

@@ -210,7 +210,7 @@ impl Subscription {
     }
 
     /// Whether a message is the node's notice that the socket was removed from one of the rooms.
-    fn is_removal(&self, Message { event, meta }: &Message) -> bool {
+    fn is_removal(&self, Message { event, meta, .. }: &Message) -> bool {
         let is_ours = |room: &str| self.checkpoint.rooms.contains(room);
         // An event to one of the rooms comes from the application.
         let is_from_node =
@@ -241,7 +241,11 @@ impl Subscription {
             };
             return Some(Err(gap.into()));
         }
-        let message = Message { event, meta };
+        let message = Message {
+            event,
+            meta,
+            json: entry.json,
+        };
         if let Some(session) = self.session.filter(|_| self.is_removal(&message)) {
             self.checkpoint.on_removed();
             self.start_join(session);

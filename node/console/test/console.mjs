@@ -115,6 +115,10 @@ async function checkEvents(window, clients) {
     return received.length === 3 && lines.join() === received.join();
   });
   claim("a bidirectional override is escaped", !(await shown(window)).includes("\u202e"));
+  clients[0].io.engine.write(`2${clients[0].nsp},["publish",${JSON.stringify(HOSTILE)},"paid",25000000000000000001]`);
+  await soon("a long number keeps its digits", async () =>
+    (await shown(window, ".events")).includes("25000000000000000001"),
+  );
   await press(window, "Pause");
   await clients[0].emitWithAck("publish", HOSTILE, "chat", "four");
   await pause(1000);

@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use clap::builder::{StringValueParser, TypedValueParser};
 use roomcast_base::clock::unix_time;
 
 use crate::auth::jwt::{Claims, UnverifiedToken};
@@ -59,6 +60,7 @@ struct CheckArgs {
     identity_claim: super::token::IdentityClaim,
     /// Show only this namespace [default: all namespaces in the file]
     #[arg(long, value_name = "NAME")]
+    #[arg(value_parser = StringValueParser::new().map(crate::spelling::namespace))]
     namespace: Option<String>,
     /// Say which lines allow or deny this action in --namespace, or in /
     #[arg(long, value_name = "ACTION", value_parser = ACTIONS)]
@@ -339,7 +341,7 @@ durable_subscribers = { when = { role = "worker" } }
             run(&["--policy", path, "--namespace", "/"]).unwrap(),
             "a guest, without a token\n\n/\n  lobby  join"
         );
-        let staff = run(&["--policy", path, "--namespace", "/staff-1"]).unwrap();
+        let staff = run(&["--policy", path, "--namespace", "staff-1"]).unwrap();
         assert!(staff.ends_with("the namespace allows no guests"), "{staff}");
         let other = run(&["--policy", path, "--namespace", "/x"]).unwrap();
         assert!(other.ends_with("is not in the policy file"), "{other}");

@@ -6,16 +6,21 @@ use roomcast_proto::socketio::{Parser, args, binary};
 use serde::Deserialize;
 
 use super::reply::{Code, Refusal, reply};
-use super::request::{argument, parse_offset, room_name};
+use super::request::{parse_offset, query_options, room_name};
 use crate::socketio::{Ack, Event, HistoryEntries, HistoryFrom, HistoryQuery, Socket};
+use crate::spelling;
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct Options {
+    #[serde(default, deserialize_with = "spelling::optional")]
     after: Option<String>,
+    #[serde(default, deserialize_with = "spelling::optional")]
     before: Option<String>,
-    last: Option<usize>,
-    limit: Option<usize>,
+    #[serde(default, deserialize_with = "spelling::count")]
+    last: Option<u32>,
+    #[serde(default, deserialize_with = "spelling::count")]
+    limit: Option<u32>,
 }
 
 /// Answers a `history` request. A read can wait, so `authorize` is called after it.
@@ -31,11 +36,7 @@ pub(crate) async fn respond(
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
     let _permit = socket.history_permit().await;
-    let page = async {
-        let mut page = socket.io().read_history(&room, query).await?;
-        socket.hide_excluded(&mut page).await.map(|()| page)
-    };
-    let page = page.await;
+    let page = socket.read_history(&room, query).await;
     match authorize(&room).and(page.map_err(Refusal::from)) {
         Ok(mut page) => {
             let attachments_max = match socket.local.parser {
@@ -52,8 +53,10 @@ pub(crate) async fn respond(
 
 fn read(event: &Event) -> Result<(String, HistoryQuery), Refusal> {
     let room = room_name(event)?;
-    let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
-    let limit = options.limit.unwrap_or(limits::HISTORY_PAGE_MAX);
+    let options: Options = query_options(event)?;
+    let limit = options
+        .limit
+        .map_or(limits::HISTORY_PAGE_MAX, |it| it as usize);
     if limit == 0 || limit > limits::HISTORY_PAGE_MAX {
         let message = format!("limit must be from 1 to {}", limits::HISTORY_PAGE_MAX);
         return Err(Refusal::new(Code::Invalid, message));
@@ -62,8 +65,8 @@ fn read(event: &Event) -> Result<(String, HistoryQuery), Refusal> {
         (Some(_), Some(_)) => {
             return Err(Refusal::invalid("after and last cannot be used together"));
         }
-        (Some(after), None) => HistoryFrom::After(parse_offset(&after)?),
-        (None, Some(last)) => HistoryFrom::Last(last),
+        (Some(after), None) => HistoryFrom::After(parse_offset(&after)?.event()),
+        (None, Some(last)) => HistoryFrom::Last(last as usize),
         (None, None) => HistoryFrom::Oldest,
     };
     let before = options.before.as_deref().map(parse_offset).transpose()?;

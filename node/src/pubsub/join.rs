@@ -11,27 +11,36 @@ use super::authorizer::Authorizer;
 use super::reply::{Code, Refusal, error_ack, ok_offset, reply};
 use super::{Pubsub, checks, request, with};
 use crate::auth::policy::{Grants, Right, Rights};
-use crate::socketio::{Ack, AckTiming, Event, Joined, Operation, Socket, replay_request};
+use crate::socketio::{Ack, AckTiming, Event, Joined, Operation, Socket, boundary, replay_request};
+use crate::spelling;
 
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields)]
 struct JoinOptions {
+    #[serde(deserialize_with = "spelling::optional")]
     token: Option<Value>,
     /// `null` is read as an empty text, so that the acknowledgement still has `complete`.
     #[serde(deserialize_with = "null_as_empty")]
     after: Option<String>,
-    last: Option<Value>,
+    #[serde(deserialize_with = "spelling::count")]
+    last: Option<u32>,
 }
 
 impl JoinOptions {
     fn replay(&self) -> Result<Option<ReplayRequest>, Refusal> {
         let mut request = replay_request(self.after.as_deref())?;
-        if let Some(last) = &self.last {
-            let last = last.as_u64().filter(|last| *last > 0);
-            let last = last.ok_or_else(|| Refusal::invalid("last must be a positive integer"))?;
-            request.get_or_insert_default().last = u32::try_from(last).unwrap_or(u32::MAX);
+        match self.last {
+            Some(0) => return Err(Refusal::invalid("last must be a positive integer")),
+            Some(last) => request.get_or_insert_default().last = last,
+            None => {}
         }
         Ok(request)
+    }
+
+    /// Whether the replay starts between two events, and not after one that the client has named.
+    fn starts_at_boundary(&self) -> bool {
+        let after = self.after.as_deref().and_then(|text| text.parse().ok());
+        after.is_none_or(|after| boundary::preceding(after).is_some())
     }
 }
 
@@ -68,11 +77,12 @@ pub(crate) fn retries_by_reconnect(socket: &Socket, event: &Event, refusal: &Ref
 impl Pubsub {
     pub(super) async fn join(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
         let grants = self.grants(socket);
-        let (operation, has_token) = match authorize(grants.as_deref(), socket, event).await {
+        let (operation, options) = match authorize(grants.as_deref(), socket, event).await {
             Ok(authorized) => authorized,
             Err(refusal) => return reply(ack, Err(refusal)),
         };
-        let completed = in_order(operation, socket, ack);
+        let has_token = options.token.is_some();
+        let completed = in_order(operation, socket, ack, options.starts_at_boundary());
         let (Some(authorizer), Some(grants)) = (&self.authorizer, grants) else {
             return;
         };
@@ -97,24 +107,24 @@ pub(super) fn leave(grants: Option<&Grants>, socket: &Socket, event: &Event, ack
         checks::check_leave(grants, &room).map(|()| room)
     });
     with(room, ack, |room, ack| {
-        drop(in_order(socket.leave(room), socket, ack))
+        drop(in_order(socket.leave(room), socket, ack, false))
     });
 }
 
-/// Returns the operation for a join, and whether it has a room token.
+/// Returns the operation for a join, and its options.
 async fn authorize(
     grants: Option<&Grants>,
     socket: &Socket,
     event: &Event,
-) -> Result<(Operation, bool), Refusal> {
+) -> Result<(Operation, JoinOptions), Refusal> {
     let rooms = request::room_list(event)?;
     rooms
         .iter()
         .try_for_each(|room| request::check_not_private(socket, room))?;
     request::check_lengths(socket, &rooms)?;
     let options: JoinOptions = request::options(event)?;
-    let (replay, token) = (options.replay()?, grants.and(options.token));
-    let (operation, rights) = match &token {
+    let (replay, token) = (options.replay()?, grants.and(options.token.as_ref()));
+    let (operation, rights) = match token {
         Some(token) => Box::pin(with_room_token(socket, &rooms, token)).await?,
         None => {
             rooms
@@ -128,7 +138,7 @@ async fn authorize(
             checks::check_read(grants, socket, room, Right::History)?;
         }
     }
-    Ok((operation.replaying(replay), token.is_some()))
+    Ok((operation.replaying(replay), options))
 }
 
 async fn with_room_token(
@@ -156,13 +166,19 @@ pub(super) fn in_order(
     operation: Operation,
     socket: &Socket,
     ack: Option<Ack>,
+    starts_at_boundary: bool,
 ) -> oneshot::Receiver<()> {
     let (completing, completed) = oneshot::channel();
     let socket = socket.downgrade();
     operation.send_ack(ack, AckTiming::InOrder, move |result, joined| {
         drop(completing);
         match (result, joined) {
-            (_, Some(Joined { offset, complete })) => {
+            (result, Some(Joined { offset, complete })) => {
+                let has_replay = result.is_ok_and(|(join, _)| join != offset);
+                let offset = match has_replay && starts_at_boundary {
+                    true => boundary::after(offset),
+                    false => offset.into(),
+                };
                 format!(r#"[{{"ok":true,"offset":"{offset}","complete":{complete}}}]"#)
             }
             (Ok((offset, _)), None) => ok_offset(&offset, false),

@@ -2,14 +2,17 @@
 
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
+use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
 use roomcast_state::queries::RosterMember;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::value::RawValue;
 
 use super::reply::Refusal;
-use super::request::{argument, room_name};
+use super::request::{query_options, room_name};
+use crate::json_object::JsonObject;
 use crate::socketio::{Event, OperationError, Socket};
+use crate::spelling;
 
 /// The approximate size of a member in a response, without its identity, data and status.
 const MEMBER_BYTES: usize = 128;
@@ -17,16 +20,18 @@ const MEMBER_BYTES: usize = 128;
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct Options {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::switch")]
     away: bool,
+    #[serde(default, deserialize_with = "spelling::optional")]
     after: Option<String>,
-    limit: Option<usize>,
+    #[serde(default, deserialize_with = "spelling::count")]
+    limit: Option<u32>,
 }
 
 /// Answers a `members` request.
 pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal> {
     let room = room_name(event)?;
-    let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
+    let options: Options = query_options(event)?;
     let after = match &options.after {
         None => None,
         Some(text) => Some(
@@ -34,7 +39,9 @@ pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Re
                 .ok_or_else(|| Refusal::invalid("after is not a valid socket ID"))?,
         ),
     };
-    let limit = options.limit.unwrap_or(limits::MEMBERS_PAGE_MAX);
+    let limit = options
+        .limit
+        .map_or(limits::MEMBERS_PAGE_MAX, |it| it as usize);
     if limit > limits::MEMBERS_PAGE_MAX {
         let message = format!("limit must be at most {}", limits::MEMBERS_PAGE_MAX);
         return Err(Refusal::invalid(message));
@@ -50,14 +57,25 @@ pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Re
     let members = Vec::from_iter(members.map(|(member, status)| RosterMember { member, status }));
     let (members, cut) = fit_page(members.iter(), limit);
     let next = cut.or(page.next);
-    let response = json!([{
-        "ok": true,
-        "offset": offset.to_string(),
-        "count": page.count,
-        "members": members,
-        "next": next.map(|id| id.to_string()),
-    }]);
-    Ok(response.to_string())
+    Ok(format!(
+        "[{}]",
+        page_json(offset, page.count, &members, next)
+    ))
+}
+
+/// Formats a response with a page of members.
+pub(super) fn page_json(
+    offset: Offset,
+    count: usize,
+    members: &[JsonObject],
+    next: Option<SocketId>,
+) -> JsonObject {
+    JsonObject::default()
+        .with("ok", true)
+        .with("offset", offset.to_string())
+        .with("count", count)
+        .with("members", members)
+        .with("next", next.map(|id| id.to_string()))
 }
 
 /// Returns the members that fit one response. If some are left over, also returns the ID of the
@@ -65,7 +83,7 @@ pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Re
 pub(super) fn fit_page<'a>(
     all: impl Iterator<Item = &'a RosterMember>,
     limit: usize,
-) -> (Vec<Value>, Option<SocketId>) {
+) -> (Vec<JsonObject>, Option<SocketId>) {
     let mut members = Vec::new();
     let (mut bytes, mut last) = (0, None);
     for member in all {
@@ -86,30 +104,30 @@ pub(super) fn member_bytes(member: &RosterMember) -> usize {
 }
 
 /// Formats a member for a list.
-pub(super) fn member_json(member: &RosterMember) -> Value {
-    let mut object = Map::new();
-    object.insert("id".into(), member.id.to_string().into());
+pub(super) fn member_json(member: &RosterMember) -> JsonObject {
+    let mut object = JsonObject::default();
+    object.insert("id", member.id.to_string());
     let state = if member.connected {
         "connected"
     } else {
         "away"
     };
-    object.insert("state".into(), state.into());
-    object.insert("since".into(), member.since_ms.into());
-    object.insert("identity".into(), json!(member.identity.as_deref()));
-    object.insert("data".into(), data_json(member));
+    object.insert("state", state);
+    object.insert("since", member.since_ms);
+    object.insert("identity", member.identity.as_deref());
+    object.insert("data", data_json(member));
     if member.status.is_some() {
-        object.insert("status".into(), status_json(member));
+        object.insert("status", status_json(member));
     }
-    Value::Object(object)
+    object
 }
 
-/// Returns a member's data, or `null` if it has none.
-pub(super) fn data_json(member: &RosterMember) -> Value {
-    plain::read(&member.data).unwrap_or(Value::Null)
+/// Returns a member's data, if it has any.
+pub(super) fn data_json(member: &RosterMember) -> Option<Box<RawValue>> {
+    plain::compact(&member.data)
 }
 
-/// Returns a member's status, or `null` if it has none.
-pub(super) fn status_json(member: &RosterMember) -> Value {
-    plain::read(member.status.as_deref().unwrap_or_default()).unwrap_or(Value::Null)
+/// Returns a member's status, if it has any.
+pub(super) fn status_json(member: &RosterMember) -> Option<Box<RawValue>> {
+    plain::compact(member.status.as_deref().unwrap_or_default())
 }

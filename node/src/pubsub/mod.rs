@@ -2,7 +2,6 @@
 //! (docs/internals/design.md, "The built-in handler").
 //!
 //! - `request`: parses the arguments of clients' events.
-//! - `name`: room and event names, which may be strings or numbers.
 //! - `reply`: formats acknowledgements.
 //! - `authorizer`: enforces the policy file.
 //! - `checks`: authorizes single requests.
@@ -18,7 +17,6 @@
 //! of a verified JWT. A "declared identity" is what a client states about itself in
 //! `auth.identity`.
 
-mod name;
 mod request;
 
 mod reply;
@@ -49,7 +47,6 @@ use async_trait::async_trait;
 pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
 pub(crate) use join::{requests_replay, retries_by_reconnect};
-pub(crate) use name::names;
 pub use presence::Presence;
 use reply::{Code, Refusal, error_ack, ok_offset, reply};
 use request::Publish;
@@ -62,6 +59,7 @@ use crate::socketio::{
     Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket,
     TokenPolicy, Unadmitted,
 };
+use crate::spelling;
 
 /// The built-in publish/subscribe handler.
 ///
@@ -125,12 +123,11 @@ impl Pubsub {
         if self.ignores_declared_identity {
             return Ok(Admission::default());
         }
-        let identity = request
-            .auth
-            .get("identity")
-            .and_then(|identity| identity.as_str());
+        let identity = spelling::name(&request.auth["identity"]).unwrap_or_default();
         let data = request.auth.get("data").cloned();
-        let long_identity = identity.is_some_and(|text| text.len() > limits::IDENTITY_BYTES_MAX);
+        let long_identity = identity
+            .as_ref()
+            .is_some_and(|text| text.len() > limits::IDENTITY_BYTES_MAX);
         let long_data = data
             .as_ref()
             .is_some_and(|data| data.to_string().len() > limits::MEMBER_DATA_BYTES_MAX);
@@ -142,7 +139,7 @@ impl Pubsub {
             });
         }
         Ok(Admission {
-            identity: identity.map(str::to_owned),
+            identity,
             data,
             ..Admission::default()
         })
@@ -207,7 +204,7 @@ impl Handler for Pubsub {
                 with(publish, ack, |publish, ack| send(socket, publish, ack));
             }
             "status" => with(status::operation(socket, &event), ack, |operation, ack| {
-                drop(join::in_order(operation, socket, ack));
+                drop(join::in_order(operation, socket, ack, false));
             }),
             "ack" => socket.take_acknowledgement(&event, ack),
             // These futures are boxed, so that they do not enlarge the future of every publish.

@@ -1,16 +1,16 @@
 //! Parses and validates the arguments of clients' events.
 
 use bytes::Bytes;
-use roomcast_proto::offset::{Offset, ResumeOffset};
+use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::{args, plain};
 use roomcast_state::{KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::name::Name;
 use super::reply::{Code, Refusal};
 use crate::socketio::{Class, Event, Socket, Target, UnloggedClass};
+use crate::spelling::{self, Name, Names};
 
 /// The maximum JSON depth of a published event.
 const EVENT_DEPTH_MAX: usize = 100;
@@ -36,6 +36,14 @@ pub(crate) fn required<T: DeserializeOwned>(
     argument(event, index, what)?.ok_or_else(|| Refusal::invalid(format!("{what} is missing")))
 }
 
+/// Reads the options of a `history`, `members` or `presence` request.
+pub(super) fn query_options<T: DeserializeOwned + Default>(event: &Event) -> Result<T, Refusal> {
+    match event.args.get(1) {
+        Some(raw) if raw == spelling::EMPTY => Ok(T::default()),
+        _ => Ok(argument(event, 1, "the options")?.unwrap_or_default()),
+    }
+}
+
 /// Reads the options of a `join` or `leave`. Released clients may send any value there, so a value
 /// that is not an object is ignored, unless it is meant as a starting point.
 pub(super) fn options<T: DeserializeOwned + Default>(event: &Event) -> Result<T, Refusal> {
@@ -57,15 +65,7 @@ fn is_starting_point(value: &Value) -> bool {
 
 /// Reads the first argument as one room or as a list of rooms.
 pub(super) fn room_list(event: &Event) -> Result<Vec<String>, Refusal> {
-    if !event
-        .args
-        .first()
-        .is_some_and(|first| first.trim_ascii_start().starts_with(b"["))
-    {
-        return Ok(vec![room_name(event)?]);
-    }
-    let rooms: Vec<Name> = required(event, 0, "the rooms")?;
-    let rooms: Vec<String> = rooms.into_iter().map(String::from).collect();
+    let Names(rooms) = required(event, 0, "the room")?;
     if !(1..=TARGETS_MAX).contains(&rooms.len()) || rooms.iter().any(String::is_empty) {
         let message = format!("the rooms must be 1 to {TARGETS_MAX} names that are not empty");
         return Err(Refusal::invalid(message));
@@ -86,7 +86,7 @@ pub(super) fn check_not_private(socket: &Socket, room: &str) -> Result<(), Refus
 
 /// Reads the first argument as a room name.
 pub(crate) fn room_name(event: &Event) -> Result<String, Refusal> {
-    let room = String::from(required::<Name>(event, 0, "the room")?);
+    let Name(room) = required(event, 0, "the room")?;
     if room.is_empty() {
         return Err(Refusal::invalid("the room's name is empty"));
     }
@@ -95,12 +95,11 @@ pub(crate) fn room_name(event: &Event) -> Result<String, Refusal> {
 
 /// Returns the rooms that a `join` or `publish` names, or none if the argument is invalid.
 pub(crate) fn rooms_named(event: &Event) -> Vec<String> {
-    let rooms = match argument(event, 0, "the rooms") {
-        Ok(Some(WireTarget::Room(room))) => vec![room],
-        Ok(Some(WireTarget::Rooms(of))) => of.rooms,
-        Ok(None) | Err(_) => return room_list(event).unwrap_or_default(),
-    };
-    rooms.into_iter().map(String::from).collect()
+    let target = event
+        .args
+        .first()
+        .and_then(|raw| WireTarget::read(raw).ok());
+    target.unwrap_or_default().rooms.0
 }
 
 /// Rejects a room name that apply would reject, with a message that names the limit.
@@ -119,9 +118,8 @@ pub(super) fn check_lengths<'a>(
     }
 }
 
-pub(crate) fn parse_offset(text: &str) -> Result<Offset, Refusal> {
+pub(crate) fn parse_offset(text: &str) -> Result<ResumeOffset, Refusal> {
     text.parse()
-        .map(ResumeOffset::event)
         .map_err(|error| Refusal::invalid(format!("the offset {text:?}: {error}")))
 }
 
@@ -137,22 +135,28 @@ pub(crate) struct Publish {
     pub(crate) attachments: Vec<Bytes>,
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum WireTarget {
-    Room(Name),
-    Rooms(WireRooms),
+#[derive(Deserialize, Default)]
+#[serde(deny_unknown_fields)]
+struct WireTarget {
+    rooms: Names,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    except: Names,
+    #[serde(default, deserialize_with = "spelling::name")]
+    key: Option<String>,
+    #[serde(default, deserialize_with = "spelling::switch")]
+    volatile: bool,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct WireRooms {
-    rooms: Vec<Name>,
-    #[serde(default)]
-    except: Vec<Name>,
-    key: Option<String>,
-    #[serde(default)]
-    volatile: bool,
+impl WireTarget {
+    fn read(json: &[u8]) -> serde_json::Result<Self> {
+        if json.trim_ascii_start().starts_with(b"{") {
+            return plain::read(json);
+        }
+        Ok(Self {
+            rooms: plain::read(json)?,
+            ..Self::default()
+        })
+    }
 }
 
 impl Publish {
@@ -177,26 +181,18 @@ impl Publish {
     }
 
     pub(crate) fn read(event: Event) -> Result<Self, Refusal> {
-        const FORM: &str = "the target must be a room, or {rooms, except?, key?, volatile?}";
+        const FORM: &str =
+            "the target must be a room, a list of rooms, or {rooms, except?, key?, volatile?}";
         let Some(target) = event.args.first() else {
             return Err(Refusal::invalid("the target is missing"));
         };
-        let target: WireTarget = plain::read(target).map_err(|_| Refusal::invalid(FORM))?;
-        let target = match target {
-            WireTarget::Room(room) => WireRooms {
-                rooms: vec![room],
-                except: Vec::new(),
-                key: None,
-                volatile: false,
-            },
-            WireTarget::Rooms(rooms) => rooms,
-        };
-        let names = |names: Vec<Name>| names.into_iter().map(String::from).collect::<Vec<_>>();
-        let (rooms, except) = (names(target.rooms), names(target.except));
+        let target = WireTarget::read(target)
+            .map_err(|error| Refusal::invalid(format!("{FORM}: {error}")))?;
+        let (Names(rooms), Names(except)) = (target.rooms, target.except);
         if rooms.is_empty() || rooms.iter().any(String::is_empty) {
             return Err(Refusal::invalid("a target room is missing or empty"));
         }
-        let named = String::from(required::<Name>(&event, 1, "the event's name")?);
+        let Name(named) = required(&event, 1, "the event's name")?;
         let event_json = args::check_event(&args::join(&event.args[1..]), EVENT_DEPTH_MAX)
             .map_err(|error| Refusal::invalid(format!("the event {named:?}: {error}")))?;
         Ok(Self {

@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use roomcast_core::limits::{STATUS_BYTES_MAX, STATUS_DEPTH_MAX};
-use serde_json::Value;
+use roomcast_proto::socketio::{args, plain};
 
 use super::reply::{Code, Refusal};
-use super::request::argument;
 use crate::socketio::{Event, Operation, Socket};
 
 /// Validates a `status` request, and returns the operation that applies it.
@@ -23,29 +22,30 @@ fn read(event: &Event) -> Result<Bytes, Refusal> {
             "status takes one argument, which applies to all rooms",
         ));
     }
-    let Some(status) = argument::<Value>(event, 0, "the status")? else {
+    let Some(status) = event.args.first() else {
         return Ok(Bytes::new());
     };
-    let text = status.to_string();
+    let status = plain::compact(status).ok_or_else(too_deep)?;
+    let text = status.get();
+    if text == "null" {
+        return Ok(Bytes::new());
+    }
     if text.len() > STATUS_BYTES_MAX {
         let message = format!("the status is larger than {STATUS_BYTES_MAX} bytes of JSON");
         return Err(Refusal::new(Code::TooLarge, message));
     }
-    check(&status, 0)?;
-    Ok(text.into())
+    // These values could break the parser of a client that lists the members.
+    args::check_array(&format!("[{text}]").into(), STATUS_DEPTH_MAX + 1).map_err(|_| too_deep())?;
+    if text.contains(r#""_placeholder":"#) {
+        return Err(Refusal::invalid(
+            "the status must not contain binary data or the key _placeholder",
+        ));
+    }
+    Ok(text.to_owned().into())
 }
 
-/// Rejects a value that could break the parser of a client that lists the members.
-fn check(value: &Value, depth: usize) -> Result<(), Refusal> {
-    match value {
-        _ if depth > STATUS_DEPTH_MAX => Err(Refusal::invalid(format!(
-            "the status is nested more than {STATUS_DEPTH_MAX} levels deep"
-        ))),
-        Value::Object(fields) if fields.contains_key("_placeholder") => Err(Refusal::invalid(
-            "the status must not contain binary data or the key _placeholder",
-        )),
-        Value::Object(fields) => fields.values().try_for_each(|it| check(it, depth + 1)),
-        Value::Array(items) => items.iter().try_for_each(|it| check(it, depth + 1)),
-        _ => Ok(()),
-    }
+fn too_deep() -> Refusal {
+    Refusal::invalid(format!(
+        "the status is nested more than {STATUS_DEPTH_MAX} levels deep"
+    ))
 }

@@ -62,15 +62,11 @@ const REFUSALS: &[(&str, &str, &str)] = &[
         "the target must be a room",
     ),
     (
-        r#"["publish",[7],"e"]"#,
+        r#"["publish",[[7]],"e"]"#,
         "invalid",
         "the target must be a room",
     ),
-    (
-        r#"["publish","","e"]"#,
-        "invalid",
-        "a target room is missing or empty",
-    ),
+    (r#"["publish","","e"]"#, "invalid", "the name is empty"),
     (
         r#"["publish",{"rooms":[]},"e"]"#,
         "invalid",
@@ -82,7 +78,7 @@ const REFUSALS: &[(&str, &str, &str)] = &[
         "a target room is missing or empty",
     ),
     (
-        r#"["publish",{"rooms":"r"},"e"]"#,
+        r#"["publish",{"rooms":null},"e"]"#,
         "invalid",
         "the target must be a room",
     ),

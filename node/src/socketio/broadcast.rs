@@ -91,7 +91,8 @@ impl Broadcast {
     /// Sets an idempotency key. A retry with the same key is not logged again and returns the
     /// original offset.
     pub fn key(mut self, key: impl Into<Option<String>>) -> Self {
-        self.key = key.into();
+        // Typed callers send an empty key for none. It must not make all their events duplicates.
+        self.key = key.into().filter(|key| !key.is_empty());
         self
     }
 

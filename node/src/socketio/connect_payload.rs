@@ -8,11 +8,13 @@ use roomcast_core::limits;
 use roomcast_engine::Handshake;
 use roomcast_proto::command::{self, resume};
 use roomcast_proto::socketio::plain;
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::handler::Recovery;
 use super::join_replay::to_command;
 use crate::adapter::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};
+use crate::spelling::{self, Name};
 
 /// The value of `auth.ack` with which only the `ack` event advances the cursor.
 const MANUAL: &str = "manual";
@@ -70,10 +72,10 @@ pub(super) enum RecoveryPreference {
 
 impl RecoveryPreference {
     fn read(auth: &Map<String, Value>, handshake: &Handshake) -> Self {
-        let (field, query) = (auth.get("recovery"), handshake.query("recovery"));
-        if field == Some(&Value::Bool(false)) || query == Some("0") {
+        let given = read_switch("recovery", auth, handshake);
+        if given.contains(&Some(false)) {
             Self::Declined
-        } else if field == Some(&Value::Bool(true)) || query == Some("1") {
+        } else if given.contains(&Some(true)) {
             Self::Asked
         } else {
             Self::Unsaid
@@ -97,8 +99,8 @@ impl ConnectPayload {
     pub(super) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
         let parsed = auth.and_then(|auth| plain::read::<Map<String, Value>>(&auth).ok());
         let mut auth = parsed.unwrap_or_default();
-        let (offset, replayed) = read_offset(auth.remove("offset").unwrap_or_default());
-        let presented = auth.remove("pid").unwrap_or_default();
+        let (offset, replayed) = read_offset(optional(auth.remove("offset").as_ref()));
+        let presented = optional(auth.remove("pid").as_ref());
         let text = presented.as_str().unwrap_or_default();
         let plain = text.strip_prefix(PLAIN_PID_PREFIX);
         let pid = Pid::parse(plain.unwrap_or(text));
@@ -119,8 +121,7 @@ impl ConnectPayload {
             preference => preference,
         };
         Self {
-            meta: auth.get("meta") == Some(&Value::Bool(true))
-                || handshake.query("meta") == Some("1"),
+            meta: read_switch("meta", &auth, handshake).contains(&Some(true)),
             auth: Value::Object(auth),
             previous,
             preference,
@@ -131,30 +132,41 @@ impl ConnectPayload {
     }
 }
 
+/// Returns `null` for every spelling of an absent field.
+fn optional(field: Option<&Value>) -> Value {
+    field
+        .and_then(|it| spelling::optional(it).ok())
+        .unwrap_or_default()
+}
+
+/// Reads a switch from `auth` and from the query. Any other value belongs to the application.
+fn read_switch(name: &str, auth: &Map<String, Value>, handshake: &Handshake) -> [Option<bool>; 2] {
+    [
+        auth.get(name)
+            .and_then(|it| spelling::optional_switch(it).ok()?),
+        handshake.query(name).and_then(spelling::parse_switch),
+    ]
+}
+
 /// Reads `auth.subscriber`, and validates `auth.ack` and `auth.end` only if it is present. Other
 /// applications may use those two fields for their own purposes.
 fn read_subscriber(auth: &Map<String, Value>) -> Result<Option<Subscriber>, String> {
-    let name = match auth.get("subscriber") {
+    let Name(name) = match auth.get("subscriber") {
         None | Some(Value::Null) => return Ok(None),
-        Some(Value::String(name)) => name,
-        Some(_) => return Err("auth.subscriber is not a string".to_owned()),
+        Some(name) => {
+            Name::deserialize(name).map_err(|_| "auth.subscriber is not a string or a number")?
+        }
     };
     let bytes_max = limits::SUBSCRIBER_NAME_BYTES_MAX;
     if name.is_empty() || name.len() > bytes_max {
         return Err(format!("auth.subscriber must have 1 to {bytes_max} bytes"));
     }
-    if auth
-        .get("ack")
-        .is_some_and(|ack| ack != MANUAL && ack != PONG)
-    {
+    let ack = optional(auth.get("ack"));
+    if !ack.is_null() && ack != MANUAL && ack != PONG {
         return Err(format!("auth.ack must be \"{MANUAL}\" or \"{PONG}\""));
     }
-    let end = match auth.get("end") {
-        None => false,
-        Some(Value::Bool(end)) => *end,
-        Some(_) => return Err("auth.end is not a boolean".to_owned()),
-    };
-    let name = name.clone();
+    let end = auth.get("end").map_or(Ok(false), spelling::switch);
+    let end = end.map_err(|_| "auth.end is not a boolean")?;
     Ok(Some(Subscriber { name, end }))
 }
 
@@ -254,7 +266,7 @@ mod tests {
             ("{}", &[][..], true, false),
             (r#"{"recovery":true}"#, &[], true, OPT_IN),
             (r#"{"recovery":false}"#, &[], false, false),
-            (r#"{"recovery":"false"}"#, &[], true, false),
+            (r#"{"recovery":"false"}"#, &[], false, false),
             ("{}", &[("recovery", "0")], false, false),
             ("{}", &[("recovery", "1")], true, OPT_IN),
             ("{}", &[("recovery", "yes")], true, false),

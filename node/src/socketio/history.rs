@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_core::ids::{Position, SocketId};
 use roomcast_core::limits;
-use roomcast_proto::offset::Offset;
+use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_state::Event;
 use roomcast_state::queries::{FindSession, History, HistoryBefore};
 
+use super::boundary;
 use super::io::Io;
 use super::operation::OperationError;
 use super::refusal::Refusal;
@@ -44,7 +45,7 @@ pub struct HistoryPage {
 pub(crate) struct HistoryQuery {
     from: HistoryFrom,
     /// If set, the page has the newest events before this offset, and `from` is ignored.
-    before: Option<Offset>,
+    before: Option<ResumeOffset>,
     limit: usize,
 }
 
@@ -52,7 +53,7 @@ impl HistoryQuery {
     /// Combines the options of a request. With `before`, `last` and `limit` both bound the page.
     pub(crate) fn new(
         from: HistoryFrom,
-        before: Option<Offset>,
+        before: Option<ResumeOffset>,
         limit: usize,
     ) -> Result<Self, Refusal> {
         let limit = match (from, before) {
@@ -72,7 +73,7 @@ impl HistoryQuery {
     fn offset(&self) -> Option<Offset> {
         match self.from {
             HistoryFrom::After(after) => Some(after),
-            _ => self.before,
+            _ => self.before.map(ResumeOffset::event),
         }
     }
 
@@ -97,28 +98,29 @@ impl HistoryQuery {
             })
         };
         let (namespace, room, limit) = (Arc::clone(&io.namespace), room.to_owned(), self.limit);
-        let (_, mut page) = if let Some(before) = self.before.map(&mut position) {
-            io.query(HistoryBefore {
-                namespace,
-                room,
-                before,
-                limit,
-            })
-            .await?
-        } else {
-            let from = match self.from {
-                HistoryFrom::After(after) => Start::After(position(after)),
-                HistoryFrom::Oldest => Start::Oldest,
-                HistoryFrom::Last(count) => Start::Last(count),
+        let (_, mut page) =
+            if let Some(before) = self.before.map(boundary::page_end).map(&mut position) {
+                io.query(HistoryBefore {
+                    namespace,
+                    room,
+                    before,
+                    limit,
+                })
+                .await?
+            } else {
+                let from = match self.from {
+                    HistoryFrom::After(after) => Start::After(position(after)),
+                    HistoryFrom::Oldest => Start::Oldest,
+                    HistoryFrom::Last(count) => Start::Last(count),
+                };
+                io.query(History {
+                    namespace,
+                    room,
+                    from,
+                    limit,
+                })
+                .await?
             };
-            io.query(History {
-                namespace,
-                room,
-                from,
-                limit,
-            })
-            .await?
-        };
         page.complete &= !is_discarded;
         Ok(page)
     }
@@ -239,6 +241,13 @@ impl Io {
             offset: offset(epoch, located.through),
             is_backward,
         };
+        if let Some(before) = query.before
+            && page.offset == boundary::page_end(before)
+            && !page.more
+        {
+            // The page is empty. Its end may be the position of an event, which `after` would skip.
+            page.offset = before.event();
+        }
         let mut bytes = 0;
         page.keep_while(|event, source| {
             bytes += entry_bytes(event, source);
@@ -259,12 +268,27 @@ fn entry_bytes(event: &Event, source: &Source) -> usize {
 }
 
 impl Socket {
+    /// Reads a page of history as this socket's client sees it.
+    pub(crate) async fn read_history(
+        &self,
+        room: &str,
+        mut query: HistoryQuery,
+    ) -> Result<HistoryEntries, OperationError> {
+        // One offset stands for the starting points of all rooms of a join.
+        if let Some(at) = query.before.and_then(boundary::preceding)
+            && let (_, Some(session)) = self.group.query(FindSession::Id(self.local.id)).await?
+            && let Some(start) = session.replay_start(room, Position::new(at.index, at.op))
+        {
+            query.before = Some(boundary::after(offset(at.epoch, start)));
+        }
+        let mut page = self.io().read_history(room, query).await?;
+        self.hide_excluded(&mut page).await?;
+        Ok(page)
+    }
+
     /// Removes the events that exclude a room which this socket is in, or was in at the time. A
     /// client that excluded itself to avoid an echo still reads its own events.
-    pub(crate) async fn hide_excluded(
-        &self,
-        page: &mut HistoryEntries,
-    ) -> Result<(), OperationError> {
+    async fn hide_excluded(&self, page: &mut HistoryEntries) -> Result<(), OperationError> {
         if page
             .entries
             .iter()

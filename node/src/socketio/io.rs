@@ -14,6 +14,7 @@ use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::target::{Origin, Rooms, Target};
 use crate::adapter::{Adapter, Group};
+use crate::spelling;
 
 /// A handle to one namespace across the whole cluster, like `io.of(name)` in Socket.IO.
 ///
@@ -42,7 +43,10 @@ impl Io {
     /// Returns the handle for another namespace. `namespace` must start with a slash.
     #[must_use]
     pub fn of(&self, namespace: &str) -> Self {
-        Self::new(Arc::clone(&self.adapter), namespace.into())
+        Self::new(
+            Arc::clone(&self.adapter),
+            spelling::namespace(namespace).into(),
+        )
     }
 
     /// Returns the namespace's name, with its leading slash.

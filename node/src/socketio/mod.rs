@@ -19,6 +19,7 @@
 //! - `query`: reads sockets, rooms and members.
 //! - `history`: reads a room's events in pages.
 //! - `join_replay`: joins with a starting point.
+//! - `boundary`: offsets that lie between two events.
 //! - `follow`: streams events and lifecycle records.
 //! - `roster`: room snapshots for presence.
 //! - `revocation`: makes, lists and lifts revocations across the cluster.
@@ -49,6 +50,7 @@ mod namespace;
 mod namespaces;
 
 mod ack;
+pub(crate) mod boundary;
 mod broadcast;
 mod deletion;
 mod extensions;

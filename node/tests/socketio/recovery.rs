@@ -21,7 +21,7 @@ const COMBINATIONS: [(&str, &str, &str, bool); 18] = [
     ("/optin", "", "", false),
     ("/optin", r#"{"recovery":true}"#, "", true),
     ("/optin", r#"{"recovery":false}"#, "", false),
-    ("/optin", r#"{"recovery":"true"}"#, "", false),
+    ("/optin", r#"{"recovery":"true"}"#, "", true),
     ("/optin", "", "&recovery=1", true),
     ("/optin", "", "&recovery=0", false),
     ("/optin", r#"{"recovery":false}"#, "&recovery=1", false),

@@ -186,7 +186,11 @@ async fn what_is_no_subscriber_is_refused_in_words() {
     let long = format!(r#"{{"subscriber":"{}"}}"#, "x".repeat(257));
     let mut wire = node.wire().await;
     for (namespace, auth, message) in [
-        ("", r#"{"subscriber":7}"#, "auth.subscriber is not a string"),
+        (
+            "",
+            r#"{"subscriber":true}"#,
+            "auth.subscriber is not a string or a number",
+        ),
         (
             "",
             r#"{"subscriber":""}"#,
@@ -200,7 +204,7 @@ async fn what_is_no_subscriber_is_refused_in_words() {
         ),
         (
             "",
-            r#"{"subscriber":"a","end":1}"#,
+            r#"{"subscriber":"a","end":2}"#,
             "auth.end is not a boolean",
         ),
         (

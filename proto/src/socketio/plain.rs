@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use super::json::{self, Token, Tokens};
 use super::mark::Mark;
@@ -31,6 +32,41 @@ pub fn plain(text: &str) -> Cow<'_, str> {
         Cow::Borrowed(text) => rewritten(text, readable),
         Cow::Owned(text) => rewritten(&text, readable).into_owned().into(),
     }
+}
+
+/// Rewrites JSON as [`plain`] does, and without whitespace and needless escapes. Unlike a
+/// `serde_json::Value`, the result keeps every digit of its numbers. Returns `None` if the text is
+/// not JSON, or is nested too deeply for `serde_json`.
+#[must_use]
+pub fn compact(text: &[u8]) -> Option<Box<RawValue>> {
+    const DEPTH_MAX: usize = 127;
+    /// python-engineio rejects a whole packet that has a longer integer.
+    const NUMBER_BYTES_MAX: usize = 100;
+
+    let text = std::str::from_utf8(text).ok()?;
+    json::check(text, DEPTH_MAX).ok()?;
+    let text = plain(text);
+    let (mut written, mut tokens) = (String::with_capacity(text.len()), Tokens::new(&text));
+    let mut rest = tokens.rest();
+    while let Some(token) = tokens.next() {
+        let read = rest
+            .get(..rest.len() - tokens.rest().len())?
+            .trim_ascii_start();
+        rest = tokens.rest();
+        if read.starts_with(',') {
+            written.push(',');
+        }
+        let read = read.trim_start_matches(',').trim_ascii_start();
+        let is_kept = match token {
+            Token::String(string) => !string.contains('\\'),
+            _ => read.len() <= NUMBER_BYTES_MAX,
+        };
+        match is_kept {
+            true => written.push_str(read),
+            false => written.push_str(&read.parse::<serde_json::Value>().ok()?.to_string()),
+        }
+    }
+    RawValue::from_string(written).ok()
 }
 
 /// Removes the members that were `undefined`, as `JSON.stringify` does.
@@ -152,6 +188,32 @@ mod tests {
         assert_eq!(read::<Value>(long.as_bytes()).unwrap(), json!([null]));
         assert!(read::<Value>(b"{\"a\":1").is_err());
         assert!(read::<Value>(b"\"\xff\"").is_err());
+    }
+
+    #[test]
+    fn compact_text_keeps_its_digits() {
+        let long = format!("1{}", "0".repeat(100));
+        let deep = format!("{}{}", "[".repeat(128), "]".repeat(128));
+        for (text, expected) in [
+            (
+                " [ 25000000000000000001 ,\n1.10 ] ",
+                Some("[25000000000000000001,1.10]"),
+            ),
+            (
+                r#"{ "\u0061" : ", \"" , "b": [{}, 1e999] }"#,
+                Some(r#"{"a":", \"","b":[{},null]}"#),
+            ),
+            (r#""\ud83c""#, Some("\"\u{fffd}\"")),
+            (&long, Some("1e+100")),
+            (&deep, None),
+            ("1 2", None),
+            ("", None),
+        ] {
+            assert_eq!(
+                compact(text.as_bytes()).as_deref().map(RawValue::get),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -219,3 +219,17 @@ async fn input_that_is_left_when_the_output_closes_is_an_error() {
     stdin.write_all(b"one\n").await.unwrap();
     assert_eq!(soon(child.wait()).await.unwrap().code(), Some(1));
 }
+
+#[tokio::test]
+async fn long_numbers_are_published_and_printed_with_all_digits() {
+    const NUMBERS: &str = "[25000000000000000001,1234567.123456789012345]";
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    let mut text = Terminal::start(&cluster, "lobby");
+    text.expect_report("* ready").await;
+    let mut json = Terminal::start(&cluster, "lobby --json");
+    json.write(&format!("{NUMBERS}\n")).await;
+    for terminal in [&mut text, &mut json] {
+        let line = terminal.line().await.unwrap();
+        assert!(line.contains(NUMBERS), "{line}");
+    }
+}

@@ -8,7 +8,8 @@ use roomcast_core::ids::SocketId;
 use roomcast_proto::socketio::{binary, plain};
 use roomcast_proto::{api, command};
 use roomcast_state::Session;
-use serde_json::{Value, json};
+
+use crate::json_object::JsonObject;
 
 /// The publisher of an event. The default is an unknown client, so that an event never passes for
 /// the server's by omission.
@@ -54,10 +55,15 @@ impl Source {
 
     /// Returns the sender as a Socket.IO client sees it. In a packet with attachments, data that
     /// imitates a placeholder would be read as one, so such data is withheld.
-    pub(super) fn sender_json(&self) -> Option<Value> {
+    pub(super) fn sender_json(&self) -> Option<JsonObject> {
         let api::Sender { id, identity, data } = self.sender()?;
         let data = Some(Bytes::from(data)).filter(|data| !binary::has_false_placeholder(data, 0));
-        let data: Option<Value> = data.and_then(|data| plain::read(&data).ok());
-        Some(json!({ "identity": identity, "id": id, "data": data }))
+        let data = data.and_then(|data| plain::compact(&data));
+        Some(
+            JsonObject::default()
+                .with("identity", identity)
+                .with("id", id)
+                .with("data", data),
+        )
     }
 }

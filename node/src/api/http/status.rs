@@ -21,6 +21,7 @@ use crate::adapter::{Adapter, Digest, SettingInForce};
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
 use crate::diagnostics::Problems;
+use crate::spelling;
 
 /// The routes that need no token unless the operator restricts them.
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {
@@ -65,7 +66,7 @@ async fn status(
 ) -> Result<Json<StatusResponse>, HttpError> {
     let mut query = Parameters::of(raw_query)?;
     let options = StatusOptions {
-        namespace: query.one("namespace")?,
+        namespace: query.one("namespace")?.map(spelling::namespace),
         hash: query.flag("hash", false)?,
     };
     query.end()?;

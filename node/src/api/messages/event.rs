@@ -24,7 +24,15 @@ pub(crate) struct Payload {
 /// `invalid`, with a message that names the invalid part.
 pub(crate) fn payload(event: Option<api::Event>) -> Result<Payload, Refusal> {
     let event = event.ok_or_else(|| Refusal::invalid("the event is missing"))?;
-    let json = args::with_name(&event.name, &event.args, Limits::SERVER.json_depth_max);
+    let json = args::with_name(
+        &event.name,
+        if is_absent(&event.args) {
+            ""
+        } else {
+            &event.args
+        },
+        Limits::SERVER.json_depth_max,
+    );
     let json = json.map_err(|error| match error {
         DecodeError::ReservedEventName(_) => Refusal::invalid(format!("the event's name: {error}")),
         error => Refusal::invalid(format!("the event's args: {error}")),
@@ -41,7 +49,7 @@ pub(crate) fn payload(event: Option<api::Event>) -> Result<Payload, Refusal> {
 /// # Errors
 /// `invalid`, with a message that names the invalid part.
 pub(crate) fn json(what: &str, array: String, attachments: Vec<Bytes>) -> Result<Payload, Refusal> {
-    let array = if array.is_empty() {
+    let array = if is_absent(&array) {
         Bytes::from_static(b"[]")
     } else {
         Bytes::from(array)
@@ -75,6 +83,11 @@ pub(crate) fn handled_event_of(event: Event) -> api::Event {
 /// Converts already validated JSON to text for an API client.
 pub(crate) fn text(json: &Bytes) -> String {
     plain::without_undefined(&String::from_utf8_lossy(json)).into_owned()
+}
+
+/// Whether a text stands for no arguments. Go encodes an empty list as `null`.
+fn is_absent(args: &str) -> bool {
+    matches!(args.trim_ascii(), "" | "null")
 }
 
 fn check_attachments(what: &str, json: &Bytes, attachments: &[Bytes]) -> Result<(), Refusal> {

@@ -1,20 +1,20 @@
 //! Converts sockets and room members to protobuf.
 
 use roomcast_proto::api;
+use roomcast_proto::socketio::plain;
 use roomcast_state::Member;
+use roomcast_state::queries::ListedSocket;
 
 use super::event::text;
-use crate::socketio::RemoteSocket;
 
 /// Converts a socket of any node.
-pub(crate) fn remote_socket(socket: RemoteSocket) -> api::RemoteSocket {
+pub(crate) fn remote_socket(socket: &ListedSocket) -> api::RemoteSocket {
+    let session = &socket.session;
     api::RemoteSocket {
-        id: socket.id,
-        identity: socket.identity,
-        data: socket
-            .data
-            .map_or_else(String::new, |data| data.to_string()),
-        rooms: socket.rooms,
+        id: session.id.to_string(),
+        identity: session.identity.as_deref().map(str::to_owned),
+        data: plain::compact(&session.data).map_or_else(String::new, |data| data.to_string()),
+        rooms: session.rooms().map(ToString::to_string).collect(),
         connected: socket.connected,
     }
 }

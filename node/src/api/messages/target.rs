@@ -11,15 +11,12 @@ use roomcast_proto::socketio::{Limits, args};
 use serde_json::value::RawValue;
 
 use crate::socketio::{Class, Refusal, Target, UnloggedClass};
+use crate::spelling;
 
 /// Validates a namespace name. An empty name means `/`.
 pub(crate) fn namespace(name: String) -> Result<String, Refusal> {
-    if name.is_empty() {
-        return Ok("/".to_owned());
-    }
-    let wrong = if !name.starts_with('/') {
-        "must begin with a slash".to_owned()
-    } else if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
+    let name = spelling::namespace(name);
+    let wrong = if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
         format!(
             "must have at most {} bytes",
             limits::NAMESPACE_NAME_BYTES_MAX

@@ -25,6 +25,7 @@ fn event(name: &str, args: &str, attachments: &[&'static [u8]]) -> Option<api::E
 fn an_event_is_its_arguments_behind_its_name_with_their_own_text() {
     for (name, args, json, back) in [
         ("e", "", r#"["e"]"#, "[]"),
+        ("e", "null", r#"["e"]"#, "[]"),
         ("e", " [ ] ", r#"["e"]"#, "[]"),
         (
             "e",
@@ -149,8 +150,8 @@ fn names_and_numbers_out_of_bounds_are_refused_by_field() {
     );
 
     assert_eq!(namespace(String::new()).unwrap(), "/");
+    assert_eq!(namespace("chat".to_owned()).unwrap(), "/chat");
     for (name, words) in [
-        ("chat".to_owned(), "namespace must begin with a slash"),
         (
             format!("/{}", "x".repeat(256)),
             "namespace must have at most 256 bytes",

@@ -90,13 +90,14 @@ fn to_response(io: &Io, result: OperationResult) -> Result<PublishResponse, Refu
 }
 
 fn check_key(class: Class, key: Option<&str>) -> Result<(), Refusal> {
-    let Some(key) = key else { return Ok(()) };
+    let Some(key) = key.filter(|key| !key.is_empty()) else {
+        return Ok(());
+    };
     if class != Class::Logged {
         return Err(Refusal::invalid("key is allowed only for logged events"));
     }
     let max = limits::KEY_BYTES_MAX;
     match key.len() {
-        0 => Err(Refusal::invalid("key is empty")),
         bytes if bytes > max => Err(Refusal::invalid(format!(
             "key must have at most {max} bytes"
         ))),

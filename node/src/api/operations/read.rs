@@ -13,7 +13,7 @@ use roomcast_state::queries::{ListedSocket, Rooms};
 
 use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
-use crate::socketio::{HistoryFrom, HistoryQuery, Refusal, RemoteSocket};
+use crate::socketio::{HistoryFrom, HistoryQuery, Refusal};
 
 /// The approximate size of a room member in a response, excluding its identity and data.
 const MEMBER_BYTES: usize = 128;
@@ -35,14 +35,9 @@ impl Operations {
             node_id: it.node.unwrap_or_default(),
             connection: it.session.generation,
         };
-        let socket = |it: &ListedSocket| RemoteSocket::of(&it.session, it.connected);
         Ok(FetchSocketsResponse {
             locations: page.iter().map(location).collect(),
-            sockets: page
-                .iter()
-                .map(socket)
-                .map(messages::remote_socket)
-                .collect(),
+            sockets: page.iter().map(messages::remote_socket).collect(),
             next: next.map_or_else(String::new, |id| id.to_string()),
         })
     }
@@ -118,12 +113,13 @@ impl Operations {
         let limit = messages::limit(request.limit, limits::HISTORY_PAGE_MAX)?;
         let from = match request.from {
             None => HistoryFrom::Oldest,
+            Some(From::After(after)) if after.is_empty() => HistoryFrom::Oldest,
             Some(From::After(after)) => HistoryFrom::After(messages::offset("after", &after)?),
             Some(From::Last(count)) => HistoryFrom::Last(count as usize),
         };
         let before = match request.before.as_str() {
             "" => None,
-            before => Some(messages::offset("before", before)?),
+            before => Some(messages::resume_offset("before", before)?),
         };
         let page = io
             .read_history(&room, HistoryQuery::new(from, before, limit)?)

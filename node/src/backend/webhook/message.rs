@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use crate::pubsub::names;
 use crate::socketio::{Event, Recovery, Socket};
+use crate::spelling::names;
 
 /// The body of a webhook request.
 #[derive(Debug, Serialize)]

@@ -89,7 +89,7 @@ pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
     let is_room_given = room.is_some();
     let mut target = Target {
         url: args.url.clone(),
-        namespace: args.namespace.clone(),
+        namespace: crate::spelling::namespace(&args.namespace),
         room: room.unwrap_or_else(|| format!("check-{}", target::random_name())),
         token: args.token_file.as_deref().map(read_token).transpose()?,
     };

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::cli::Failure;
 use crate::cli::check::{CheckError, read_token};
+use crate::spelling;
 
 /// Join rooms, print their events and publish the lines of standard input
 #[derive(Debug, clap::Args)]
@@ -95,7 +96,7 @@ impl Args {
             ..SocketOptions::default()
         };
         let mut builder = client
-            .subscribe(&self.namespace)
+            .subscribe(&spelling::namespace(&self.namespace))
             .rooms(&self.rooms)
             .options(options);
         if let Some(identity) = &self.identity {

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, Read};
 
 use roomcast_client::Pubsub;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::task::spawn_blocking;
 
 use super::Args;
@@ -32,8 +33,13 @@ async fn publish(args: &Args, pubsub: &Pubsub, line: String) -> Result<(), Failu
         .target()
         .ok_or("there is no room to publish to; expected: ROOM or --to")?;
     let value = match args.json {
-        true => serde_json::from_str(&line).map_err(|error| format!("not valid JSON ({error})"))?,
-        false => Value::String(line),
+        true => {
+            let invalid = |error| format!("not valid JSON ({error})");
+            // Unlike raw text, a value has a limit on its depth.
+            serde_json::from_str::<Value>(&line).map_err(invalid)?;
+            roomcast_client::Args::new().raw_json(&RawValue::from_string(line).map_err(invalid)?)
+        }
+        false => Value::String(line).into(),
     };
     pubsub
         .publish_with_retry(target, &args.event, value)

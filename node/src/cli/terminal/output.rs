@@ -6,13 +6,16 @@ use std::process::ExitCode;
 use roomcast_base::printable;
 use roomcast_client::{ConnectionState, Message, Subscription, SubscriptionError};
 use roomcast_proto::engineio::base64;
-use serde_json::json;
+use roomcast_proto::socketio::plain;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::cli::Failure;
 use crate::cli::text::push;
+use crate::json_object::JsonObject;
 
 /// The exit code if events of the rooms may be missing from the output.
 const EXIT_GAP: u8 = 3;
@@ -81,7 +84,7 @@ fn text_line(message: &Message) -> String {
         );
     }
     line.push_str(&message.name);
-    for value in &message.args {
+    for value in exact_parts(message).0 {
         push(&mut line, format_args!(" {value}"));
     }
     for bytes in &message.attachments {
@@ -90,14 +93,40 @@ fn text_line(message: &Message) -> String {
     line
 }
 
+/// The fields of [`roomcast_client::Meta`], with the sender's data as it arrived.
+#[derive(Serialize, Deserialize)]
+struct ExactMeta {
+    offset: Option<String>,
+    origin: String,
+    rooms: Vec<String>,
+    sender: Option<Box<RawValue>>,
+}
+
+/// Returns the arguments and the metadata, with every digit of their numbers.
+fn exact_parts(message: &Message) -> (Vec<Box<RawValue>>, Option<ExactMeta>) {
+    let array = plain::compact(message.raw_json().as_bytes()).unwrap_or_default();
+    let parts: Vec<Box<RawValue>> = serde_json::from_str(array.get()).unwrap_or_default();
+    let mut parts = parts.into_iter().skip(1);
+    let args = parts.by_ref().take(message.args.len()).collect();
+    let meta = message.meta.as_ref().and(parts.next());
+    (
+        args,
+        meta.and_then(|meta| serde_json::from_str(meta.get()).ok()),
+    )
+}
+
 fn json_line(message: &Message) -> String {
-    let mut object = json!({ "event": message.name, "args": message.args, "meta": message.meta });
+    let (args, meta) = exact_parts(message);
+    let mut object = JsonObject::default()
+        .with("event", &message.name)
+        .with("args", args)
+        .with("meta", meta);
     if !message.attachments.is_empty() {
-        object["attachments"] = message
+        let attachments = message
             .attachments
             .iter()
-            .map(|bytes| base64::encode(bytes))
-            .collect();
+            .map(|bytes| base64::encode(bytes));
+        object.insert("attachments", Vec::from_iter(attachments));
     }
     object.to_string()
 }

@@ -6,25 +6,25 @@ use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::RosterMember;
-use serde_json::{Map, Value, json};
 
+use crate::json_object::JsonObject;
 use crate::pubsub::members::{data_json, member_bytes, member_json, status_json};
 
 /// The size of a socket ID in a list.
 const ID_BYTES: usize = 25;
 
 /// The net change of a room's membership. Its size is bounded, however much changed.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default)]
 pub(super) struct Diff {
     /// The number of changed members.
     ids: usize,
     /// The approximate encoded size.
     bytes: usize,
-    join: Vec<Value>,
-    leave: Vec<Value>,
-    away: Vec<Value>,
-    back: Vec<Value>,
-    update: Vec<Value>,
+    join: Vec<JsonObject>,
+    leave: Vec<String>,
+    away: Vec<String>,
+    back: Vec<String>,
+    update: Vec<JsonObject>,
 }
 
 impl Diff {
@@ -43,11 +43,13 @@ impl Diff {
                 }) {
                     return;
                 }
-                let id = json!(now.id.to_string());
+                let id = now.id.to_string();
                 if is_updated {
-                    let mut update = json!({ "id": id, "data": data_json(now) });
+                    let mut update = JsonObject::default()
+                        .with("id", &id)
+                        .with("data", data_json(now));
                     if before.status.is_some() || now.status.is_some() {
-                        update["status"] = status_json(now);
+                        update.insert("status", status_json(now));
                     }
                     self.update.push(update);
                 }
@@ -70,7 +72,7 @@ impl Diff {
         if self.fits(now.map_or(ID_BYTES, member_bytes)) {
             match now {
                 Some(member) => self.join.push(member_json(member)),
-                None => self.leave.push(id.to_string().into()),
+                None => self.leave.push(id.to_string()),
             }
         }
     }
@@ -92,19 +94,22 @@ impl Diff {
     }
 
     /// Adds the non-empty lists to `object`. Returns false and adds none if they are too large.
-    pub(super) fn write(self, object: &mut Map<String, Value>) -> bool {
+    pub(super) fn write(self, object: &mut JsonObject) -> bool {
         if self.is_too_large() {
             return false;
         }
+        for (name, list) in [("join", self.join), ("update", self.update)] {
+            if !list.is_empty() {
+                object.insert(name, list);
+            }
+        }
         for (name, list) in [
-            ("join", self.join),
             ("leave", self.leave),
             ("away", self.away),
             ("back", self.back),
-            ("update", self.update),
         ] {
             if !list.is_empty() {
-                object.insert(name.into(), list.into());
+                object.insert(name, list);
             }
         }
         true
@@ -112,17 +117,12 @@ impl Diff {
 }
 
 /// Returns the fields that every diff has.
-pub(super) fn diff_fields(
-    room: &str,
-    from: Offset,
-    end: Offset,
-    count: usize,
-) -> Map<String, Value> {
-    let mut object = Map::new();
-    object.insert("room".into(), room.into());
-    object.insert("from".into(), from.to_string().into());
-    object.insert("offset".into(), end.to_string().into());
-    object.insert("count".into(), count.into());
+pub(super) fn diff_fields(room: &str, from: Offset, end: Offset, count: usize) -> JsonObject {
+    let mut object = JsonObject::default();
+    object.insert("room", room);
+    object.insert("from", from.to_string());
+    object.insert("offset", end.to_string());
+    object.insert("count", count);
     object
 }
 
@@ -141,6 +141,8 @@ fn same(before: Option<&RosterMember>, now: Option<&RosterMember>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn member(number: u16, connected: bool, data: &'static str) -> RosterMember {
@@ -162,10 +164,10 @@ mod tests {
     fn write_diff(before: Option<&RosterMember>, now: Option<&RosterMember>) -> Value {
         let mut diff = Diff::default();
         diff.note(before, now);
-        let mut object = Map::new();
+        let mut object = JsonObject::default();
         assert_eq!(diff.is_empty(), same(before, now));
         diff.write(&mut object);
-        object.into()
+        json!(object)
     }
 
     #[test]

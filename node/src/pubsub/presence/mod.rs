@@ -41,8 +41,9 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use super::authorizer::Authorizer;
 use super::reply::{Refusal, reply};
-use super::request::{argument, parse_offset, room_name};
+use super::request::{parse_offset, query_options, room_name};
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
+use crate::spelling;
 
 /// Namespace and room.
 type Key = (String, String);
@@ -81,9 +82,11 @@ impl Default for Subscriptions {
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct Options {
+    #[serde(default, deserialize_with = "spelling::optional")]
     after: Option<String>,
+    #[serde(default, deserialize_with = "spelling::optional")]
     page: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::switch")]
     end: bool,
 }
 
@@ -254,7 +257,7 @@ impl Subscriptions {
 
 fn read(event: &Event) -> Result<(String, Options), Refusal> {
     let room = room_name(event)?;
-    let options: Options = argument(event, 1, "the options")?.unwrap_or_default();
+    let options: Options = query_options(event)?;
     let given = [options.after.is_some(), options.page.is_some(), options.end];
     if given.iter().filter(|given| **given).count() > 1 {
         return Err(Refusal::invalid(
@@ -274,7 +277,7 @@ async fn start(socket: &Socket, options: Options) -> Result<Start, Refusal> {
     let Some(after) = options.after else {
         return Ok(Start::Members(None));
     };
-    let after = parse_offset(&after)?;
+    let after = parse_offset(&after)?.event();
     match socket.io().has_applied(after).await {
         true => Ok(Start::Since(after)),
         false => Err(Refusal::from(OperationError::Unavailable)),

@@ -10,10 +10,10 @@ use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{ChangedMembers, RosterMember};
-use serde_json::{Value, json};
 
 use super::diff::{Diff, diff_fields};
-use crate::pubsub::members::fit_page;
+use crate::json_object::JsonObject;
+use crate::pubsub::members::{fit_page, page_json};
 use crate::socketio::Io;
 
 /// The most responses that are cached. After that, a request for changes gets the members instead.
@@ -78,28 +78,22 @@ impl Responses {
     }
 }
 
-fn encode(response: Value) -> Arc<str> {
+fn encode(response: JsonObject) -> Arc<str> {
     metrics::presence_encodings().increment(1);
-    Value::from(vec![response]).to_string().into()
+    format!("[{response}]").into()
 }
 
 impl Listing<'_> {
     /// Returns a page of the members.
-    fn page(self, after: Option<SocketId>) -> Value {
+    fn page(self, after: Option<SocketId>) -> JsonObject {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.members.range((start, Bound::Unbounded));
         let (members, next) = fit_page(rest.map(|(_, it)| it), limits::MEMBERS_PAGE_MAX);
-        json!({
-            "ok": true,
-            "offset": self.end.to_string(),
-            "count": self.members.len(),
-            "members": members,
-            "next": next.map(|id| id.to_string()),
-        })
+        page_json(self.end, self.members.len(), &members, next)
     }
 
     /// Returns the changes since an offset, unless they are unavailable or too large.
-    async fn since(self, from: Offset) -> Option<Value> {
+    async fn since(self, from: Offset) -> Option<JsonObject> {
         let query = ChangedMembers {
             namespace: self.io.namespace().into(),
             room: self.room.to_owned(),
@@ -113,7 +107,7 @@ impl Listing<'_> {
             diff.replace(id, self.members.get(&id));
         }
         let mut object = diff_fields(self.room, from, self.end, self.members.len());
-        object.insert("ok".into(), true.into());
-        diff.write(&mut object).then(|| object.into())
+        object.insert("ok", true);
+        diff.write(&mut object).then_some(object)
     }
 }

@@ -8,11 +8,11 @@ use roomcast_base::metrics;
 use roomcast_core::ids::SocketId;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{RoomChanges, RoomUpdate, RosterMember};
-use serde_json::{Map, Value};
 
 use super::diff::{Diff, diff_fields};
 use super::responses::{Listing, Responses, Start};
 use crate::auth::policy::Right;
+use crate::json_object::JsonObject;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::reply::{Code, Refusal, reply};
 use crate::socketio::{Ack, Io, MoveNotice, OperationError, Socket};
@@ -217,7 +217,7 @@ impl Room {
         let kind = if diff.write(&mut object) {
             "full"
         } else {
-            object.insert("more".into(), true.into());
+            object.insert("more", true);
             "more"
         };
         self.send(object, kind, false);
@@ -233,8 +233,8 @@ impl Room {
     }
 
     /// Sends an event to the subscribers whose `behind` flag has the given value.
-    fn send(&mut self, object: Map<String, Value>, kind: &'static str, behind: bool) {
-        let Ok(mut local_event) = self.io.local_event("presence", Value::from(object)) else {
+    fn send(&mut self, object: JsonObject, kind: &'static str, behind: bool) {
+        let Ok(mut local_event) = self.io.local_event("presence", object) else {
             return;
         };
         metrics::presence_encodings().increment(1);
@@ -325,9 +325,9 @@ impl Room {
 }
 
 /// Returns an empty diff with `more`, which tells a client to subscribe again.
-fn gap_notice(room: &str, offset: Offset, count: usize) -> Map<String, Value> {
+fn gap_notice(room: &str, offset: Offset, count: usize) -> JsonObject {
     let mut object = diff_fields(room, offset, offset, count);
-    object.insert("more".into(), true.into());
+    object.insert("more", true);
     object
 }
 
@@ -337,7 +337,7 @@ fn ask_to_resubscribe(socket: &Socket, room: &str, latest: &Mutex<(Offset, usize
     let diff = gap_notice(room, offset, count);
     let is_sent = socket
         .io()
-        .local_event("presence", Value::from(diff))
+        .local_event("presence", diff)
         .is_ok_and(|mut event| event.send_to(socket));
     metrics::presence_diffs("more").increment(u64::from(is_sent));
     is_sent

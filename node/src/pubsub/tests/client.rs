@@ -67,7 +67,7 @@ impl Client {
         {
             let stamp =
                 crate::pubsub::request::parse_offset(self.resume["offset"].as_str().unwrap());
-            assert_eq!(offset, stamp.unwrap().to_string());
+            assert_eq!(offset, stamp.unwrap().event().to_string());
         }
         self.received.push(array.into());
         None

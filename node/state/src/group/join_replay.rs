@@ -1,6 +1,7 @@
 //! Joins with a starting point: records their replays, reads them, and resumes within them
 //! (docs/internals/design.md, "Join replays").
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roomcast_core::ids::{Position, SocketId};
@@ -185,6 +186,19 @@ impl Session {
     pub fn next_join_replay(&self, after: Position) -> Option<Position> {
         let joins = self.replays.as_ref()?.intervals.iter().map(|it| it.join);
         joins.filter(|join| *join > after).min()
+    }
+
+    /// Returns the position after which a room was replayed, by the join that reported `start`.
+    /// With `last`, each room has its own starting point, and the join reports the earliest.
+    #[must_use]
+    pub fn replay_start(&self, room: &str, start: Position) -> Option<Position> {
+        let replays = self.replays.as_ref()?;
+        let reported = replays.intervals.iter().filter(|it| it.after == start);
+        let joins: BTreeSet<Position> = reported.map(|it| it.join).collect();
+        replays
+            .of_membership(room, Position::MAX)
+            .find(|it| it.after >= start && joins.contains(&it.join))
+            .map(|it| it.after)
     }
 
     /// Returns the point within a join replay at which the latest resume continued.

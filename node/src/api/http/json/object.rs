@@ -24,7 +24,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Object<T> {
         }
         let read: Result<Json<T>, JsonRejection> = Json::from_bytes(body.get().as_bytes());
         // Accept a string that was cut inside a surrogate pair, as the other JSON parsers do.
-        let plain = |_| Json::from_bytes(plain(body.get()).as_bytes());
+        // Without carriage returns, no field passes for MessagePack's `undefined` and is removed.
+        let plain = |_| Json::from_bytes(plain(&body.get().replace('\r', " ")).as_bytes());
         let Json(value) = read.or_else(plain)?;
         Ok(Self(value))
     }

@@ -6,6 +6,7 @@ use roomcast_proto::api;
 
 use crate::api::http::error::HttpError;
 use crate::socketio::Refusal;
+use crate::spelling;
 
 /// The query as axum extracts it.
 pub(in crate::api::http) type RawQuery = Result<Query<Vec<(String, String)>>, QueryRejection>;
@@ -25,11 +26,11 @@ impl Parameters {
         found.map(|(_, value)| value).collect()
     }
 
-    /// Takes a parameter that may occur at most once.
+    /// Takes a parameter that may occur at most once. An empty value counts as absent.
     pub(in crate::api::http) fn one(&mut self, name: &str) -> Result<Option<String>, Refusal> {
         let mut all = self.all(name);
         match all.len() {
-            0 | 1 => Ok(all.pop()),
+            0 | 1 => Ok(all.pop().filter(|value| !value.is_empty())),
             _ => Err(Refusal::invalid(format!("{name} is given more than once"))),
         }
     }
@@ -38,21 +39,11 @@ impl Parameters {
         Ok(self.one(name)?.unwrap_or_default())
     }
 
-    /// Takes the cursor of a page of sockets. If present, it must not be empty.
-    fn after_socket(&mut self) -> Result<String, Refusal> {
-        match self.one("after")?.as_deref() {
-            Some("") => Err(Refusal::invalid("after is not a valid socket ID")),
-            after => Ok(after.unwrap_or_default().to_owned()),
-        }
-    }
-
     pub(in crate::api::http) fn number(&mut self, name: &str) -> Result<Option<u32>, Refusal> {
         let Some(text) = self.one(name)? else {
             return Ok(None);
         };
-        // `parse` alone would accept a sign.
-        let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-        let number = text.parse().ok().filter(|_| digits);
+        let number = spelling::parse_count(&text);
         let no_number = || Refusal::invalid(format!("{name} is not a valid number"));
         number.map(Some).ok_or_else(no_number)
     }
@@ -60,9 +51,8 @@ impl Parameters {
     pub(in crate::api::http) fn flag(&mut self, name: &str, absent: bool) -> Result<bool, Refusal> {
         match self.one(name)?.as_deref() {
             None => Ok(absent),
-            Some("false") => Ok(false),
-            Some("true") => Ok(true),
-            Some(_) => Err(Refusal::invalid(format!("{name} must be true or false"))),
+            Some(text) => spelling::parse_switch(text)
+                .ok_or_else(|| Refusal::invalid(format!("{name} must be true or false"))),
         }
     }
 
@@ -93,7 +83,7 @@ pub(super) fn fetch_sockets(given: RawQuery) -> Result<api::FetchSocketsRequest,
             rooms: query.all("room"),
             except: query.all("except"),
         }),
-        after: query.after_socket()?,
+        after: query.text("after")?,
         limit: query.limit()?,
         search: query.text("search")?,
     };
@@ -106,7 +96,7 @@ pub(super) fn members(given: RawQuery) -> Result<api::MembersRequest, HttpError>
     let request = api::MembersRequest {
         namespace: query.text("namespace")?,
         room: query.text("room")?,
-        after: query.after_socket()?,
+        after: query.text("after")?,
         limit: query.number("limit")?,
         away: query.flag("away", false)?,
     };

@@ -7,32 +7,35 @@ use serde::Deserialize;
 use super::text::{Raw, decoded, into_text};
 use crate::config::parse;
 use crate::socketio::Refusal;
+use crate::spelling::{self, Name, Names};
 
 /// The JSON names of the delivery classes.
-#[derive(Deserialize)]
-#[serde(remote = "api::Class", rename_all = "snake_case")]
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "snake_case")]
 enum Class {
-    Logged,
-    Volatile,
-    Transient,
+    #[default]
+    Logged = api::Class::Logged as isize,
+    Volatile = api::Class::Volatile as isize,
+    Transient = api::Class::Transient as isize,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Publish {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
     #[serde(default)]
-    rooms: Vec<String>,
-    #[serde(default)]
-    except: Vec<String>,
-    event: String,
+    rooms: Names,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    except: Names,
+    event: Name,
     args: Option<Raw>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     attachments: Vec<String>,
+    #[serde(default, deserialize_with = "spelling::name")]
     key: Option<String>,
-    #[serde(default, with = "Class")]
-    class: api::Class,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    class: Class,
 }
 
 #[derive(Deserialize)]
@@ -44,75 +47,75 @@ pub(super) struct PublishBatch {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct EmitWithAck {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
     #[serde(default)]
-    rooms: Vec<String>,
-    #[serde(default)]
-    except: Vec<String>,
-    event: String,
+    rooms: Names,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    except: Names,
+    event: Name,
     args: Option<Raw>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     attachments: Vec<String>,
-    #[serde(default)]
-    timeout_ms: u32,
+    #[serde(default, deserialize_with = "spelling::count")]
+    timeout_ms: Option<u32>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ServerSideEmit {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
-    event: String,
+    event: Name,
     args: Option<Raw>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::switch")]
     with_ack: bool,
-    #[serde(default)]
-    timeout_ms: u32,
+    #[serde(default, deserialize_with = "spelling::count")]
+    timeout_ms: Option<u32>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsJoin {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
     #[serde(default)]
-    rooms: Vec<String>,
-    #[serde(default)]
-    except: Vec<String>,
-    join: Vec<String>,
+    rooms: Names,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    except: Names,
+    join: Names,
     after: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsLeave {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
     #[serde(default)]
-    rooms: Vec<String>,
-    #[serde(default)]
-    except: Vec<String>,
-    leave: Vec<String>,
+    rooms: Names,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    except: Names,
+    leave: Names,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DisconnectSockets {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
     #[serde(default)]
-    rooms: Vec<String>,
-    #[serde(default)]
-    except: Vec<String>,
-    #[serde(default)]
+    rooms: Names,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    except: Names,
+    #[serde(default, deserialize_with = "spelling::switch")]
     close: bool,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SetData {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
     socket: String,
     data: Option<Raw>,
@@ -121,24 +124,28 @@ pub(super) struct SetData {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Revoke {
+    #[serde(default, deserialize_with = "spelling::name")]
     identity: Option<String>,
+    #[serde(default, deserialize_with = "spelling::name")]
     token: Option<String>,
     /// A duration in the configuration syntax, such as `24h`.
-    #[serde(rename = "for")]
+    #[serde(rename = "for", default, deserialize_with = "spelling::optional")]
     kept: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct LiftRevocation {
+    #[serde(default, deserialize_with = "spelling::name")]
     identity: Option<String>,
+    #[serde(default, deserialize_with = "spelling::name")]
     token: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeleteEvent {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     namespace: String,
     offset: String,
 }
@@ -149,7 +156,7 @@ fn whose<T>(identity: Option<T>, token: Option<T>) -> Result<T, Refusal> {
 }
 
 fn event(
-    name: String,
+    Name(name): Name,
     args: Option<Raw>,
     attachments: &[String],
 ) -> Result<Option<api::Event>, Refusal> {
@@ -160,7 +167,7 @@ fn event(
     }))
 }
 
-fn target(rooms: Vec<String>, except: Vec<String>) -> Option<api::Target> {
+fn target(Names(rooms): Names, Names(except): Names) -> Option<api::Target> {
     Some(api::Target { rooms, except })
 }
 
@@ -172,7 +179,7 @@ impl TryFrom<Publish> for api::PublishRequest {
             namespace: publish.namespace,
             target: target(publish.rooms, publish.except),
             event: event(publish.event, publish.args, &publish.attachments)?,
-            class: publish.class.into(),
+            class: publish.class as i32,
             key: publish.key,
         })
     }
@@ -186,7 +193,7 @@ impl TryFrom<EmitWithAck> for api::EmitWithAckRequest {
             namespace: emit.namespace,
             target: target(emit.rooms, emit.except),
             event: event(emit.event, emit.args, &emit.attachments)?,
-            timeout_ms: emit.timeout_ms,
+            timeout_ms: emit.timeout_ms.unwrap_or(0),
         })
     }
 }
@@ -199,7 +206,7 @@ impl TryFrom<ServerSideEmit> for api::ServerSideEmitRequest {
             namespace: emit.namespace,
             event: event(emit.event, emit.args, &[])?,
             with_ack: emit.with_ack,
-            timeout_ms: emit.timeout_ms,
+            timeout_ms: emit.timeout_ms.unwrap_or(0),
         })
     }
 }
@@ -209,7 +216,7 @@ impl From<SocketsJoin> for api::SocketsJoinRequest {
         Self {
             namespace: join.namespace,
             target: target(join.rooms, join.except),
-            rooms: join.join,
+            rooms: join.join.0,
             after: join.after,
         }
     }
@@ -220,7 +227,7 @@ impl From<SocketsLeave> for api::SocketsLeaveRequest {
         Self {
             namespace: leave.namespace,
             target: target(leave.rooms, leave.except),
-            rooms: leave.leave,
+            rooms: leave.leave.0,
         }
     }
 }
