@@ -120,6 +120,7 @@ impl Balancer {
 
 /// Finds a program. Debian installs it in a directory that only root has in its `PATH`.
 fn find(name: &str) -> io::Result<PathBuf> {
+    crate::prerequisite::declare(name);
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
     folders.push(PathBuf::from("/usr/sbin"));

@@ -188,7 +188,6 @@ impl Cluster {
         let (mut disks, mut node_within) = (Vec::new(), spec.node_within.clone());
         for (index, bytes) in (0..spec.nodes).filter_map(|index| Some((index, spec.disk_bytes?))) {
             let disk = Disk::that_freezes(bytes)?;
-            let disk = disk.ok_or_else(|| io::Error::other("no disk can be mounted"))?;
             node_within.insert(index, disk.path());
             disks.push(disk);
         }

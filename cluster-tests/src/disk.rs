@@ -9,11 +9,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, fallocate};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use nix::sys::statvfs::statvfs;
+use roomcast_base::platform;
 use tempfile::TempDir;
+
+use crate::prerequisite::{declare, unsupported};
 
 /// The file that fills the disk.
 const BALLAST: &str = "ballast";
@@ -33,46 +32,40 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Mounts an in-memory disk, with `size` in the syntax of `mount`. Returns `None` if the user
-    /// may not mount.
+    /// Mounts an in-memory disk, with `size` in the syntax of `mount`.
     ///
     /// # Errors
-    /// When it cannot be mounted for another reason.
-    pub fn in_memory(size: &str) -> io::Result<Option<Self>> {
-        let disk = Self::folder()?;
-        let (path, kind, options) = (disk.path(), Some("tmpfs"), format!("size={size}"));
-        match mount(kind, &path, kind, MsFlags::empty(), Some(options.as_str())) {
-            Ok(()) => Ok(Some(disk)),
-            Err(Errno::EPERM | Errno::EACCES) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+    /// When it cannot be mounted.
+    pub fn in_memory(size: &str) -> io::Result<Self> {
+        Self::folder()?.mount("tmpfs", &format!("size={size}"), "tmpfs".as_ref())
     }
 
-    /// Mounts an ext4 image of `bytes` bytes, which can be frozen. Returns `None` if it cannot be
-    /// mounted.
+    /// Mounts an ext4 image of `bytes` bytes, which can be frozen.
     ///
     /// # Errors
-    /// When the image cannot be created.
-    pub fn that_freezes(bytes: u64) -> io::Result<Option<Self>> {
+    /// When the image cannot be created or mounted.
+    pub fn that_freezes(bytes: u64) -> io::Result<Self> {
+        // Only a user who may mount needs mkfs.ext4.
+        drop(Self::in_memory("1m")?);
         let disk = Self::folder()?;
         let image = disk.folder.path().join("image");
         File::create(&image)?.set_len(bytes)?;
-        let made = run("mkfs.ext4", &["-q".as_ref(), &image]);
-        let mounted = made
-            && run(
-                "mount",
-                &["-o".as_ref(), "loop".as_ref(), &image, &disk.path()],
-            );
-        Ok(mounted.then_some(disk))
+        run(Command::new("mkfs.ext4").arg("-q").arg(&image))?;
+        disk.mount("ext4", "loop", &image)
     }
 
-    /// Whether this user can mount a disk that freezes.
-    #[must_use]
-    pub fn can_freeze() -> bool {
-        Self::that_freezes(16 << 20).is_ok_and(|disk| disk.is_some())
+    fn mount(self, kind: &str, options: &str, source: &Path) -> io::Result<Self> {
+        let mut mount = Command::new("mount");
+        mount.args(["-t", kind, "-o", options]).arg(source);
+        if let Err(error) = run(mount.arg(self.path())) {
+            println!("{error}");
+            return Err(unsupported(&format!("this user cannot mount {kind} here")));
+        }
+        Ok(self)
     }
 
     fn folder() -> io::Result<Self> {
+        declare("a mounted disk");
         let folder = tempfile::tempdir()?;
         fs::create_dir(folder.path().join("mounted"))?;
         let frozen = None;
@@ -95,20 +88,17 @@ impl Disk {
         // One file cannot take all free space, because its metadata needs some.
         let mut step = i64::MAX.cast_unsigned();
         while step >= CRUMB {
-            let taken = ballast.metadata()?.len().cast_signed();
-            let wanted = free_bytes(&self.path())?.saturating_sub(left).min(step);
+            let taken = ballast.metadata()?.len();
+            let free = platform::free_bytes(&ballast)?;
+            let wanted = free.saturating_sub(left).min(step);
             if wanted == 0 {
                 break;
             }
-            match fallocate(
-                &ballast,
-                FallocateFlags::empty(),
-                taken,
-                wanted.cast_signed(),
-            ) {
-                Ok(()) => {}
-                Err(Errno::ENOSPC) => step = wanted / 2,
-                Err(error) => return Err(error.into()),
+            let mut allocate = Command::new("fallocate");
+            allocate.args(["-o", &taken.to_string(), "-l", &wanted.to_string()]);
+            match run(allocate.arg(self.ballast())) {
+                Err(error) if error.to_string().contains("No space left") => step = wanted / 2,
+                result => result?,
             }
         }
         if left > 0 {
@@ -163,21 +153,18 @@ impl Drop for Disk {
         if self.thaw() {
             println!("{} was frozen until its end", self.path().display());
         }
-        if let Err(error) = umount2(&self.path(), MntFlags::MNT_DETACH) {
-            println!("{} is still mounted: {error}", self.path().display());
+        if let Err(error) = run(Command::new("umount").arg("-l").arg(self.path())) {
+            println!("{error}");
         }
     }
 }
 
-/// Bytes that can still be written to the file system of a directory. It is private, because other
-/// programs change the free space of every disk that a test did not mount itself.
-fn free_bytes(dir: &Path) -> io::Result<u64> {
-    let space = statvfs(dir)?;
-    Ok(space.blocks_available() * space.fragment_size())
-}
-
-/// Runs a program, and returns whether it exists and succeeded.
-fn run(program: &str, args: &[&Path]) -> bool {
-    let output = Command::new(program).args(args).output();
-    output.is_ok_and(|output| output.status.success())
+/// Runs a program that must succeed. The error contains the program's message.
+fn run(command: &mut Command) -> io::Result<()> {
+    let message = match command.env("LC_ALL", "C").output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(io::Error::other(format!("{command:?}: {}", message.trim())))
 }

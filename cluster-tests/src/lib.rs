@@ -39,6 +39,7 @@
 //! - `payload`: verifiable event payloads.
 //! - `polling`: a raw long-polling client.
 //! - `ports`: reserved port blocks.
+//! - `prerequisite`: what a test needs in addition to Rust.
 //! - `process`: a node as a child process.
 //! - `publisher`: a publisher that reports to the oracle.
 //! - `raw`: a reconnecting raw client.
@@ -72,6 +73,7 @@ pub mod package;
 pub mod payload;
 pub mod polling;
 pub mod ports;
+pub mod prerequisite;
 pub mod process;
 pub mod publisher;
 pub mod raw;

@@ -41,15 +41,13 @@ impl Package {
     /// When the driver is not installed. The error says how to install it.
     pub fn command(self) -> io::Result<Command> {
         let interop = Path::new(env!("CARGO_MANIFEST_DIR")).join("interop");
-        let installed = match self {
-            Self::SocketIoClient => interop.join("node_modules/socket.io-client"),
-            Self::PythonSocketio => interop.join("../../.tools/interop-venv/bin/python"),
-            Self::RustSocketio => interop.join("rust_socketio/target/debug/rust-socketio-driver"),
-        };
-        if !installed.exists() {
-            let hint = format!("{} is missing: `make interop`", self.name());
-            return Err(io::Error::new(io::ErrorKind::NotFound, hint));
-        }
+        let installed = crate::prerequisite::installed(match self {
+            Self::SocketIoClient => "cluster-tests/interop/node_modules/socket.io-client",
+            Self::PythonSocketio => ".tools/venv/bin/python",
+            Self::RustSocketio => {
+                "cluster-tests/interop/rust_socketio/target/debug/rust-socketio-driver"
+            }
+        })?;
         let (program, args): (PathBuf, &[&str]) = match self {
             Self::SocketIoClient => ("node".into(), &["client.mjs"]),
             Self::PythonSocketio => (installed, &["python/client.py"]),

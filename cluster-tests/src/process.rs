@@ -9,6 +9,9 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
+use roomcast_base::platform::is_running;
+
+use crate::prerequisite::{declare, skipped};
 
 /// Lines of a node's output that a failed test prints.
 const TAIL_LINES: usize = 60;
@@ -108,11 +111,28 @@ pub fn roomcast_binary() -> io::Result<PathBuf> {
 /// # Errors
 /// When it does not exist and cannot be built.
 pub fn released_binary() -> io::Result<PathBuf> {
+    binary_of_release(None)
+}
+
+/// The binary of the oldest release that supports a rolling upgrade: 0.1.0, at feature level 4.
+///
+/// # Errors
+/// When it does not exist and cannot be built.
+pub fn oldest_released_binary() -> io::Result<PathBuf> {
+    binary_of_release(Some("b9a3b6e"))
+}
+
+fn binary_of_release(commit: Option<&str>) -> io::Result<PathBuf> {
+    declare("an earlier release");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/released");
-    let output = Command::new(script).stderr(Stdio::inherit()).output()?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
-        false => Err(io::Error::other("the released version was not built")),
+    let output = Command::new(script)
+        .args(commit)
+        .stderr(Stdio::inherit())
+        .output()?;
+    match output.status.code() {
+        Some(0) => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
+        Some(3) => Err(skipped("the release is not in the Git history")),
+        _ => Err(io::Error::other("the released version was not built")),
     }
 }
 
@@ -188,11 +208,7 @@ impl NodeProcess {
     /// Whether the process was started and has exited on its own.
     #[must_use]
     pub fn has_ended(&self) -> bool {
-        let Some(pid) = self.pid() else { return false };
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // The process has not been waited for, so it is a zombie.
-        stat.rsplit_once(')')
-            .is_none_or(|(_, fields)| fields.trim_start().starts_with('Z'))
+        self.pid().is_some_and(|pid| !is_running(pid))
     }
 
     /// Sends SIGKILL and waits for the exit, so that the process's ports and files are free.
@@ -355,6 +371,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: setpriv")]
     fn a_bound_process_ends_with_the_thread_that_started_it() {
         let folder = tempfile::tempdir().unwrap();
         let launch = shell("echo up; exec sleep 60", folder.path()).bound();

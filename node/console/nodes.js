@@ -45,7 +45,7 @@ function standing({ member, about }) {
 /** @param {Node} node */
 function memory({ about }) {
   const { memory_bytes: used, memory_max_bytes: max } = about.series?.now ?? {};
-  if (!used || !max) return bytes(used);
+  if (!used || !max || max > Number.MAX_SAFE_INTEGER) return bytes(used);
   const part = Math.min(1, used / max);
   const bar = drawn(
     "svg",

@@ -306,12 +306,12 @@ fn kinds() -> Vec<String> {
     if on_disks.is_empty() {
         return kinds;
     }
-    match Disk::can_freeze() {
-        true => kinds.extend(on_disks),
-        false => println!(
-            "soak: skipped {}: no disk can be mounted",
-            on_disks.join(", ")
-        ),
+    match Disk::that_freezes(16 << 20) {
+        Ok(_) => kinds.extend(on_disks),
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+            println!("{error} (the soak's faults {})", on_disks.join(", "));
+        }
+        Err(error) => panic!("soak: {error}"),
     }
     kinds
 }

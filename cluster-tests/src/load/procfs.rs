@@ -4,9 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use nix::time::{ClockId, clock_getcpuclockid};
-use nix::unistd::Pid;
-
 /// `USER_HZ`, the unit of times in `/proc`. It is 100 on all common Linux systems.
 const TICKS_PER_SECOND: u64 = 100;
 
@@ -14,11 +11,13 @@ const TICKS_PER_SECOND: u64 = 100;
 /// clock, because `/proc` counts only in steps of 10 ms.
 #[must_use]
 pub fn cpu_time(pid: u32) -> Duration {
-    let read = || {
-        let pid = Pid::from_raw(pid.try_into().ok()?);
-        clock_getcpuclockid(pid).and_then(ClockId::now).ok()
-    };
-    read().map_or(Duration::ZERO, Duration::from)
+    #[cfg(target_os = "linux")]
+    if let Ok(pid) = pid.try_into().map(nix::unistd::Pid::from_raw)
+        && let Ok(time) = nix::time::clock_getcpuclockid(pid).and_then(nix::time::ClockId::now)
+    {
+        return time.into();
+    }
+    time_in(Path::new(&format!("/proc/{pid}")))
 }
 
 /// The CPU time of each thread of a process, the busiest first.
@@ -86,6 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
     fn this_process_uses_time_and_memory() {
         let own = std::process::id();
         let before = cpu_time(own);

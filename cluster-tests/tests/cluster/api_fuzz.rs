@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::prerequisite::installed;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -20,12 +21,7 @@ const WITHIN: Duration = Duration::from_secs(1_200);
 #[tokio::test]
 async fn the_api_keeps_to_its_document_whatever_it_is_asked() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let program = root.join(".tools/api-venv/bin/schemathesis");
-    assert!(
-        program.exists(),
-        "{} is missing: make interop",
-        program.display()
-    );
+    let program = installed(".tools/venv/bin/schemathesis").unwrap();
     // With a token file, the node must reject requests that have no token.
     let tokens = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(tokens.path(), TOKEN).unwrap();

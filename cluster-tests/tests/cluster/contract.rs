@@ -332,6 +332,7 @@ fn parent_of(pid: u32) -> Option<u32> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 async fn dev_starts_a_cluster_and_leaves_nothing_when_it_is_killed() {
     let folder = tempfile::tempdir().unwrap();
     let ports = PortBlock::claim_with(&[1_000, 2_000]).unwrap();

@@ -10,6 +10,7 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::disk::Disk;
 use roomcast_cluster_tests::http::{self, Answer, metric};
 use roomcast_cluster_tests::payload::Body;
+use roomcast_cluster_tests::prerequisite::unsupported;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_cluster_tests::stage::Stage;
@@ -121,16 +122,10 @@ async fn let_first_lead(cluster: &Cluster, group: u32) {
     }
 }
 
-fn may_not_mount() {
-    println!("skipped: this user may not mount a file system");
-}
-
 /// Another file fills the disk and is then deleted.
 #[tokio::test]
 async fn a_full_disk_refuses_publishes_until_there_is_space() {
-    let Some(disk) = Disk::in_memory("1g").unwrap() else {
-        return may_not_mount();
-    };
+    let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).flag("--disk-reserve-bytes", RESERVE);
     spec.within = Some(disk.path());
     let mut stage = Stage::open(&spec).await.unwrap();
@@ -173,9 +168,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
 /// and new clients are sent elsewhere.
 #[tokio::test]
 async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
-    let Some(disk) = Disk::in_memory("1g").unwrap() else {
-        return may_not_mount();
-    };
+    let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", RESERVE);
     spec.node_within.insert(0, disk.path());
     let mut stage = Stage::open(&spec).await.unwrap();
@@ -197,9 +190,7 @@ async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
 async fn a_small_disk_that_fills_is_survived() {
     // Above the reserve, one segment per log fits but two do not. Nothing is dropped that early, so
     // the disk fills however slowly this machine writes.
-    let Some(disk) = Disk::in_memory("460m").unwrap() else {
-        return may_not_mount();
-    };
+    let disk = Disk::in_memory("460m").unwrap();
     let mut spec = ClusterSpec::new(3)
         .flag("--groups", "1")
         .flag("--retention", "12s")
@@ -225,9 +216,7 @@ async fn a_small_disk_that_fills_is_survived() {
 /// The disk has no space left for anything, including the node's own output.
 #[tokio::test]
 async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
-    let Some(disk) = Disk::in_memory("150m").unwrap() else {
-        return may_not_mount();
-    };
+    let disk = Disk::in_memory("150m").unwrap();
     let mut spec = ClusterSpec::new(1).flag("--disk-reserve-bytes", "30MiB");
     spec.within = Some(disk.path());
     let mut cluster = Cluster::start(&spec).await.unwrap();
@@ -269,9 +258,7 @@ async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
 /// The follower receives heartbeats but no entries, so its state is stale.
 #[tokio::test]
 async fn a_follower_with_a_full_disk_sends_its_clients_away() {
-    let Some(disk) = Disk::in_memory("260m").unwrap() else {
-        return may_not_mount();
-    };
+    let disk = Disk::in_memory("260m").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(2, "--disk-reserve-bytes", "60MiB");
     spec.node_within.insert(2, disk.path());
     let mut stage = Stage::open(&spec).await.unwrap();
@@ -300,9 +287,7 @@ async fn a_follower_with_a_full_disk_sends_its_clients_away() {
 async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_the_reserve() {
     const LEFT: u64 = 24 << 20;
     let disks = (0..3).map(|_| Disk::in_memory("300m").unwrap());
-    let Some(disks) = disks.collect::<Option<Vec<Disk>>>() else {
-        return may_not_mount();
-    };
+    let disks: Vec<Disk> = disks.collect();
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("node.toml");
     let retain = |time: &str| {
@@ -372,9 +357,7 @@ async fn wait_backed_up(cluster: &Cluster, node: usize, file: &Path) {
 /// The leader must not buffer in memory what its disk does not accept.
 #[tokio::test]
 async fn a_leader_whose_disk_hangs_is_relieved() {
-    let Some(mut disk) = Disk::that_freezes(GIB / 2).unwrap() else {
-        return may_not_mount();
-    };
+    let mut disk = Disk::that_freezes(GIB / 2).unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", "16MiB");
     spec.node_within.insert(0, disk.path());
     let mut stage = Stage::open(&spec).await.unwrap();
@@ -384,10 +367,7 @@ async fn a_leader_whose_disk_hangs_is_relieved() {
     stage.seat_everywhere(&["lobby"]).await.unwrap();
     stage.publish_everywhere(&PublishSpec::new("lobby"));
     stage.wait_acked(100, LATER).await;
-    if !disk.freeze() {
-        println!("skipped: this file system cannot be frozen");
-        return;
-    }
+    assert!(disk.freeze(), "{}", unsupported("ext4 cannot be frozen"));
     wait_not_ready(&stage.cluster, 0, "this node's disk has not finished").await;
     stage.wait_acked(300, LATER).await;
     wait_first_leads_nothing(&stage.cluster).await;

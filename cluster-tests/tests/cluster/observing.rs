@@ -11,6 +11,7 @@ use roomcast_client::{Client, ClientOptions, Inbox, Notice, Socket, SocketOption
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::ports::PortBlock;
+use roomcast_cluster_tests::prerequisite::installed;
 use roomcast_cluster_tests::process::roomcast_binary;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -323,9 +324,7 @@ async fn the_admin_ui_sees_the_sockets_of_all_nodes_and_moves_them() {
 
 /// Starts an OpenTelemetry collector that logs what it receives.
 fn collector(ports: &PortBlock, log: &Path) -> Child {
-    let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.tools/otlp-venv");
-    let program = tools.join("rotel-agent");
-    assert!(program.exists(), "the collector is missing: `make interop`");
+    let program = installed(".tools/venv/rotel-agent").unwrap();
     let file = std::fs::File::create(log).unwrap();
     Command::new(program)
         .args(["start", "--exporter", "blackhole", "--debug-log", "traces"])

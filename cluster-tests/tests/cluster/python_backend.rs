@@ -9,6 +9,7 @@ use roomcast_client::{
     AckError, Args, Client, ClientOptions, Event, Inbox, Notice, Socket, SocketOptions,
 };
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::prerequisite::installed;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -23,11 +24,7 @@ fn root() -> PathBuf {
 
 /// Starts the backend and waits until it serves.
 async fn backend(cluster: &Cluster, node: usize) -> Child {
-    let venv = root().join(".tools/example-venv");
-    assert!(
-        venv.join("ready").exists(),
-        "chat.py needs grpcio: `make interop`"
-    );
+    let venv = installed(".tools/venv").unwrap();
     let mut child = Command::new(venv.join("bin/python"))
         .arg(root().join("node/examples/python/chat.py"))
         .arg(cluster.addrs[node].api.to_string())

@@ -1,10 +1,12 @@
 //! Replays the recorded handshakes and first packets of client libraries (`interop/recorded/`).
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::prerequisite::installed;
 use tokio::process::Command;
 
 #[tokio::test]
 async fn every_recorded_library_resumes_as_the_manual_describes() {
+    installed("cluster-tests/interop/node_modules").unwrap();
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let nodes = &cluster.addrs;
     let output = Command::new("node")

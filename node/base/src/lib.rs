@@ -10,6 +10,7 @@
 //! - `logging`: the server log, its filter and its throttle.
 //! - `metrics`: the table of all metrics.
 //! - `opaque`: a shared pointer that shortens compile times.
+//! - `platform`: what only Linux has, with fallbacks for other Unix systems.
 //! - `printable`: escapes untrusted text for terminals and the server log.
 //! - `process`: signals, the open-file limit and resource usage.
 //! - `rates`: rate limiters.
@@ -32,6 +33,7 @@ pub mod listener;
 pub mod logging;
 pub mod metrics;
 pub mod opaque;
+pub mod platform;
 pub mod printable;
 pub mod process;
 pub mod rates;

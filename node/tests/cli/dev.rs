@@ -115,9 +115,7 @@ pub(super) fn free_base() -> u16 {
 
 /// Whether the process is running. A zombie is not.
 fn runs(pid: Pid) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ")
-        .is_some_and(|(_, rest)| !rest.starts_with('Z'))
+    roomcast_base::platform::is_running(pid.as_raw().cast_unsigned())
 }
 
 pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -232,6 +230,7 @@ fn taken_ports_and_other_sizes_are_refused_before_anything_starts() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: 127.0.0.2")]
 fn bind_opens_only_the_load_balancer_and_prints_a_usable_url() {
     let dir = tempfile::tempdir().unwrap();
     let dev = Dev::start(dir.path(), &["--nodes", "1", "--bind", "0.0.0.0"]);
@@ -252,10 +251,10 @@ fn bind_opens_only_the_load_balancer_and_prints_a_usable_url() {
 
 #[test]
 fn a_bind_address_of_another_machine_is_rejected() {
-    // With `ip_nonlocal_bind`, the kernel accepts every address.
-    if TcpListener::bind("192.0.2.1:0").is_ok() {
-        return;
-    }
+    assert!(
+        TcpListener::bind("192.0.2.1:0").is_err(),
+        "UNSUPPORTED: this kernel binds every address (ip_nonlocal_bind)"
+    );
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--bind", "192.0.2.1"];
     let output = command(dir.path(), free_base(), &flags).output().unwrap();

@@ -13,6 +13,7 @@ use roomcast_client::{
 };
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::ports::loopback;
+use roomcast_cluster_tests::prerequisite::installed;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
@@ -41,6 +42,7 @@ pub(super) async fn nodes(spec: ClusterSpec) -> Cluster {
 
 /// Starts npm `socket.io`. It runs until the child is dropped.
 pub(super) async fn socket_io() -> (Child, SocketAddr) {
+    installed("cluster-tests/peers/socketio/node_modules").unwrap();
     let mut command = Command::new("node");
     command.arg(concat!(
         env!("CARGO_MANIFEST_DIR"),

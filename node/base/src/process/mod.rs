@@ -19,7 +19,7 @@ pub use crate::logging::{LOG_VARIABLE, LogError, start_log, with_causes};
 /// Set by `roomcast dev` for its children, which then exit when their stdin closes.
 pub const PARENT_VARIABLE: &str = "ROOMCAST_PARENT_PIPE";
 
-/// Raises the soft open-file limit to the hard limit, and returns the limit in effect.
+/// Raises the soft open-file limit as far as possible, and returns the limit in effect.
 ///
 /// Each connection needs a file descriptor, and the soft limit is 1,024 on most systems.
 #[must_use]
@@ -27,8 +27,9 @@ pub fn raise_open_files() -> u64 {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else {
         return 0;
     };
-    match setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
-        Ok(()) => hard,
+    let raised = crate::platform::open_files_max(hard).max(soft);
+    match setrlimit(Resource::RLIMIT_NOFILE, raised, hard) {
+        Ok(()) => raised,
         Err(error) => {
             tracing::warn!(%error, soft, "cannot raise the limit of open files");
             soft

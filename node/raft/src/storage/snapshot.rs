@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use nix::errno::Errno;
-use nix::sys::statvfs::fstatvfs;
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_base::edge::{is_planted, lock_for_io};
@@ -154,8 +153,7 @@ impl SnapshotStore {
 
     /// Fails unless the disk has room, because a snapshot must not take the log's last free space.
     fn require_space(&self, bytes: u64) -> io::Result<()> {
-        let space = fstatvfs(&self.empty.handle.file)?;
-        let free = space.blocks_available() as u64 * space.fragment_size() as u64;
+        let free = roomcast_base::platform::free_bytes(&self.empty.handle.file)?;
         match free > bytes {
             true => Ok(()),
             false => Err(Errno::ENOSPC.into()),
@@ -465,6 +463,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
     fn without_room_the_snapshot_before_it_stays_the_newest() {
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(dir.path().to_owned()).unwrap();

@@ -8,14 +8,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use nix::fcntl::{FallocateFlags, fallocate};
-use nix::sys::statvfs::fstatvfs;
 use nix::sys::uio::pwritev;
 use parking_lot::Mutex;
+use roomcast_base::platform;
 
 use super::{Disk, DiskFile};
 
-/// Maximum number of buffers per `pwritev` call (the Linux limit).
+/// Maximum number of buffers per `pwritev` call (the limit of Linux and macOS).
 const WRITE_PIECES_MAX: usize = 1024;
 /// A page of zeros.
 static ZEROS: [u8; 4096] = [0; 4096];
@@ -60,7 +59,7 @@ impl Disk for RealDisk {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
         let file = options.open(self.path(name))?;
-        preallocate(&file, len)?;
+        platform::preallocate(&file, len)?;
         let unwritten = Mutex::new(0..len);
         Ok(Arc::new(RealFile { file, unwritten }))
     }
@@ -86,24 +85,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        let space = fstatvfs(&self.handle)?;
-        Ok(space.blocks_available() as u64 * space.fragment_size() as u64)
-    }
-}
-
-/// Allocates a file's blocks, so that later writes cannot fail for lack of space. Falls back to a
-/// sparse file if the file system does not support `fallocate`.
-fn preallocate(file: &File, len: u64) -> io::Result<()> {
-    use nix::errno::Errno;
-    if len == 0 {
-        // `fallocate` rejects a zero length. Archives grow as they are written.
-        return Ok(());
-    }
-    let bytes = i64::try_from(len).map_err(io::Error::other)?;
-    match fallocate(file, FallocateFlags::empty(), 0, bytes) {
-        Ok(()) => Ok(()),
-        Err(Errno::EOPNOTSUPP | Errno::ENOSYS) => file.set_len(len),
-        Err(error) => Err(error.into()),
+        platform::free_bytes(&self.handle)
     }
 }
 
