@@ -66,6 +66,9 @@ fn the_first_valid_offer_is_accepted() {
         ("; client_max_window_bits=16", None),
         ("; client_max_window_bits; client_max_window_bits", None),
         ("; server_no_context_takeover=1", None),
+        ("; server_max_window_bits=010", None),
+        ("; client_max_window_bits=+10", None),
+        ("; server_max_window_bits=\"10", None),
         ("; unknown", None),
         ("-frame", None),
     ] {
@@ -87,6 +90,46 @@ fn the_examples_of_the_rfc_inflate_and_no_context_is_shared() {
         assert!(inflate(b"\xf2\x00\x11\x00\x00", 5).is_err());
     }
     assert_eq!(inflate(b"\x00", 0).unwrap(), "");
+}
+
+#[test]
+fn a_bounded_number_of_final_blocks_may_precede_more_data() {
+    let hello = b"\xf3\x48\xcd\xc9\xc9\x07\x00";
+    // The second block refers to the content of the first.
+    let twice = [&hello[..], b"\xf2\x00\x11\x00\x00"].concat();
+    assert_eq!(inflate(&twice, 10).unwrap(), "HelloHello");
+    assert!(matches!(inflate(&twice, 9), Err(TransportError::TooLarge)));
+    assert_eq!(
+        inflate(&hello.repeat(64), 1000).unwrap(),
+        "Hello".repeat(64)
+    );
+    assert!(inflate(&hello.repeat(65), 1000).is_err());
+}
+
+#[test]
+fn browsers_with_the_engine_of_safari_15_0_to_15_3_get_no_compression() {
+    for (system, browser, is_accepted) in [
+        ("Macintosh; Intel Mac OS X 10_15_7", "Version/15.0", false),
+        ("Macintosh; Intel Mac OS X 10_15_7", "Version/15.2.1", false),
+        ("Macintosh; Intel Mac OS X 10_15_7", "Version/15.4", true),
+        ("Macintosh; Intel Mac OS X 15_2", "Chrome/131.0", true),
+        (
+            "iPhone; CPU iPhone OS 15_3_1 like Mac OS X",
+            "CriOS/98.0",
+            false,
+        ),
+        ("iPad; CPU OS 15_1 like Mac OS X", "Mobile/15E148", false),
+        ("iPad; CPU OS 15_10 like Mac OS X", "Mobile/15E148", true),
+    ] {
+        let agent = format!("Mozilla/5.0 ({system}) AppleWebKit/605.1.15 {browser}");
+        let headers = [
+            (http::header::USER_AGENT, agent.as_str()),
+            (http::header::SEC_WEBSOCKET_EXTENSIONS, "permessage-deflate"),
+        ];
+        let headers = headers.map(|(name, value)| (name, value.parse().unwrap()));
+        let agreed = Deflate::negotiate(&headers.into_iter().collect(), 0);
+        assert_eq!(agreed.is_some(), is_accepted, "{agent}");
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
-use http::header::SEC_WEBSOCKET_EXTENSIONS;
+use http::header::{SEC_WEBSOCKET_EXTENSIONS, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
 use roomcast_base::metrics;
 
@@ -27,6 +27,8 @@ const STREAM_END: [u8; 9] = [0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff];
 const GROWTH_BYTES_MIN: usize = 1024;
 /// How far a compressed message may exceed twice its content. Rate limits count only the content.
 const OVERHEAD_BYTES_MAX: usize = 256;
+/// Final blocks per message. Continuing after one costs a copy of the window.
+const FINAL_BLOCKS_MAX: usize = 64;
 const MALFORMED: TransportError = TransportError::Protocol("compressed message is malformed");
 
 thread_local! {
@@ -49,6 +51,9 @@ impl Deflate {
     /// `Sec-WebSocket-Extensions`.
     #[must_use]
     pub fn negotiate(request: &HeaderMap, bytes_min: u32) -> Option<(Self, HeaderValue)> {
+        if keeps_its_context(request) {
+            return None;
+        }
         let headers = request.get_all(SEC_WEBSOCKET_EXTENSIONS).iter();
         let offers = headers.filter_map(|header| header.to_str().ok());
         let offer = offers
@@ -103,6 +108,28 @@ impl Deflate {
     }
 }
 
+/// Whether the client ignores `client_no_context_takeover`, as Safari 15.0 to 15.3 does. On those
+/// versions of iOS, all browsers and web views have Safari's engine.
+fn keeps_its_context(request: &HeaderMap) -> bool {
+    let agent = request.get(USER_AGENT).map(HeaderValue::as_bytes);
+    let agent = String::from_utf8_lossy(agent.unwrap_or_default());
+    [" Version/15.", " OS 15_"].into_iter().any(|major| {
+        let (_, rest) = agent.split_once(major).unwrap_or_default();
+        let minor = rest.split(|c: char| !c.is_ascii_digit()).next();
+        matches!(minor, Some("0" | "1" | "2" | "3"))
+    })
+}
+
+/// Parses a decimal number without a sign or leading zeros, which may be quoted (RFC 7692, 7.1.2).
+fn parse_bits(value: &str) -> Option<u8> {
+    let quoted = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+    let digits = quoted.unwrap_or(value);
+    digits
+        .parse()
+        .ok()
+        .filter(|_| !digits.starts_with(['+', '0']))
+}
+
 /// A client's offer that the server can accept.
 struct Offer {
     /// `server_max_window_bits`.
@@ -117,10 +144,7 @@ impl Offer {
         let (mut seen, mut window_bits) = (Vec::new(), None);
         for part in parts {
             let (name, bits) = match part.split_once('=') {
-                Some((name, value)) => (
-                    name.trim(),
-                    Some(value.trim().trim_matches('"').parse().ok()?),
-                ),
+                Some((name, value)) => (name.trim(), Some(parse_bits(value.trim())?)),
                 None => (part, None),
             };
             match (name, bits) {
@@ -147,16 +171,27 @@ pub(crate) fn inflate(message: &[u8], bytes_max: usize) -> Result<Bytes, Transpo
     let mut output = Vec::new();
     DECOMPRESSOR.with_borrow_mut(|decompressor| {
         decompressor.reset(false);
+        let (mut start, mut streams) = (0, 1);
         loop {
-            let growth = output.len().max(4 * message.len()).max(GROWTH_BYTES_MIN);
-            output.reserve_exact(growth.min((bytes_max - output.len()).saturating_add(1)));
-            let rest = &input[decompressor.total_in() as usize..];
+            if output.len() == output.capacity() {
+                let growth = output.len().max(4 * message.len()).max(GROWTH_BYTES_MIN);
+                output.reserve_exact(growth.min((bytes_max - output.len()).saturating_add(1)));
+            }
+            let rest = &input[start + decompressor.total_in() as usize..];
             let status = decompressor.decompress_vec(rest, &mut output, FlushDecompress::None);
+            let position = start + decompressor.total_in() as usize;
             // One byte of padding follows a client's own final block (RFC 7692, 7.2.3.4).
-            let is_consumed = decompressor.total_in() as usize + 1 >= message.len();
+            let is_consumed = position + 1 >= message.len();
             match status {
                 _ if output.len() > bytes_max => return Err(TransportError::TooLarge),
                 Ok(Status::StreamEnd) if is_consumed => return Ok(()),
+                // More blocks may follow a final one, and refer to its content (RFC 7692, 7.2.1).
+                Ok(Status::StreamEnd) if streams < FINAL_BLOCKS_MAX => {
+                    (start, streams) = (position, streams + 1);
+                    let window = &output[output.len().saturating_sub(1 << FULL_WINDOW_BITS)..];
+                    decompressor.reset(false);
+                    decompressor.set_dictionary(window).or(Err(MALFORMED))?;
+                }
                 Ok(Status::Ok | Status::BufError) if output.len() == output.capacity() => {}
                 _ => return Err(MALFORMED),
             }
