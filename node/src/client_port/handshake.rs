@@ -37,8 +37,7 @@ use super::compression::Coding;
 use super::head_timer::TimedStream;
 use super::polling::Owner;
 use super::port::{SessionPermit, Shared};
-use super::unknown_sids::DropConnection;
-use super::{polling, respond};
+use super::{polling, respond, unknown_sids};
 
 /// The transports that a request may use.
 const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];
@@ -50,10 +49,10 @@ const WEBSOCKET_VERSION: &str = "13";
 pub(super) enum RequestRejection {
     /// A permanent error, with the Node.js server's error code.
     Permanent(HandshakeError),
-    /// A temporary failure: 503.
+    /// A temporary failure of the node: 503.
     Temporary(Refused),
-    /// A per-IP limit: 429, so that load balancers do not retry on another node.
-    AddressLimit(Refused),
+    /// A temporary failure that one client can cause: 429, so that no proxy blames the node.
+    ClientLimit(Refused),
 }
 
 impl From<HandshakeError> for RequestRejection {
@@ -76,14 +75,18 @@ pub(super) async fn handle(
     let version = request.headers().get(SEC_WEBSOCKET_VERSION);
     let knows_version = version.is_none_or(|version| version == WEBSOCKET_VERSION);
     let uri = request.uri().clone();
+    let ignores_status = unknown_sids::ignores_status(&request);
     let mut response = match dispatch(shared, remote, request).await {
         Ok(response) => response,
         Err(RequestRejection::Permanent(error)) => {
             counters.handshake_bad();
             debug!(%remote, code = error.code(), %error, "rejected an invalid Engine.IO request");
             let mut response = respond::bad_handshake(&error);
-            if error == HandshakeError::UnknownSid && keeps_polling_unknown_sid(shared, &uri) {
-                response.extensions_mut().insert(DropConnection);
+            if error == HandshakeError::UnknownSid
+                && ignores_status
+                && keeps_polling_unknown_sid(shared, &uri)
+            {
+                response = unknown_sids::truncate(response);
             }
             response
         }
@@ -92,10 +95,10 @@ pub(super) async fn handle(
             debug!(%remote, reason = %rejection.reason, "rejected a handshake temporarily");
             respond::retry_later(StatusCode::SERVICE_UNAVAILABLE, &rejection)
         }
-        Err(RequestRejection::AddressLimit(rejection)) => {
+        Err(RequestRejection::ClientLimit(rejection)) => {
             counters.handshake_rejected();
             debug!(%remote, reason = %rejection.reason,
-                "rejected a handshake at a per-address limit");
+                "rejected a handshake at a limit of its client");
             // Delay the response, so that a client gains nothing by retrying immediately.
             sleep(Duration::from_secs(rejection.retry_after_s.into())).await;
             respond::retry_later(StatusCode::TOO_MANY_REQUESTS, &rejection)
@@ -175,7 +178,7 @@ async fn dispatch(
                 },
                 (Transport::Polling, RequestKind::Get | RequestKind::Other) => {
                     let stamp = stamp(&query);
-                    polling::handle(shared, &owner, stamp, request).await
+                    polling::handle(shared, owner, stamp, request).await
                 }
                 _ => Err(HandshakeError::BadRequest.into()),
             }
@@ -184,10 +187,11 @@ async fn dispatch(
 }
 
 /// Parses a request's query. If `EIO=3` is allowed, it passes the version check and becomes part of
-/// the [`Handshake`].
+/// the [`Handshake`]. It is then also the default, because the Swift client 15 sends no version.
 fn parse_query(shared: &Shared, uri: &Uri) -> Result<Query, HandshakeError> {
     let mut query = Query::parse(uri.query().unwrap_or_default())?;
-    if shared.engine.wire().allow_eio3 && query.eio.as_deref() == Some(v3::VERSION) {
+    let is_eio3 = matches!(query.eio.as_deref(), None | Some("" | v3::VERSION));
+    if shared.engine.wire().allow_eio3 && is_eio3 {
         query.eio = Some(handshake::VERSION.to_owned());
         query.rest.push(("EIO".to_owned(), v3::VERSION.to_owned()));
     }
@@ -233,7 +237,7 @@ async fn admit(
         Err(Denied::Forbidden(forbidden)) => {
             Err(HandshakeError::Forbidden(forbidden.message.into()).into())
         }
-        Err(Denied::Refused(rejection)) => Err(RequestRejection::Temporary(rejection)),
+        Err(Denied::Refused(rejection)) => Err(RequestRejection::ClientLimit(rejection)),
     }
 }
 
@@ -241,7 +245,7 @@ async fn admit(
 /// receives a 429 from every node and is not sent on to the next one.
 fn admit_session(shared: &Shared, remote: SocketAddr) -> Result<SessionPermit, RequestRejection> {
     let address = shared.http.addresses.session(remote.ip());
-    let address = address.map_err(RequestRejection::AddressLimit)?;
+    let address = address.map_err(RequestRejection::ClientLimit)?;
     shared.admit().map_err(RequestRejection::Temporary)?;
     shared.session_permit(address).ok_or_else(|| {
         RequestRejection::Temporary(Refused {
@@ -314,7 +318,7 @@ fn request_kind<B>(request: &Request<B>) -> RequestKind {
 
 /// Returns the first subprotocol that the client offers, as the Node.js server does. A browser
 /// closes the connection if the server selects none.
-fn first_protocol(headers: &HeaderMap) -> Option<HeaderValue> {
+pub(super) fn first_protocol(headers: &HeaderMap) -> Option<HeaderValue> {
     let offered = headers.get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
     let first = offered.split(',').next()?.trim();
     if first.is_empty() {

@@ -12,7 +12,7 @@ pub use roomcast_base::listener::bind;
 use roomcast_base::process;
 use roomcast_base::shutdown::Tasks;
 use roomcast_core::limits;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::debug;
 
@@ -91,24 +91,33 @@ pub(super) async fn accept_loop<S, F>(
 }
 
 /// Sends a 503, or just drops the connection if too many rejections are in flight.
-fn reject(mut stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
+fn reject(stream: TcpStream, limit: &ConnectionLimit, tasks: &Tasks) {
     let Ok(permit) = Arc::clone(&limit.refusing).try_acquire_owned() else {
         return;
     };
     tasks.spawn(async move {
         let _permit = permit;
-        let send_503 = async {
-            stream.write_all(respond::OVER_LIMIT).await?;
-            stream.shutdown().await?;
-            // Read and discard the request. Closing with unread bytes would send a TCP reset, which
-            // can destroy the response.
-            let mut rest = [0; 512];
-            while stream.read(&mut rest).await? > 0 {}
-            io::Result::Ok(())
-        };
+        let send_503 = close_with(stream, respond::OVER_LIMIT);
         if let Ok(Err(error)) = tokio::time::timeout(limits::CLOSE_LINGER_DEADLINE, send_503).await
         {
             debug!(%error, "failed to send 503 to a connection over the limit");
         }
     });
+}
+
+/// Responds to a connection without parsing its request. The caller applies a timeout.
+pub(super) async fn close_with(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    response: &[u8],
+) -> io::Result<()> {
+    stream.write_all(response).await?;
+    stream.shutdown().await?;
+    linger(stream).await
+}
+
+/// Discards input until the peer closes. Closing with unread bytes would send a TCP reset, which
+/// can destroy the response. The caller applies a timeout.
+pub(super) async fn linger(mut stream: impl AsyncRead + Unpin) -> io::Result<()> {
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
+    Ok(())
 }

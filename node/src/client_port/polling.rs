@@ -1,9 +1,11 @@
 //! Translates between HTTP (bodies, statuses, headers) and the engine's polling transport.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use http::header::{
     CACHE_CONTROL, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, EXPECT, HeaderValue, SET_COOKIE,
 };
@@ -22,6 +24,9 @@ use super::port::{SessionPermit, Shared};
 
 /// The content type of a binary payload of Engine.IO 3.
 const BINARY: &str = "application/octet-stream";
+
+/// The longest wait for the head of a POST's response. Many proxies allow 60 seconds.
+const POST_HEAD_DEADLINE: Duration = Duration::from_secs(50);
 
 /// Opens a polling session and responds with its first payload.
 pub(super) async fn open(
@@ -51,15 +56,36 @@ pub(super) enum Owner {
 /// Handles a GET or POST for an existing session. `stamp` is the `t` parameter.
 pub(super) async fn handle(
     shared: &Arc<Shared>,
-    owner: &Owner,
+    owner: Owner,
     stamp: String,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
     match *request.method() {
-        Method::GET => get(shared, owner, stamp, Coding::accepted(request.headers())).await,
-        Method::POST => post(shared, owner, request).await,
-        _ => Ok(empty(StatusCode::INTERNAL_SERVER_ERROR)),
+        Method::GET => get(shared, &owner, stamp, Coding::accepted(request.headers())).await,
+        Method::POST => post_in_time(Arc::clone(shared), owner, request).await,
+        _ => Ok(empty(StatusCode::BAD_REQUEST)),
     }
+}
+
+/// Handles a POST. Rate limits can hold its packets back for minutes, and a proxy would then mark
+/// the node as failed. After a deadline, only the response's body therefore waits for the outcome.
+async fn post_in_time(
+    shared: Arc<Shared>,
+    owner: Owner,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, RequestRejection> {
+    let mut posting = Box::pin(async move { post(&shared, &owner, request).await });
+    if let Ok(outcome) = timeout(POST_HEAD_DEADLINE, &mut posting).await {
+        return outcome;
+    }
+    let body = posting.map(|outcome| match outcome {
+        Ok(response) if response.status().is_success() => Ok("ok"),
+        _ => Err("a POST failed after its response had begun"),
+    });
+    Ok(ok_response(
+        Body::from_stream(body.into_stream()),
+        "text/html",
+    ))
 }
 
 async fn get(
@@ -204,8 +230,8 @@ async fn receive(request: Request<Incoming>, bytes_max: usize) -> Result<Bytes, 
     Ok(received.freeze())
 }
 
-/// Reads and discards part of an unwanted body. Closing with unread bytes would send a TCP reset,
-/// which can destroy the response.
+/// Reads and discards part of an unwanted body. Some clients overlook a response that arrives while
+/// they are still sending.
 async fn discard(mut body: Incoming) {
     let reading = async {
         let mut bytes = 0;
@@ -244,8 +270,8 @@ pub(super) fn rejection(error: RequestError) -> RequestRejection {
     }
 }
 
-fn ok_response(body: Bytes, content_type: &'static str) -> Response<Body> {
-    let mut response = Response::new(Body::from(body));
+fn ok_response(body: impl Into<Body>, content_type: &'static str) -> Response<Body> {
+    let mut response = Response::new(body.into());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

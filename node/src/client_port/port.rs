@@ -1,23 +1,24 @@
 //! Runs the client port and shuts it down gracefully. Routes `/socket.io/`, `/healthz`, `/readyz`
 //! and, in development, the pages of an extra router.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use axum::Router;
 use axum::body::Body;
 use futures_util::FutureExt;
-use http::header::ORIGIN;
+use http::header::{ACCESS_CONTROL_REQUEST_HEADERS, CONNECTION, HeaderValue, ORIGIN};
 use http::{Method, Request, Response, StatusCode};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use roomcast_base::edge::TcpListener;
+use roomcast_base::edge::{TcpListener, TcpStream};
 use roomcast_base::rates::Place;
 use roomcast_base::shutdown::Tasks;
 use roomcast_base::tls::MaybeTlsStream;
@@ -26,21 +27,26 @@ use roomcast_core::limits;
 use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 use tower::ServiceExt;
 use tracing::debug;
 
 use super::bundle;
 use super::handshake;
 use super::head_timer::HeadTimer;
-use super::listener::{Accepted, ConnectionLimit, accept_loop};
+use super::listener::{Accepted, ConnectionLimit, accept_loop, close_with, linger};
 use super::preamble;
 use super::remote;
 use super::respond;
 use super::settings::HttpSettings;
-use super::unknown_sids::{DropConnection, UnknownSids};
+use super::unknown_sids::UnknownSids;
 
 /// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
 pub const ENGINE_PATH: &str = "/socket.io/";
+
+/// Bytes of request headers that a response may repeat. nginx marks a node as failed if a
+/// response's head exceeds 4 KiB.
+const ECHOED_BYTES_MAX: usize = 3 * 1024;
 
 /// Whether the node should get new clients; for `/readyz`.
 pub trait Readiness: Send + Sync {
@@ -89,6 +95,8 @@ pub(super) struct Shared {
     extra: Option<Router>,
     /// One permit per session.
     sessions: Arc<Semaphore>,
+    /// One permit per connection that is being sent a 429.
+    rejecting: Semaphore,
     /// Once set, the port rejects new sessions and reports that it is not ready.
     draining: AtomicBool,
     pub(super) unknown_sids: UnknownSids,
@@ -112,6 +120,7 @@ impl ClientPort {
             sessions: Arc::new(Semaphore::new(
                 parts.sessions_max.min(Semaphore::MAX_PERMITS),
             )),
+            rejecting: Semaphore::new(limits::REFUSALS_IN_FLIGHT_MAX),
             draining: AtomicBool::new(false),
             unknown_sids: UnknownSids::default(),
         });
@@ -233,7 +242,8 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
     };
     let Ok(_permit) = permit else {
         shared.engine.counters().connection_rejected();
-        return debug!(%remote, "too many connections from this address");
+        debug!(%remote, "too many connections from this address");
+        return Box::pin(reject_connection(&shared, stream, remote)).await;
     };
     let negotiated = tokio::select! {
         biased;
@@ -247,6 +257,20 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
     }
 }
 
+/// Sends a 429, or just drops the connection if too many rejections are in flight.
+async fn reject_connection(shared: &Shared, stream: TcpStream, remote: SocketAddr) {
+    let Ok(_permit) = shared.rejecting.try_acquire() else {
+        return;
+    };
+    let sending = async {
+        let (stream, _) = preamble::negotiate(&shared.http, stream, remote).await?;
+        close_with(stream, respond::OVER_ADDRESS_LIMIT).await
+    };
+    if let Ok(Err(error)) = timeout(limits::CLOSE_LINGER_DEADLINE, sending).await {
+        debug!(%remote, %error, "failed to send 429 to a connection over the limit");
+    }
+}
+
 async fn serve_http<S>(shared: Arc<Shared>, stream: S, remote: SocketAddr)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -256,27 +280,31 @@ where
     let head_timer = HeadTimer::new();
     let stream = TokioIo::new(head_timer.watch(WriteTimeout::new(stream, inactive_max)));
     let serving = head_timer.clone();
-    let service = service_fn(move |request| {
+    let service = service_fn(move |request: Request<Incoming>| {
         let (shared, head_timer) = (Arc::clone(&shared), serving.clone());
         async move {
-            let response = head_timer
+            let has_body = !request.body().is_end_stream();
+            let is_post = request.method() == Method::POST;
+            let mut response = head_timer
                 .serving(pin!(route(&shared, remote, request)))
                 .await;
-            match response.extensions().get::<DropConnection>() {
-                Some(marker) => Err(*marker),
-                None => Ok(response),
+            if has_body && !(is_post && response.status().is_success()) {
+                // An unread body ends the connection, so a proxy must not reuse it.
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().entry(CONNECTION).or_insert(close);
             }
+            Ok::<_, Infallible>(response)
         }
     });
-    let connection = http1::Builder::new()
+    let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(inactive_max)
         .max_headers(limits::HEADERS_READ_MAX)
         .max_buf_size(limits::HEAD_BYTES_READ_MAX)
         .serve_connection(stream, service)
         .with_upgrades();
-    let mut connection = pin!(connection);
     let serving = async {
+        let mut connection = Pin::new(&mut connection);
         tokio::select! {
             biased;
             ended = connection.as_mut() => ended,
@@ -290,8 +318,20 @@ where
         biased;
         ended = serving => if let Err(error) = ended {
             debug!(%remote, %error, "http connection failed");
+            // hyper responds to a malformed request. After other errors there is no response.
+            if !error.is_parse() {
+                return;
+            }
         },
-        () = head_timer.overdue() => debug!(%remote, "timed out reading request headers"),
+        () = head_timer.overdue() => return debug!(%remote, "timed out reading request headers"),
+    }
+    let Some(stream) = connection.into_parts().map(|parts| parts.io.into_inner()) else {
+        return;
+    };
+    tokio::select! {
+        biased;
+        () = tasks.stopping() => {}
+        _ = timeout(limits::CLOSE_LINGER_DEADLINE, linger(stream)) => {}
     }
 }
 
@@ -301,6 +341,9 @@ async fn route(
     request: Request<Incoming>,
 ) -> Response<Body> {
     let remote = remote::client(&shared.http.trusted_proxies, remote, request.headers());
+    if echoed_bytes(&request) > ECHOED_BYTES_MAX {
+        return respond::head_too_large();
+    }
     if is_head_too_large(&request) {
         let origin = request.headers().get(ORIGIN).cloned();
         let mut response = respond::head_too_large();
@@ -326,6 +369,15 @@ async fn route(
             (None, None) => respond::not_found(),
         },
     }
+}
+
+/// Returns the size of the request headers that the response may repeat.
+fn echoed_bytes<B>(request: &Request<B>) -> usize {
+    let headers = request.headers();
+    let protocol = handshake::first_protocol(headers);
+    let requested = headers.get(ACCESS_CONTROL_REQUEST_HEADERS);
+    let echoed = [headers.get(ORIGIN), requested, protocol.as_ref()];
+    echoed.into_iter().flatten().map(HeaderValue::len).sum()
 }
 
 /// Checks the size limits here, because hyper's own error response has no CORS headers.

@@ -14,6 +14,7 @@ const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 /// The signature, then version and command, family and transport, and the length.
 const HEAD_BYTES: usize = 16;
 const TEXT_SIGNATURE: &[u8] = b"PROXY ";
+const HTTP_STARTS: [&[u8]; 3] = [b"PROXY /", b"PROXY *", b"PROXY http"];
 /// The longest header of version 1, according to the specification.
 const TEXT_BYTES_MAX: usize = 107;
 /// How often, and at which interval, an incomplete signature of version 1 is looked at.
@@ -117,6 +118,8 @@ async fn peek_version(stream: &TcpStream) -> io::Result<Option<Version>> {
         match &seen[..count] {
             [] => break,
             seen if SIGNATURE.starts_with(seen) => return Ok(Some(Version::Binary)),
+            // A client may send `PROXY` as an HTTP method, and a proxy passes that on.
+            seen if HTTP_STARTS.iter().any(|start| seen.starts_with(start)) => break,
             seen if seen.starts_with(TEXT_SIGNATURE) => return Ok(Some(Version::Text)),
             // `P` may also begin `POST`, and a peek cannot wait for further bytes.
             seen if TEXT_SIGNATURE.starts_with(seen) => tokio::time::sleep(PEEKS.1).await,

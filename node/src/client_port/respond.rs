@@ -10,6 +10,11 @@ use roomcast_proto::engineio::HandshakeError;
 pub(super) const OVER_LIMIT: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\
     Content-Length: 0\r\nConnection: close\r\n\r\n";
 
+/// Like [`OVER_LIMIT`], for the limit of the connection's address.
+pub(super) const OVER_ADDRESS_LIMIT: &[u8] =
+    b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\n\
+    Content-Length: 0\r\nConnection: close\r\n\r\n";
+
 /// A plain-text response.
 pub(super) fn text(status: StatusCode, body: impl Into<Body>) -> Response<Body> {
     let mut response = Response::new(body.into());

@@ -38,7 +38,7 @@ impl Gate {
 
     /// Runs the filter. A timeout is a temporary failure, and a panic rejects the client.
     pub(super) async fn check(&self, handshake: &Handshake) -> Result<HeaderMap, Denied> {
-        let verdict = catch_panic("allow", (self.0)(handshake.clone()));
+        let verdict = catch_panic("allow", async { (self.0)(handshake.clone()).await });
         match timeout(limits::ALLOW_DEADLINE, verdict).await {
             Ok(Some(allowed)) => Ok(allowed?),
             Ok(None) => Err(Denied::Forbidden(Forbidden {

@@ -4,6 +4,7 @@ mod compression;
 mod forward;
 mod hostile;
 mod moving;
+mod passive_checks;
 mod polling;
 mod port;
 mod proxies;

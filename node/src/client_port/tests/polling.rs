@@ -131,7 +131,7 @@ async fn other_methods_and_binary_bodies_are_refused() {
     for method in ["PUT", "DELETE", "HEAD"] {
         let line = format!("{method} {POLLING}&sid={sid}");
         let (status, body, _) = ask(&port, &line, "Host: a\r\n").await;
-        assert_eq!((status.as_str(), body.as_str()), ("500", ""), "{method}");
+        assert_eq!((status.as_str(), body.as_str()), ("400", ""), "{method}");
     }
     assert_eq!(post(&port, &sid, "4still here").await.0, 200);
     let headers = "Content-Length: 2\r\nContent-Type: application/octet-stream\r\n";
@@ -310,23 +310,6 @@ async fn a_drain_is_a_lost_session_to_a_get_that_waits() {
         assert_eq!(get(&port, &sid).await, answer(400, UNKNOWN));
         soon(session.closed()).await;
     }
-}
-
-/// The .NET client ignores the status.
-#[tokio::test]
-async fn a_client_that_does_not_hear_of_its_sessions_end_is_cut_off() {
-    let (port, _) = port();
-    let sid = begin(&port).await;
-    assert_eq!(post(&port, &sid, "1").await, answer(200, "ok"));
-    for _ in 0..limits::UNKNOWN_SID_ANSWERS_MAX {
-        assert_eq!(get(&port, &sid).await, answer(400, UNKNOWN));
-    }
-    let mut stream = begin_get(&port, &sid).await;
-    let mut rest = Vec::new();
-    soon(stream.read_to_end(&mut rest)).await.ok();
-    assert_eq!(rest, b"");
-    let other = begin(&port).await;
-    assert_eq!(post(&port, &other, "4a").await, answer(200, "ok"));
 }
 
 /// The Python client rejects payloads with more packets.

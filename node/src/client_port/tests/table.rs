@@ -192,12 +192,12 @@ async fn requests_of_a_session_have_literal_answers() {
             ),
             (
                 "PUT /socket.io/?EIO=4&transport=polling&sid=SID HTTP/1.1\nHost: a\n\n",
-                "HTTP/1.1 500 Internal Server Error\ncache-control: no-store\n\
+                "HTTP/1.1 400 Bad Request\ncache-control: no-store\n\
                  connection: close\ncontent-length: 0\n\n",
             ),
             (
                 "DELETE /socket.io/?EIO=4&transport=polling&sid=SID HTTP/1.1\nHost: a\n\n",
-                "HTTP/1.1 500 Internal Server Error\ncache-control: no-store\n\
+                "HTTP/1.1 400 Bad Request\ncache-control: no-store\n\
                  connection: close\ncontent-length: 0\n\n",
             ),
             (
