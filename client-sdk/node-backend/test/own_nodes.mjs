@@ -35,10 +35,11 @@ export async function ownNodes(count, flags = [], tokens = undefined) {
     flags = [...flags, "--api-token-file", join(root, "tokens")];
   }
   if (!flags.includes("--backend-policies")) flags = [...flags, "--backend-policies", "/*=wait"];
+  if (!flags.includes("--mode")) flags = [...flags, "--mode", "development"];
   const identity = (i) => ["--node-id", `${i + 1}`, "--data-dir", join(root, `${name}-${i}`), "--peer-addr", peers[i],
     "--initial-cluster", peers.map((peer, j) => `${j + 1}=${peer}`).join()];
   const start = (i) => {
-    children.push(processes[i] = spawn(binary, ["serve", ...identity(i), "--mode", "development", "--api-addr", nodes[i],
+    children.push(processes[i] = spawn(binary, ["serve", ...identity(i), "--api-addr", nodes[i],
       "--client-addr", clients[i], ...flags], { stdio: "ignore" }));
     return until(() => globalThis.fetch(`http://${clients[i]}/readyz`).then(({ ok }) => ok, () => false));
   };

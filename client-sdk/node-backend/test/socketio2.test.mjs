@@ -109,17 +109,25 @@ test("heartbeats, moves and drains", LIMIT, async (t) => {
   for (const { complete } of followers.slice(0, -1)) assert.deepEqual(complete, [false, true]);
 });
 
-test("tokens and options in the query", LIMIT, async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "roomcast-test-")), secret = "s".repeat(40);
+const SECRET = "s".repeat(40);
+
+/** Signs a token that was issued `age` seconds ago and is valid for an hour from then. */
+function sign(sub, age = 0) {
+  const iat = Math.floor(Date.now() / 1000) - age;
+  const body = [{ alg: "HS256" }, { sub, iat, exp: iat + 3600 }].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  return `${body}.${createHmac("sha256", SECRET).update(body).digest("base64url")}`;
+}
+
+function nodeWithTokens(t, ...flags) {
+  const folder = mkdtempSync(join(tmpdir(), "roomcast-test-"));
   t.after(() => rmSync(folder, { recursive: true }));
-  writeFileSync(join(folder, "secret"), secret, { mode: 0o600 });
-  const flags = [...ALLOW, "--jwt-secret-file", join(folder, "secret"), "--offsets", "all", "--backend-policies", "/none=wait"];
-  const { clients: [address] } = await ownNodes(1, flags);
-  const [token, expired] = [3600, -3600].map((seconds) => {
-    const claims = { sub: "ada", exp: Math.floor(Date.now() / 1000) + seconds };
-    const body = [{ alg: "HS256" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-    return `${body}.${createHmac("sha256", secret).update(body).digest("base64url")}`;
-  });
+  writeFileSync(join(folder, "secret"), SECRET, { mode: 0o600 });
+  return ownNodes(1, [...ALLOW, "--jwt-secret-file", join(folder, "secret"), "--backend-policies", "/none=wait", ...flags]);
+}
+
+test("tokens and options in the query", LIMIT, async (t) => {
+  const { clients: [address] } = await nodeWithTokens(t, "--offsets", "all");
+  const token = sign("ada"), expired = sign("ada", 7200);
 
   const main = oldClient(t, address, { query: { token } });
   const sockets = [main, main.io.socket("/offsets", { query: { recovery: 1 } }), main.io.socket("/meta", { query: { meta: 1 } })];
@@ -145,4 +153,56 @@ test("tokens and options in the query", LIMIT, async (t) => {
     const chat = io.socket("/chat", { query: { token: expired } });
     assert.deepEqual(await Promise.race([next(chat, "connect"), next(chat, "error")]), expected);
   }
+});
+
+test("a renewal accepts the spellings of a connect", LIMIT, async (t) => {
+  const { clients: [address] } = await nodeWithTokens(t), token = `Bearer ${sign("ada")}`;
+  const socket = oldClient(t, `${address}/chat`, { query: { token } });
+  assert.deepEqual(await call(socket, "token", token), [{ ok: true }]);
+  for (const absent of ["", null, "null"]) assert.equal((await call(socket, "token", absent))[0].error.code, "token_invalid");
+});
+
+test("the query that a socket repeats does not override the current token", LIMIT, async (t) => {
+  const ann = sign("ann", 60), renewed = sign("ann"), bob = sign("bob"), conflict = { code: "token_invalid" };
+  const common = [
+    [{ token: ann, room: "a" }, { token: `Bearer ${ann}`, room: "b" }, { token: ann, room: "a" }],
+    [{ token: ann, room: "a" }, { token: renewed }, { token: renewed, room: "a" }],
+    [{ token: renewed }, { token: ann }, { token: renewed }],
+    [{ token: `Bearer ${ann}` }, { access_token: `Bearer ${bob}` }, conflict],
+    [{ token: bob }, { token: ann }, conflict],
+    [{ token: ann }, {}, conflict, { authorization: `Bearer ${bob}` }],
+    [{ token: sign("ann", 7200), name: "Ann", room: "a" }, { token: bob, name: "Bob" }, { token: bob, name: "Bob" }],
+  ];
+  const check = async ({ nodes, clients }, cases) => {
+    const io = await application(t, (own) => own.of("/chat").on("connection", (socket) => socket.emit("hello", socket.handshake.auth)), { nodes });
+    for (const [repeated, inUrl, expected, extraHeaders] of cases) {
+      const socket = oldClient(t, clients[0], { query: inUrl, extraHeaders }).io.socket("/chat", { query: repeated });
+      assert.deepEqual(await Promise.race([next(socket, "hello"), next(socket, "error")]), [expected], JSON.stringify([repeated, inUrl]));
+      socket.io.close();
+    }
+    await io.close();
+  };
+  await check(await nodeWithTokens(t), common);
+  await check(await ownNodes(1, ALLOW), [
+    ...common,
+    [{ token: "first", name: "Ann" }, { token: "second", name: "Bob" }, { token: "second", name: "Bob" }],
+    ...["", null, undefined].map((token) => [{ token: ann, name: "Ann" }, { token }, { token: `${token}` }]),
+  ]);
+});
+
+test("a handshake without a version is Engine.IO 3", LIMIT, async () => {
+  const { clients: [address] } = await ownNodes(1, ALLOW);
+  assert.match(await exchange(`http://${address}/socket.io/?transport=polling&b64=1`), /^\d+:0\{/);
+});
+
+test("the main namespace is acknowledged while nothing serves it", LIMIT, async (t) => {
+  const { nodes, clients } = await ownNodes(2, [...ALLOW, "--mode", "production", "--backend-policies", "/chat=builtin"], SECRET);
+  const moved = oldClient(t, await scatter(t, clients), { reconnection: true, reconnectionDelay: 50 });
+  const early = oldClient(t, clients[0]), greetings = heard(moved, "hello");
+  await until(() => early.connected && moved.connected && moved.io.engine.transport.name === "websocket");
+  assert.equal(await total(nodes, 'connects_total{result="new"}'), 0);
+  const reply = Promise.race([call(early, "echo", 1), next(early, "disconnect")]);
+  await application(t, (io) => io.on("connection", (socket) => socket.on("echo", (n, ack) => ack(n)).emit("hello")), { nodes, token: SECRET });
+  assert.deepEqual(await reply, [1], "an event waits for the backend");
+  await until(() => greetings.length > 0, 60_000);
 });

@@ -22,7 +22,7 @@ use super::session::{EngineConfig, SessionHandle};
 use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
-use super::wire::{Framing, Negotiated, WireOptions};
+use super::wire::{Framing, Negotiated, PayloadForm, WireOptions};
 
 /// A node's Engine.IO server: opens sessions and owns the state that they share.
 pub struct Engine {
@@ -247,7 +247,7 @@ impl Engine {
         let Newcomer { handshake, kind } = client;
         let sid = Sid::generate(self.node(), &self.entropy).with_eio3(handshake.is_eio3());
         let link = match transport {
-            Transport::Polling => Some(PollingLink::new(handshake.query("b64").is_none())),
+            Transport::Polling => Some(PollingLink::new(PayloadForm::of(&handshake))),
             Transport::WebSocket => None,
         };
         let counters = Arc::clone(&self.counters);

@@ -3,7 +3,11 @@
 //! Only the transports and the heartbeat depend on them. An outbox holds the same frames for every
 //! client.
 
+use bytes::Bytes;
+use roomcast_proto::engineio::{Packet, v3};
+
 use super::engine::WebSocketConnection;
+use super::handler::Handshake;
 use super::sid::Sid;
 pub use super::websocket::deflate::Deflate;
 
@@ -44,6 +48,36 @@ impl Framing {
         Self {
             is_eio3: sid.is_eio3(),
             deflate,
+        }
+    }
+}
+
+/// The form of the polling payloads that an Engine.IO 3 client receives.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum PayloadForm {
+    #[default]
+    Text,
+    /// Binary for a payload that contains binary data.
+    AsNeeded,
+    /// For Python, which reads the text form's lengths as code points and so misreads an emoji.
+    Binary,
+}
+
+impl PayloadForm {
+    pub(crate) fn of(handshake: &Handshake) -> Self {
+        match (handshake.query("b64"), handshake.query("t")) {
+            (Some(_), _) => Self::Text,
+            // Only Python sends its clock with a fraction.
+            (_, Some(stamp)) if stamp.contains('.') && stamp.parse::<f64>().is_ok() => Self::Binary,
+            _ => Self::AsNeeded,
+        }
+    }
+
+    pub(crate) fn encode(self, packets: &[Packet]) -> Bytes {
+        match self {
+            Self::Text => v3::encode_payload(packets, false),
+            Self::AsNeeded => v3::encode_payload(packets, true),
+            Self::Binary => v3::encode_binary_payload(packets),
         }
     }
 }

@@ -91,6 +91,10 @@ impl Opener for DispatchOpener {
         is_open.then(|| Arc::clone(&self.0) as SharedHandler)
     }
 
+    fn knows(&self, name: &str) -> bool {
+        self.0.backends.knows(name)
+    }
+
     fn open_at_last(&self, name: &str) -> Option<SharedHandler> {
         let is_open = self.0.backends.claims_as_last_resort(name);
         is_open.then(|| Arc::clone(&self.0) as SharedHandler)

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::jwt::{Claims, EXPIRED, InvalidToken, LEEWAY_S, UnverifiedToken, VerifiedToken};
 use super::room_token::{self, ROOM_GRANT_CLAIM};
-use super::tokens::{TokenVerifier, VerifyError};
+use super::tokens::{TokenVerifier, VerifyError, bare_token};
 
 /// Whether a namespace admits clients without a token.
 type TakesGuests = Arc<dyn Fn(&str) -> bool + Send + Sync>;
@@ -22,7 +22,7 @@ type TakesGuests = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 /// application's handler.
 #[derive(Clone)]
 pub(crate) struct Authenticator {
-    tokens: Arc<TokenVerifier>,
+    pub(super) tokens: Arc<TokenVerifier>,
     takes_guests: TakesGuests,
     /// The minimum lifetime of a connection after its token was verified, however soon the token
     /// expires. With `None`, token expiry never closes a connection.
@@ -77,25 +77,13 @@ impl Authenticator {
         if self.exempt_namespace.as_deref() == Some(namespace) {
             return Ok(None);
         }
-        let is_from_handshake = auth.get("token").is_none_or(Value::is_null);
+        let is_from_handshake = auth["token"].as_str().and_then(bare_token).is_none();
         match self.tokens.find_token(auth, handshake)? {
             Some(token) => match self.verify_login(&token).await {
                 Err(VerifyError::Rejected { code: EXPIRED, .. })
                     if is_reused && is_from_handshake =>
                 {
                     Err(VerifyError::Unavailable)
-                }
-                // A Socket.IO 2 application renews the token in its URL. Its library repeats the
-                // first token in each CONNECT.
-                Err(expired @ VerifyError::Rejected { code: EXPIRED, .. })
-                    if handshake.is_eio3() =>
-                {
-                    match self.tokens.find_token(&Value::Null, handshake) {
-                        Ok(Some(newer)) if newer != token => {
-                            self.verify_login(&newer).await.map(Some)
-                        }
-                        _ => Err(expired),
-                    }
                 }
                 verified => verified.map(Some),
             },
@@ -206,6 +194,7 @@ impl SessionToken {
         &self,
         token: &str,
     ) -> Result<Arc<VerifiedToken>, VerifyError> {
+        let token = bare_token(token).unwrap_or_default();
         let token = self.authenticator.verify_login(token).await?;
         self.check_user(&token)?;
         Ok(token)
@@ -226,6 +215,7 @@ impl SessionToken {
         namespace: &str,
         room: &str,
     ) -> Result<command::RoomGrant, VerifyError> {
+        let token = bare_token(token).unwrap_or_default();
         let token = match self.authenticator.tokens.verify(token).await {
             Err(VerifyError::Rejected { code: EXPIRED, .. }) => Err(VerifyError::Rejected {
                 code: EXPIRED,

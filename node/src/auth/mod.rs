@@ -2,6 +2,7 @@
 //!
 //! - `authenticator`: decides whether a client needs a token, and tracks a socket's token.
 //! - `tokens`: finds a client's token, and selects the keys that verify it.
+//! - `namespace_query`: keeps a Socket.IO 2 socket from repeating an earlier token.
 //! - `jwt`: validates a token's claims and verifies its signature.
 //! - `policy`: turns verified claims into rights in rooms.
 //! - `room_token`: reads a token that grants rights in one room.
@@ -27,6 +28,7 @@
 
 mod authenticator;
 pub mod jwt;
+pub(crate) mod namespace_query;
 pub(crate) mod policy;
 mod revocation;
 mod room_token;

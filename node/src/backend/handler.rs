@@ -59,6 +59,11 @@ impl BackendHandler {
         self.0.claims_as_last_resort(namespace)
     }
 
+    /// Whether `namespace` is in the permission policy, or has had a backend or sessions.
+    pub(crate) fn knows(&self, namespace: &str) -> bool {
+        self.0.knows(namespace)
+    }
+
     /// Whether a connected backend serves `namespace`.
     pub(crate) fn serves(&self, namespace: &str) -> bool {
         self.0.registry.serves(namespace)

@@ -111,10 +111,14 @@ impl Hub {
 
     /// See [`BackendHandler::claims_as_last_resort`].
     pub(super) fn claims_as_last_resort(&self, namespace: &str) -> bool {
+        self.started.elapsed() < self.start_grace || self.knows(namespace)
+    }
+
+    /// See [`BackendHandler::knows`].
+    pub(super) fn knows(&self, namespace: &str) -> bool {
         // A zero grace period means that no backend can connect.
         (self.is_listed)(namespace)
             || self.registry.has_seen(namespace)
-            || self.started.elapsed() < self.start_grace
             || !self.start_grace.is_zero() && self.active_namespaces.knows(&self.adapter, namespace)
     }
 

@@ -20,6 +20,7 @@ use roomcast_engine::{
 };
 use roomcast_proto::DecodeError;
 use roomcast_proto::socketio::{Assembled, Decoder, Limits, Packet, args, v2};
+use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -30,11 +31,13 @@ use super::connect_queue::ConnectQueue;
 use super::cursor::AckAllowance;
 use super::gate::Gate;
 use super::handler::{Event, Rejection, SharedHandler};
+use super::implicit_connect::MAIN;
 use super::namespaces::Namespaces;
 use super::refusal::{Code, Refusal};
 use super::slot::{Incoming, Slot, Slots};
 use super::socket::Socket;
 use crate::adapter::{Adapter, Answer, Application, Disconnection, connect_response};
+use crate::auth::namespace_query;
 
 static NOT_SERVED: LogThrottle = LogThrottle::new();
 
@@ -166,9 +169,8 @@ impl Acceptor for Door {
             .get()
             .expect("`admit` accepts no client before `unlock`");
         let mut client = Client::new(clients, handshake, session);
-        // A Socket.IO 2 client joins the main namespace without a CONNECT packet.
         if client.session.sid().is_eio3()
-            && let Err(reason) = client.start_connect("/", None, None)
+            && let Err(reason) = client.connect_implicitly()
         {
             client.session.close(reason);
         }
@@ -181,7 +183,7 @@ impl Acceptor for Door {
 }
 
 pub(super) struct Client {
-    clients: Arc<Clients>,
+    pub(super) clients: Arc<Clients>,
     pub(super) session: SessionHandle,
     pub(super) handshake: Arc<Handshake>,
     pub(super) decoder: Decoder,
@@ -193,6 +195,8 @@ pub(super) struct Client {
     acks: AckAllowance,
     /// Whether the client has left a namespace, or may have done so on another node.
     pub(super) has_left: bool,
+    /// Whether the main namespace was acknowledged without a socket.
+    pub(super) is_main_deferred: bool,
 }
 
 #[async_trait]
@@ -277,6 +281,7 @@ impl Client {
             connects: Bucket::default(),
             acks: AckAllowance::default(),
             has_left: false,
+            is_main_deferred: false,
         }
     }
 
@@ -289,6 +294,9 @@ impl Client {
                 ref data,
                 ..
             } => {
+                if self.is_deferred(namespace.as_str()) {
+                    Box::pin(self.connect(MAIN, None)).await?;
+                }
                 let Some(slot) = self.slot(namespace.as_str())? else {
                     return Ok(());
                 };
@@ -372,9 +380,13 @@ impl Client {
     /// namespace is a protocol violation, unless the client may have sent it before it left.
     fn slot(&self, namespace: &str) -> Result<Option<Arc<Slot>>, CloseReason> {
         match self.slots.get(namespace) {
-            None if !self.has_left => Err(violation()),
+            None if !self.has_left && !self.is_deferred(namespace) => Err(violation()),
             slot => Ok(slot),
         }
+    }
+
+    fn is_deferred(&self, namespace: &str) -> bool {
+        self.is_main_deferred && namespace == MAIN && self.slots.get(MAIN).is_none()
     }
 
     async fn connect(&mut self, namespace: &str, auth: Option<Bytes>) -> Result<(), CloseReason> {
@@ -395,7 +407,7 @@ impl Client {
     }
 
     /// Spawns a connect that holds `permit`, or rejects it if nothing serves the namespace.
-    fn start_connect(
+    pub(super) fn start_connect(
         &mut self,
         namespace: &str,
         auth: Option<Bytes>,
@@ -414,6 +426,22 @@ impl Client {
             return self.reject(namespace, &Rejection::new("Invalid namespace"));
         };
         let connecting = self.connecting(namespace, handler);
+        let auth = auth.map(|auth| match self.session.sid().is_eio3() {
+            true => {
+                namespace_query::reconcile(auth, &self.handshake, connecting.authenticator.as_ref())
+            }
+            false => Ok(auth),
+        });
+        let auth = match auth.transpose() {
+            Ok(auth) => auth,
+            Err(conflict) => {
+                metrics::connects("rejected").increment(1);
+                connecting.slot.fail();
+                let data = json!({ "code": "token_invalid" });
+                let rejection = Rejection::new(conflict.to_string()).with_data(data);
+                return self.reject(namespace, &rejection);
+            }
+        };
         tokio::spawn(async move {
             connecting.run(auth).await;
             drop(permit);

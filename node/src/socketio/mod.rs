@@ -28,6 +28,7 @@
 //!
 //! How packets reach a handler:
 //! - `client`: reassembles a connection's packets and routes them to sockets.
+//! - `implicit_connect`: connects a Socket.IO 2 client to the main namespace.
 //! - `connect_payload`: parses the payload of a CONNECT packet.
 //! - `connect`: authenticates, admits and attaches a socket.
 //! - `connect_errors`: the rejections of a connect.
@@ -76,6 +77,7 @@ mod connect_payload;
 mod connect_queue;
 mod cursor;
 mod event_context;
+mod implicit_connect;
 mod move_notice;
 mod moving;
 mod room_token;

@@ -132,6 +132,7 @@ impl Clients {
             return None;
         }
         client.has_left = true;
+        client.defer_main_if_unserved();
         if let Some(partial) = moved.partial {
             client.assemble(partial)?;
         }

@@ -20,6 +20,12 @@ pub trait Opener: Send + Sync + 'static {
     /// Returns a fallback handler for a namespace that nothing else has opened, because a backend
     /// may still come to serve it.
     fn open_at_last(&self, name: &str) -> Option<SharedHandler>;
+
+    /// Whether [`Opener::open_at_last`] opens a namespace because it is known to be in use.
+    #[doc(hidden)]
+    fn knows(&self, name: &str) -> bool {
+        self.open_at_last(name).is_some()
+    }
 }
 
 /// The handlers of a node, by namespace. A namespace is closed unless it is opened explicitly.
@@ -115,6 +121,15 @@ impl Namespaces {
     pub fn open_from(mut self, opener: Arc<dyn Opener>) -> Self {
         self.opener = Some(opener);
         self
+    }
+
+    /// Whether a namespace is open, and not only because a new node expects any backend.
+    pub(super) fn is_in_use(&self, name: &str) -> bool {
+        let opener = self.opener.as_ref();
+        self.serves_by_name(name)
+            || self.every_other.is_some()
+            || self.matching.iter().any(|(matches, _)| matches(name))
+            || opener.is_some_and(|opener| opener.open(name).is_some() || opener.knows(name))
     }
 
     /// Returns the handler of a namespace, if it is open.

@@ -108,8 +108,11 @@ impl Socket {
         let Some(session_token) = &self.connection.session_token else {
             return;
         };
-        let renewed = match event.read::<String>() {
-            Ok(token) => self.replace_token(session_token, &token).await,
+        let renewed = match event.read::<Option<String>>() {
+            Ok(token) => {
+                self.replace_token(session_token, &token.unwrap_or_default())
+                    .await
+            }
             Err(error) => Err(Refusal::invalid(format!("the token: {error}"))),
         };
         if renewed.is_ok() {

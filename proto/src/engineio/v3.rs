@@ -82,6 +82,17 @@ pub fn decode_first(payload: &Bytes) -> Result<(Packet, Option<Bytes>), DecodeEr
 #[must_use]
 pub fn encode_payload(packets: &[Packet], accepts_binary: bool) -> Bytes {
     let is_binary = accepts_binary && packets.iter().any(|it| matches!(it, Packet::Binary(_)));
+    encode_form(packets, is_binary)
+}
+
+/// Encodes a payload in the binary form, whatever it contains.
+#[doc(hidden)]
+#[must_use]
+pub fn encode_binary_payload(packets: &[Packet]) -> Bytes {
+    encode_form(packets, true)
+}
+
+fn encode_form(packets: &[Packet], is_binary: bool) -> Bytes {
     let mut payload = BytesMut::new();
     for packet in packets {
         let (kind, bytes): (u8, Bytes) = match packet {

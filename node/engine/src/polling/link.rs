@@ -12,6 +12,7 @@ use super::request::RequestError;
 use crate::moving::Departure;
 use crate::outbox::{Outbox, Output};
 use crate::websocket::{WebSocketSink, WebSocketSource};
+use crate::wire::PayloadForm;
 
 /// The read half of the WebSocket to which a session was upgraded, over any stream type.
 pub(super) type UpgradedSource = WebSocketSource<Box<dyn AsyncRead + Send + Unpin>>;
@@ -38,8 +39,7 @@ struct State {
     stamp: String,
     post: Post,
     transport: ActiveTransport,
-    /// Whether an Engine.IO 3 client accepts binary payloads.
-    accepts_binary: bool,
+    payload_form: PayloadForm,
 }
 
 /// The state of the current POST.
@@ -88,15 +88,15 @@ pub(super) enum Writable {
 }
 
 impl PollingLink {
-    pub(crate) fn new(accepts_binary: bool) -> Self {
+    pub(crate) fn new(payload_form: PayloadForm) -> Self {
         Self(Mutex::new(State {
-            accepts_binary,
+            payload_form,
             ..State::default()
         }))
     }
 
-    pub(super) fn accepts_binary(&self) -> bool {
-        self.0.lock().accepts_binary
+    pub(super) fn payload_form(&self) -> PayloadForm {
+        self.0.lock().payload_form
     }
 
     // --- The HTTP side ---

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use roomcast_proto::engineio::{payload, v3};
+use roomcast_proto::engineio::payload;
 
 use super::link::PollingLink;
 use crate::close::CloseReason;
@@ -80,7 +80,7 @@ impl Polling {
             self.session.close(CloseReason::TransportError);
             return Err(RequestError::Unknown);
         };
-        Ok(v3::encode_payload(&packets, self.link().accepts_binary()))
+        Ok(self.link().payload_form().encode(&packets))
     }
 
     /// Begins a POST.

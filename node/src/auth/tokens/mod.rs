@@ -264,45 +264,45 @@ fn watch_keys(
 /// The error code for a cookie that was sent by a page of another origin.
 const ORIGIN_FORBIDDEN: &str = "origin_forbidden";
 /// Query parameters in which clients commonly put a token.
-const TOKEN_QUERY_PARAMETERS: [&str; 3] = ["token", "access_token", "jwt"];
+pub(super) const TOKEN_QUERY_PARAMETERS: [&str; 3] = ["token", "access_token", "jwt"];
 
 /// Returns the token of a connect request, if it has one.
 ///
 /// The first of `auth.token`, the `Authorization` header and the cookie wins. A token in the URL is
 /// rejected, because URLs end up in logs. Only Socket.IO 2 clients, which have no `auth`, may send
-/// it there.
-fn find_in_request(
+/// it there. A cookie that another user has left in the browser does not override that token.
+pub(super) fn find_in_request(
     auth: &Value,
     handshake: &Handshake,
     cookie: Option<&TokenCookie>,
 ) -> Result<Option<String>, VerifyError> {
-    match &auth["token"] {
-        // Pages send these values when no user is logged in.
-        Value::Null => {}
-        Value::String(token) if token.is_empty() => {}
-        Value::String(token) => return Ok(Some(bearer(token).unwrap_or(token).to_owned())),
+    let in_auth = match &auth["token"] {
+        Value::Null => None,
+        Value::String(text) => bare_token(text),
         _ => return Err(InvalidToken::invalid("`auth.token` is not a string").into()),
-    }
+    };
     let header = handshake.header(AUTHORIZATION.as_str());
-    if let Some(token) = header.and_then(bearer) {
+    if let Some(token) = in_auth.or_else(|| bare_token(bearer(header?)?)) {
         return Ok(Some(token.to_owned()));
     }
+    let in_url = token_in_url(handshake);
     if let Some(cookie) = cookie
-        && let Some(token) = cookie_value(handshake, &cookie.name)
+        && let Some(token) = cookie_value(handshake, &cookie.name).and_then(bare_token)
+        && !in_url.is_some_and(|(_, own)| handshake.is_eio3() && overrides_cookie(own, token))
     {
         return match may_use_cookie(handshake, cookie) {
             true => Ok(Some(token.to_owned())),
             false => Err(origin_forbidden()),
         };
     }
-    let is_in_url = |name: &&&str| handshake.query(name).is_some_and(|value| !value.is_empty());
-    match TOKEN_QUERY_PARAMETERS.iter().find(is_in_url) {
-        None => Ok(None),
-        Some(name) if handshake.is_eio3() => {
-            let token = handshake.query(name);
-            Ok(token.map(|token| bearer(token).unwrap_or(token).to_owned()))
-        }
-        Some(name) => {
+    match in_url {
+        // A header without `Bearer` may hold other credentials, such as a proxy's password.
+        None => Ok(header
+            .and_then(bare_token)
+            .filter(|token| UnverifiedToken::read(token).is_ok())
+            .map(str::to_owned)),
+        Some((_, token)) if handshake.is_eio3() => Ok(Some(token.to_owned())),
+        Some((name, _)) => {
             let why = format!(
                 "it was sent in the URL (`{name}`), which ends up in logs; pass it in `auth` \
                  instead: auth: cb => getToken().then(token => cb({{ token }}))"
@@ -312,11 +312,38 @@ fn find_in_request(
     }
 }
 
-/// Returns the text after the case-insensitive scheme `Bearer` (RFC 9110, 11.1).
+/// Returns the first token in the URL, after the name of its parameter.
+pub(super) fn token_in_url(handshake: &Handshake) -> Option<(&'static str, &str)> {
+    let mut names = TOKEN_QUERY_PARAMETERS.into_iter();
+    names.find_map(|name| Some((name, bare_token(handshake.query(name)?)?)))
+}
+
+/// Whether the URL has a JWT, and the cookie is not known to belong to the same user.
+fn overrides_cookie(in_url: &str, in_cookie: &str) -> bool {
+    match [in_url, in_cookie].map(UnverifiedToken::read) {
+        [Ok(in_url), Ok(in_cookie)] => {
+            let user = in_url.unverified_claims().subject();
+            user.is_none() || user != in_cookie.unverified_claims().subject()
+        }
+        [in_url, _] => in_url.is_ok(),
+    }
+}
+
+/// Returns a token without surrounding space and without the optional scheme. Returns `None` for
+/// the texts that programs send when no user is logged in.
+pub(crate) fn bare_token(text: &str) -> Option<&str> {
+    let token = bearer(text).unwrap_or(text).trim();
+    (!matches!(token, "" | "null" | "undefined" | "None")).then_some(token)
+}
+
+/// Returns the text after the case-insensitive scheme `Bearer` (RFC 9110, 11.1). In a cookie, the
+/// space is usually encoded.
 fn bearer(text: &str) -> Option<&str> {
-    let (scheme, token) = text.trim().split_once(' ')?;
-    let token = token.trim_start();
-    (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then_some(token)
+    let (scheme, rest) = text.trim().split_at_checked("bearer".len())?;
+    let mut spaces = [" ", "%20", "+"].into_iter();
+    let token = spaces.find_map(|space| rest.strip_prefix(space));
+    let token = token.or(rest.is_empty().then_some(rest));
+    token.filter(|_| scheme.eq_ignore_ascii_case("bearer"))
 }
 
 /// Returns the value of a cookie. HTTP/2 may send each cookie in a separate header (RFC 9113,
@@ -328,8 +355,7 @@ fn cookie_value<'a>(handshake: &'a Handshake, name: &str) -> Option<&'a str> {
         .flat_map(|text| text.split(';'))
         .filter_map(|pair| pair.trim().split_once('='));
     let (_, value) = pairs.find(|(own, _)| *own == name)?;
-    let value = value.trim_matches('"');
-    (!value.is_empty()).then_some(value)
+    Some(value.trim_matches('"'))
 }
 
 /// Whether the page that opened the connection may authenticate with its user's cookie.

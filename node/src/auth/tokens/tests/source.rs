@@ -7,6 +7,10 @@ use serde_json::json;
 
 use crate::auth::tokens::*;
 
+/// Tokens with only a `sub`, and without a valid signature.
+const ANN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhbm4ifQ.x";
+const BOB: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJib2IifQ.x";
+
 fn handshake(query: &[(&str, &str)], headers: &[(&'static str, &str)]) -> Handshake {
     let mut map = HeaderMap::new();
     for (name, value) in headers {
@@ -158,4 +162,48 @@ fn in_development_a_cookie_is_good_for_every_page_and_without_a_name_for_none() 
     let found = find_in_request(&json!({}), &came, Some(&cookie(None)));
     assert_eq!(found, Ok(Some("t".to_owned())));
     assert_eq!(find_in_request(&json!({}), &came, None), Ok(None));
+}
+
+#[test]
+fn every_place_accepts_the_same_spellings() {
+    let present = [
+        "T",
+        " T ",
+        "Bearer T",
+        "bearer  T",
+        "Bearer%20T",
+        "Bearer+T",
+    ];
+    let absent = [
+        "",
+        " ",
+        "null",
+        "undefined",
+        "None",
+        "Bearer ",
+        "Bearer null",
+    ];
+    let spellings = present.map(|text| (text.replace('T', ANN), ANN));
+    let absent = absent.map(|text| (text.to_owned(), ""));
+    for (text, expected) in spellings.into_iter().chain(absent) {
+        let found = [
+            find_in(&json!({ "token": text }), &[], &[]),
+            find_in(&json!({}), &[("EIO", "3"), ("token", &text)], &[]),
+            find_in(&json!({}), &[], &[("authorization", &text)]),
+            find_in(&json!({}), &[], &[("cookie", &format!("session={text}"))]),
+        ];
+        assert_eq!(found, [expected; 4], "{text:?}");
+    }
+}
+
+#[test]
+fn the_url_of_socket_io_2_comes_before_another_users_cookie() {
+    let cookie = format!("session={ANN}");
+    for (in_url, expected) in [(BOB, BOB), ("unrelated", ANN), (&format!("{ANN}2"), ANN)] {
+        let query = [("EIO", "3"), ("token", in_url)];
+        assert_eq!(
+            find_in(&json!({}), &query, &[("cookie", &cookie)]),
+            expected
+        );
+    }
 }
