@@ -8,7 +8,7 @@ use roomcast_proto::command::Revoke;
 use roomcast_proto::command::revoke::Whose;
 use serde_json::{Map, Value};
 
-use super::jwt::UnverifiedToken;
+use super::jwt::{UnverifiedToken, id};
 
 /// Selects the tokens to revoke, and how long the revocation lasts.
 ///
@@ -71,8 +71,8 @@ impl Revocation {
                 "identity is a JWT; expected: the user's identity, such as the `sub` claim",
             );
         }
-        match claims_of(jwt).and_then(|mut claims| claims.remove("jti")) {
-            Some(Value::String(id)) if !id.is_empty() => Ok(Whose::TokenId(id)),
+        match claims_of(jwt).and_then(|claims| id::read(claims.get("jti")?)) {
+            Some(id) if !id.is_empty() => Ok(Whose::TokenId(id)),
             _ => Err("token is a JWT without a readable `jti` claim; revoke its identity instead"),
         }
     }

@@ -5,9 +5,10 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::authenticator::revocation_key;
-use super::jwt::{InvalidToken, LEEWAY_S, VerifiedToken};
+use super::jwt::{InvalidToken, LEEWAY_S, VerifiedToken, id};
 use super::policy::{Right, Rights};
 use super::tokens::VerifyError;
+use crate::spelling;
 
 /// The claim that makes a token a room token. Such a token is not valid for connecting.
 pub(super) const ROOM_GRANT_CLAIM: &str = "room_grant";
@@ -18,8 +19,7 @@ pub(super) const ROOM_GRANT_CLAIM: &str = "room_grant";
 struct Claim {
     room: Value,
     namespace: Option<String>,
-    #[serde(default)]
-    allow: String,
+    allow: Option<String>,
 }
 
 /// Returns what a verified token grants in a room. It always grants `join`.
@@ -31,21 +31,22 @@ pub(super) fn grant(
     let invalid = |problem: String| {
         InvalidToken::invalid(format!("its `{ROOM_GRANT_CLAIM}` claim {problem}"))
     };
-    let claim = token.claims.all().get(ROOM_GRANT_CLAIM);
+    let claim = token.claims.given(ROOM_GRANT_CLAIM);
     let claim = claim.ok_or_else(|| invalid("is missing, so it is not a room token".to_owned()))?;
+    if !claim.is_object() {
+        return Err(invalid("is not an object".to_owned()).into());
+    }
     let claim =
         Claim::deserialize(claim).map_err(|error| invalid(format!("is invalid: {error}")))?;
-    let rights = Rights::parse(&claim.allow).map_err(invalid)?;
+    let rights = Rights::parse(&claim.allow.unwrap_or_default()).map_err(invalid)?;
     if rights.has(Right::Joined) {
         return Err(invalid("cannot allow `joined`".to_owned()).into());
     }
-    let granted = match claim.room {
-        Value::String(name) => name,
-        Value::Number(number) => number.to_string(),
-        _ => return Err(invalid("needs a string or a number in `room`".to_owned()).into()),
+    let Some(granted) = id::name(&claim.room) else {
+        return Err(invalid("needs a string or a 64-bit integer in `room`".to_owned()).into());
     };
-    let granted_in = claim.namespace.as_deref().unwrap_or("/");
-    if (granted_in, granted.as_str()) != (namespace, room) {
+    let granted_in = spelling::namespace(claim.namespace.unwrap_or_default());
+    if (granted_in.as_str(), granted.as_str()) != (namespace, room) {
         return Err(VerifyError::Rejected {
             code: "forbidden",
             message: format!(
@@ -58,4 +59,36 @@ pub(super) fn grant(
         expires_s: token.expires_s.saturating_add(LEEWAY_S),
         token: Some(revocation_key(token)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::auth::jwt::{sign, testing::SECRET};
+    use crate::auth::tokens::TokenVerifier;
+
+    #[tokio::test]
+    async fn a_room_token_has_the_usual_spellings_and_no_others() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), SECRET).unwrap();
+        let verifier = TokenVerifier::from_secrets(file.path()).unwrap();
+        for (claim, is_valid) in [
+            (json!({ "room": 42.0, "namespace": "" }), true),
+            (
+                json!({ "room": 42, "allow": null, "namespace": null }),
+                true,
+            ),
+            (json!(["42", "/", "publish"]), false),
+            (json!({ "room": ["42"] }), false),
+            (json!({ "room": null }), false),
+            (json!([]), false),
+        ] {
+            let all = json!({ "sub": 1, "exp": u32::MAX, ROOM_GRANT_CLAIM: claim });
+            let text = sign(all.as_object().unwrap(), SECRET);
+            let token = verifier.verify(&text).await.unwrap();
+            assert_eq!(grant(&token, "/", "42").is_ok(), is_valid, "{claim}");
+        }
+    }
 }

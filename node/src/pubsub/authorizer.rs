@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_base::files::Watched;
+use roomcast_base::logging::LogThrottle;
 use roomcast_core::ids::SocketId;
 use roomcast_core::limits;
 use serde_json::json;
@@ -31,6 +32,8 @@ const PRUNE_MIN: usize = 1024;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest wait for a room token's expiry. The wall clock may be adjusted in the meantime.
 const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(60);
+
+static IGNORED: LogThrottle = LogThrottle::new();
 
 /// One connection of a socket. See [`Socket::connection_id`].
 pub(super) type ConnectionId = (SocketId, u64);
@@ -103,6 +106,11 @@ impl TokenPolicy for Authorizer {
             };
             return Err(Rejection::new(message).with_data(json!({ "code": "forbidden" })));
         };
+        for note in grants.ignored() {
+            IGNORED.count(note, |reason, count| {
+                tracing::warn!(reason, count, "the policy file ignores a claim's value");
+            });
+        }
         let (names, beginnings) = grants.may_be_in();
         Ok(Some(Decision {
             senders: grants.sender_rooms(),

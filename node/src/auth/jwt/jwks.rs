@@ -14,6 +14,7 @@ const DAMAGED: &str = "has a missing or invalid member";
 struct Metadata {
     kty: String,
     crv: Option<String>,
+    #[serde(default, deserialize_with = "super::id::optional")]
     kid: Option<String>,
     alg: Option<String>,
     #[serde(rename = "use")]

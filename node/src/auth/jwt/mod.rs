@@ -3,6 +3,7 @@
 //! - `keys`: the keys that verify tokens, and the algorithms that each allows.
 //! - `jwks`: parses JSON Web Key Sets.
 //! - `pem`: parses PEM-encoded public keys.
+//! - `id`: reads names and IDs, which may be strings or numbers.
 //! - `crypto`: the signature algorithms.
 //!
 //! This module does no I/O and reads no clock. Callers supply the keys and the time. A token starts
@@ -10,6 +11,7 @@
 //! signature has been verified.
 
 mod crypto;
+pub(crate) mod id;
 mod jwks;
 mod keys;
 mod pem;
@@ -52,6 +54,7 @@ const MILLISECONDS: std::ops::Range<u64> = 1_000_000_000_000..5_000_000_000_000;
 #[derive(Deserialize)]
 struct Header {
     alg: String,
+    #[serde(default, deserialize_with = "id::optional")]
     kid: Option<String>,
     typ: Option<String>,
     crit: Option<Vec<String>>,
@@ -80,7 +83,10 @@ impl Header {
 
 /// Decodes the header or the payload of a token.
 fn decode_part<T: DeserializeOwned>(part: &str) -> Option<T> {
-    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok()
+    let json = BASE64_URL_SAFE_NO_PAD.decode(part).ok()?;
+    // serde would also fill a struct from an array.
+    let is_object = json.trim_ascii_start().starts_with(b"{");
+    serde_json::from_slice(&json).ok().filter(|_| is_object)
 }
 
 /// A parsed token whose signature has not been verified.
@@ -188,7 +194,7 @@ impl<'a> UnverifiedToken<'a> {
     fn check_identity(&self) -> Result<(), InvalidToken> {
         let (name, bytes_max) = (self.identity_claim, limits::IDENTITY_BYTES_MAX);
         let why = match self.claims.subject() {
-            None if self.claims.get(name).is_some() => {
+            None if self.claims.given(name).is_some() => {
                 format!("its `{name}` is not a string or a 64-bit integer")
             }
             None | Some("") => {
@@ -222,11 +228,11 @@ impl<'a> UnverifiedToken<'a> {
 impl VerifiedToken {
     fn read(claims: Claims) -> Option<Self> {
         let times = Times::read(&claims).ok()?;
-        let id = claims.all().get("jti").and_then(Value::as_str);
+        let id = claims.all().get("jti").and_then(id::read);
         Some(Self {
             expires_s: times.expires_s,
             issued_s: times.issued_s,
-            id: id.map(str::to_owned),
+            id,
             claims: Arc::new(claims),
         })
     }
@@ -258,9 +264,7 @@ impl Claims {
 
     /// Wraps the payload of a token whose user is identified by the claim `name`.
     pub(crate) fn identified_by(all: Map<String, Value>, name: &str) -> Self {
-        // Parsing rounds a fraction or a very large integer, so two users could get one identity.
-        let claim = find_claim(&all, name).filter(|claim| !claim.is_f64());
-        let identity = claim.and_then(text);
+        let identity = find_claim(&all, name).and_then(id::read);
         Self { all, identity }
     }
 
@@ -290,11 +294,21 @@ impl Claims {
     /// values are skipped.
     #[must_use]
     pub fn texts(&self, name: &str) -> Vec<String> {
+        self.items(name).iter().filter_map(id::name).collect()
+    }
+
+    /// Returns the items of a list claim, or else the claim itself.
+    pub(crate) fn items(&self, name: &str) -> &[Value] {
         match self.get(name) {
-            Some(Value::Array(items)) => items.iter().filter_map(text).collect(),
-            Some(value) => text(value).into_iter().collect(),
-            None => Vec::new(),
+            Some(Value::Array(items)) => items,
+            Some(value) => std::slice::from_ref(value),
+            None => &[],
         }
+    }
+
+    /// Returns a claim unless it is `null`, which many serializers write for an unset field.
+    pub(crate) fn given(&self, name: &str) -> Option<&Value> {
+        self.get(name).filter(|value| !value.is_null())
     }
 }
 
@@ -308,14 +322,6 @@ fn find_claim<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Valu
         find_claim(inner, name.get(at + 1..)?)
     });
     nested.next()
-}
-
-fn text(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        _ => None,
-    }
 }
 
 /// The allowed clock skew between the issuer and this server, in seconds.
@@ -374,12 +380,11 @@ impl Times {
     fn read(claims: &Claims) -> Result<Self, InvalidToken> {
         for name in ["iss", "jti"] {
             if claims
-                .all()
-                .get(name)
-                .is_some_and(|claim| !claim.is_string())
+                .given(name)
+                .is_some_and(|claim| id::read(claim).is_none())
             {
                 return Err(InvalidToken::invalid(format!(
-                    "its `{name}` is not a string"
+                    "its `{name}` is not a string or a 64-bit integer"
                 )));
             }
         }
@@ -413,7 +418,7 @@ impl Times {
 
 /// Reads a time claim in Unix seconds. The value may have a fraction (RFC 7519, 2).
 fn time_claim(claims: &Claims, name: &str) -> Result<Option<u64>, InvalidToken> {
-    let Some(value) = claims.all().get(name) else {
+    let Some(value) = claims.given(name) else {
         return Ok(None);
     };
     let seconds = match value.as_f64() {
@@ -442,11 +447,7 @@ pub struct Expected {
 impl Expected {
     /// Checks that the claims match at least one of `all`. An empty list accepts every token.
     fn check(all: &[Self], claims: &Claims) -> Result<(), InvalidToken> {
-        let has_value = |expected: &Self| match claims.get(&expected.claim) {
-            Some(Value::String(text)) => *text == expected.value,
-            Some(Value::Array(items)) => items.iter().any(|item| *item == *expected.value),
-            _ => false,
-        };
+        let has_value = |expected: &Self| claims.texts(&expected.claim).contains(&expected.value);
         if all.is_empty() || all.iter().any(has_value) {
             return Ok(());
         }

@@ -198,7 +198,7 @@ fn a_refusal_says_what_is_wrong_and_nothing_of_the_token() {
             "its `sub` has more than 256 bytes",
         ),
         (json!({ "iss": ["a"] }), "its `iss` is not a string"),
-        (json!({ "jti": 7 }), "its `jti` is not a string"),
+        (json!({ "jti": [7] }), "its `jti` is not a string"),
         (
             json!({ "aud": "others" }),
             "its `aud` or `azp` does not match the server's jwt-audience",
@@ -236,6 +236,31 @@ fn clocks_may_differ_and_one_audience_is_enough() {
     ] {
         check(&token_by_secret(&claims(more)), &secrets(), &audience).unwrap();
     }
+}
+
+#[test]
+fn an_id_may_be_a_number_and_null_is_absent() {
+    let mut all = claims(json!({ "sub": 42.0, "jti": 7, "aud": 9 }));
+    for name in ["iss", "nbf", "iat"] {
+        all[name] = Value::Null;
+    }
+    let text = token(&json!({ "alg": "HS256", "kid": 1 }), &all, SECRET);
+    let verified = check(&text, &secrets(), &[expected("aud", "9")]).unwrap();
+    assert_eq!(verified.claims.subject(), Some("42"));
+    assert_eq!(
+        (verified.id.as_deref(), verified.issued_s),
+        (Some("7"), None)
+    );
+    let target = |name: &str| crate::Revocation::of_token(name).target();
+    assert_eq!(target(&text), target("7"));
+    all["exp"] = Value::Null;
+    assert!(check(&token_by_secret(&all), &secrets(), &[]).is_err());
+}
+
+#[test]
+fn a_header_must_be_an_object() {
+    let header = BASE64_URL_SAFE_NO_PAD.encode(r#"["HS256",null,null,null]"#);
+    assert!(UnverifiedToken::read(&format!("{header}.e30.")).is_err());
 }
 
 #[test]

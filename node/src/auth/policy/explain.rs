@@ -77,13 +77,16 @@ impl Permissions {
         let mut reasons = Vec::new();
         for rule in rules {
             let mut own = Grants::default();
-            if own.add(rule, claims).is_err() || own.rights_in(room) == Rights::default() {
+            if own.add(rule, &all.all(), claims).is_err()
+                || own.rights_in(room) == Rights::default()
+            {
                 continue;
             }
             let unmet = rule.when.unmet(claims).map(ToString::to_string);
             reasons.push(verdict(rule.line, &rule.key, check(&own).err().or(unmet)));
         }
-        if check(&Grants::of(&[], claims)?).is_ok() {
+        reasons.dedup();
+        if check(&Grants::of(&[], &[], claims)?).is_ok() {
             reasons.push("the token's `rooms` claim allows it".to_owned());
         }
         if reasons.is_empty() {
@@ -97,18 +100,8 @@ impl Permissions {
 
     /// Describes the rules that ignore a value of a claim because it is ambiguous.
     pub(crate) fn ignored_values(&self, namespace: &str, claims: Option<&Claims>) -> Vec<String> {
-        let rules = self
-            .rules(namespace)
-            .into_iter()
-            .flat_map(|rules| &rules.authenticated);
-        let describe = |Rule { line, rooms, .. }: &Rule| {
-            let (claim, value) = rooms.ambiguous_value(claims?)?;
-            Some(format!(
-                "line {line} ignores {value:?} in the claim `{claim}`: the value contains the text \
-                 that follows the claim in a room pattern"
-            ))
-        };
-        rules.filter_map(describe).collect()
+        let grants = self.grants(namespace, claims).ok().flatten();
+        grants.unwrap_or_default().ignored().to_vec()
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use roomcast_core::limits;
 use roomcast_proto::peer::SenderRooms;
 
+use super::ownership::{Reading, splits_uuid};
 use super::pattern::{Pattern, Room, SOCKET_PATTERN, expand};
 use super::rights::{Right, Rights};
 use super::rule::{EventFacts, EventLimits, Rule, Violation};
@@ -13,6 +14,9 @@ use crate::auth::jwt::Claims;
 
 /// The claim that grants one token more than the rules do: `{"order:7": "join history"}`.
 const ROOMS_CLAIM: &str = "rooms";
+
+/// The number of ignored values that are described for one client.
+const IGNORED_MAX: usize = 16;
 
 /// The error for a token whose claims expand to more than [`limits::GRANTED_ROOMS_MAX`] rooms.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -31,12 +35,16 @@ pub struct Grants {
     prefixes: BTreeMap<String, Grant>,
     /// The grant for the private rooms of sockets.
     sockets: Grant,
+    /// Describes the values that yield no room.
+    ignored: Vec<String>,
 }
 
 /// The sum of the rules for one room or prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Grant {
     rights: Rights,
+    /// Whether the name contains a claim's value.
+    has_value: bool,
     /// Whether a rule grants `publish` without limits.
     publishes_anything: bool,
     /// The limits of the other rules that grant `publish`.
@@ -52,13 +60,14 @@ impl Grant {
 }
 
 impl Grants {
-    pub(super) fn of(rules: &[Rule], claims: &Claims) -> Result<Self, TooMany> {
+    /// Applies `rules` to a client. `all` has every rule of the namespace.
+    pub(super) fn of(rules: &[Rule], all: &[&Rule], claims: &Claims) -> Result<Self, TooMany> {
         let mut grants = Self::default();
         for rule in rules
             .iter()
             .filter(|rule| rule.when.unmet(claims).is_none())
         {
-            grants.add(rule, claims)?;
+            grants.add(rule, all, claims)?;
         }
         let own = claims
             .all()
@@ -79,7 +88,12 @@ impl Grants {
     }
 
     /// Adds a rule, regardless of its conditions.
-    pub(super) fn add(&mut self, rule: &Rule, claims: &Claims) -> Result<(), TooMany> {
+    pub(super) fn add(
+        &mut self,
+        rule: &Rule,
+        all: &[&Rule],
+        claims: &Claims,
+    ) -> Result<(), TooMany> {
         let Pattern::Rooms { parts, is_prefix } = &rule.rooms else {
             self.sockets.add(rule.rights, rule.limits.as_ref());
             return Ok(());
@@ -89,12 +103,24 @@ impl Grants {
             true => &mut self.prefixes,
             false => &mut self.rooms,
         };
-        for name in expand(parts, claims, names_max).ok_or(TooMany)? {
-            map.entry(name)
-                .or_default()
-                .add(rule.rights, rule.limits.as_ref());
+        for expansion in expand(parts, claims, names_max).ok_or(TooMany)? {
+            if let Err(what) = Reading::new(&expansion, *is_prefix).check(all) {
+                let note = format!("line {} ignores {what}", rule.line);
+                if self.ignored.len() < IGNORED_MAX && !self.ignored.contains(&note) {
+                    self.ignored.push(note);
+                }
+                continue;
+            }
+            let grant = map.entry(expansion.name).or_default();
+            grant.has_value |= !expansion.values.is_empty();
+            grant.add(rule.rights, rule.limits.as_ref());
         }
         Ok(())
+    }
+
+    /// Describes the values that yield no room, because they could name the rooms of other values.
+    pub(crate) fn ignored(&self) -> &[String] {
+        &self.ignored
     }
 
     fn len(&self) -> usize {
@@ -106,9 +132,13 @@ impl Grants {
             Room::Named(name) => self.rooms.get(name),
             Room::Private => Some(&self.sockets),
         };
-        let fits =
-            move |prefix: &str| matches!(room, Room::Named(name) if name.starts_with(prefix));
-        let prefixes = self.prefixes.iter().filter(move |(prefix, _)| fits(prefix));
+        let prefixes = self.prefixes.iter().filter(move |(prefix, grant)| {
+            let Room::Named(name) = room else {
+                return false;
+            };
+            // Under `{org}-*`, a UUID's first eight digits must not open the UUID's rooms.
+            name.starts_with(*prefix) && !(grant.has_value && splits_uuid(name, prefix.len()))
+        });
         exact.into_iter().chain(prefixes.map(|(_, grant)| grant))
     }
 

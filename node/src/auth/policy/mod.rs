@@ -15,12 +15,14 @@
 //! - `parse`: reads the file into [`Permissions`].
 //! - `rule`: one rule, with its conditions and its limits on events.
 //! - `pattern`: the rooms that a rule applies to.
+//! - `ownership`: which value owns a room that several values could name.
 //! - `rights`: what a rule allows.
 //! - `grants`: the rules with one client's claims substituted.
 //! - `explain`: names the rules that allow or deny an action.
 
 mod explain;
 mod grants;
+mod ownership;
 mod parse;
 mod pattern;
 mod rights;
@@ -53,6 +55,14 @@ struct NamespaceRules {
     guests: Option<Vec<Rule>>,
     /// Restricts durable subscribers. With `None`, every client with a token may be one.
     subscribers: Option<SubscriberRule>,
+}
+
+impl NamespaceRules {
+    /// Returns the rules for all clients. A value must stay out of the rooms of each.
+    fn all(&self) -> Vec<&Rule> {
+        let guests = self.guests.iter().flatten();
+        self.authenticated.iter().chain(guests).collect()
+    }
 }
 
 impl Permissions {
@@ -99,8 +109,8 @@ impl Permissions {
             return Ok(None);
         };
         match (claims, &rules.guests) {
-            (Some(claims), _) => Grants::of(&rules.authenticated, claims).map(Some),
-            (None, Some(guests)) => Grants::of(guests, &Claims::default()).map(Some),
+            (Some(claims), _) => Grants::of(&rules.authenticated, &rules.all(), claims).map(Some),
+            (None, Some(guests)) => Grants::of(guests, &[], &Claims::default()).map(Some),
             (None, None) => Ok(None),
         }
     }

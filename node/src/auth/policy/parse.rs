@@ -78,14 +78,15 @@ fn namespace(table: &DeTable<'_>, lines: &Lines) -> Result<NamespaceRules, Strin
             (key, _) => all.authenticated.extend(rules(key, item, lines)?),
         }
     }
-    let patterns: Vec<_> = all
-        .authenticated
-        .iter()
-        .map(|rule| rule.rooms.clone())
-        .collect();
-    for rule in &mut all.authenticated {
-        rule.rooms.learn_separators(&patterns);
+    let mut implied = Vec::new();
+    for rule in &all.authenticated {
+        let patterns = rule.rooms.implied().into_iter();
+        implied.extend(patterns.map(|rooms| Rule {
+            rooms,
+            ..rule.clone()
+        }));
     }
+    all.authenticated.extend(implied);
     Ok(all)
 }
 

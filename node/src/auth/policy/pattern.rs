@@ -1,5 +1,7 @@
 //! The room patterns of the policy file, and their expansion with a client's claims.
 
+use std::ops::Range;
+
 use super::rights::{Right, Rights};
 use crate::auth::jwt::Claims;
 
@@ -14,6 +16,9 @@ pub(crate) enum Room<'a> {
 
 /// The pattern for the private rooms of sockets. Publishing to one sends a private message.
 pub(super) const SOCKET_PATTERN: &str = "{socket}";
+
+/// These end a value that directly precedes `*`. Names and e-mail addresses do not contain them.
+const IMPLIED_SEPARATORS: [&str; 2] = [":", "/"];
 
 /// The rooms that a rule applies to.
 ///
@@ -34,11 +39,7 @@ pub(super) enum Pattern {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Part {
     Text(String),
-    Claim {
-        name: String,
-        /// The texts that a value must not contain. See [`Pattern::learn_separators`].
-        separators: Vec<String>,
-    },
+    Claim(String),
 }
 
 impl Pattern {
@@ -84,10 +85,7 @@ impl Pattern {
             if !plain.is_empty() {
                 parts.push(Part::Text(std::mem::take(&mut plain)));
             }
-            parts.push(Part::Claim {
-                name: claim.to_owned(),
-                separators: Vec::new(),
-            });
+            parts.push(Part::Claim(claim.to_owned()));
         }
         plain.push_str(rest);
         if !plain.is_empty() {
@@ -124,7 +122,7 @@ impl Pattern {
     /// Returns the claims that the pattern refers to.
     pub(super) fn claims(&self) -> impl Iterator<Item = &str> {
         self.parts().iter().filter_map(|part| match part {
-            Part::Claim { name, .. } => Some(name.as_str()),
+            Part::Claim(name) => Some(name.as_str()),
             Part::Text(_) => None,
         })
     }
@@ -136,87 +134,76 @@ impl Pattern {
         }
     }
 
-    /// Records the texts with which a claim's value could name the rooms of another value.
-    ///
-    /// In `org:{org}:*`, the value `acme:billing` would reach into the rooms of `acme`. The same
-    /// holds for `org:{org}` if another pattern is `org:{org}:billing`. `all` has the namespace's
-    /// patterns as parsed, including this one.
-    pub(super) fn learn_separators(&mut self, all: &[Self]) {
-        let parsed = self.clone();
-        let Self::Rooms { parts, is_prefix } = self else {
-            return;
+    /// Returns the unambiguous patterns that a claim directly before `*` stands for. `o:{org}*`
+    /// gives the value `1` the rooms `o:1` and `o:1:chat`, but not `o:12`.
+    pub(super) fn implied(&self) -> Vec<Self> {
+        let (
+            Self::Rooms {
+                parts,
+                is_prefix: true,
+            },
+            Some(Part::Claim(_)),
+        ) = (self, self.parts().last())
+        else {
+            return Vec::new();
         };
-        let count = parts.len();
-        for (at, part) in parts.iter_mut().enumerate() {
-            let Part::Claim { separators, .. } = part else {
-                continue;
-            };
-            // A fixed ending alone is not ambiguous.
-            let has_variable_end = *is_prefix || at + 2 < count;
-            for other in all
-                .iter()
-                .filter(|other| has_variable_end || **other != parsed)
-            {
-                if let Some([Part::Text(next), ..]) =
-                    other.parts().strip_prefix(&parsed.parts()[..=at])
-                {
-                    separators.push(next.clone());
-                }
-            }
-        }
-    }
-
-    /// Returns a claim, and a value of it that yields no room because it contains a separator.
-    pub(super) fn ambiguous_value(&self, claims: &Claims) -> Option<(&str, String)> {
-        self.parts().iter().find_map(|part| {
-            let Part::Claim { name, separators } = part else {
-                return None;
-            };
-            let mut values = claims.texts(name).into_iter();
-            Some((
-                name.as_str(),
-                values.find(|value| is_ambiguous(value, separators))?,
-            ))
-        })
+        let mut all = vec![Self::Rooms {
+            parts: parts.clone(),
+            is_prefix: false,
+        }];
+        all.extend(IMPLIED_SEPARATORS.map(|separator| Self::Rooms {
+            parts: [parts.clone(), vec![Part::Text(separator.to_owned())]].concat(),
+            is_prefix: true,
+        }));
+        all
     }
 }
 
-/// Whether a separator begins inside the value. A UUID has a fixed length, so its hyphens cannot
-/// make it the beginning of another UUID.
-fn is_ambiguous(value: &str, separators: &[String]) -> bool {
-    let is_inside =
-        |separator: &String| format!("{value}{separator}").find(separator) != Some(value.len());
-    let is_uuid = || {
-        value.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-            && value
-                .bytes()
-                .all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
-    };
-    separators.iter().any(is_inside) && !is_uuid()
+/// A pattern with one value for each of its claims.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Expansion<'a> {
+    pub(super) name: String,
+    /// Each claim, and where its value is in the name.
+    pub(super) values: Vec<(&'a str, Range<usize>)>,
+}
+
+impl<'a> Expansion<'a> {
+    fn with_value(&self, claim: &'a str, value: &str) -> Self {
+        let mut longer = self.clone();
+        longer.name.push_str(value);
+        longer
+            .values
+            .push((claim, self.name.len()..longer.name.len()));
+        longer
+    }
 }
 
 /// Expands a pattern to one name per combination of claim values, or returns `None` if there would
 /// be more than `names_max`.
 ///
-/// A missing, empty or ambiguous value yields no names. Values are literal: `*` and braces in them
-/// have no special meaning.
-pub(super) fn expand(parts: &[Part], claims: &Claims, names_max: usize) -> Option<Vec<String>> {
-    let mut names = vec![String::new()];
+/// A missing or empty value yields no names. Values are literal: `*` and braces in them have no
+/// special meaning.
+pub(super) fn expand<'a>(
+    parts: &'a [Part],
+    claims: &Claims,
+    names_max: usize,
+) -> Option<Vec<Expansion<'a>>> {
+    let mut all = vec![Expansion::default()];
     for part in parts {
-        let texts = match part {
-            Part::Text(text) => vec![text.clone()],
-            Part::Claim { name, separators } => {
-                let texts = claims.texts(name).into_iter();
-                texts
-                    .filter(|text| !text.is_empty() && !is_ambiguous(text, separators))
-                    .collect()
+        match part {
+            Part::Text(text) => all.iter_mut().for_each(|one| one.name.push_str(text)),
+            Part::Claim(claim) => {
+                let mut values = claims.texts(claim);
+                values.retain(|value| !value.is_empty());
+                if all.len().saturating_mul(values.len()) > names_max {
+                    return None;
+                }
+                all = all
+                    .iter()
+                    .flat_map(|one| values.iter().map(|value| one.with_value(claim, value)))
+                    .collect();
             }
-        };
-        if names.len().saturating_mul(texts.len()) > names_max {
-            return None;
         }
-        let longer = |name: &String| texts.iter().map(|text| format!("{name}{text}")).collect();
-        names = names.iter().flat_map::<Vec<_>, _>(longer).collect();
     }
-    Some(names)
+    (all.len() <= names_max).then_some(all)
 }

@@ -56,7 +56,7 @@ impl Rights {
     /// invalidate the others.
     pub(crate) fn parse_known(words: &str) -> Self {
         let known = words
-            .split([' ', ','])
+            .split(is_separator)
             .filter_map(|right| Self::parse(right).ok());
         known.fold(Self::default(), Self::and)
     }
@@ -80,7 +80,6 @@ impl Rights {
     /// A message that names the unknown right.
     pub fn parse(words: &str) -> Result<Self, String> {
         let mut rights = Self::default();
-        let is_separator = |c: char| c == ',' || c.is_whitespace();
         for name in words.split(is_separator).filter(|name| !name.is_empty()) {
             let Some((_, right)) = RIGHT_NAMES.iter().find(|(known, _)| *known == name) else {
                 let known = RIGHT_NAMES.map(|(name, _)| name).join(" ");
@@ -114,6 +113,10 @@ impl Rights {
     pub const fn may_be_in(self) -> bool {
         self.has(Right::Join) || self.has(Right::Joined)
     }
+}
+
+fn is_separator(c: char) -> bool {
+    c == ',' || c.is_whitespace()
 }
 
 impl fmt::Display for Rights {

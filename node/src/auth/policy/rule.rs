@@ -53,12 +53,8 @@ impl Conditions {
     pub(super) fn unmet(&self, claims: &Claims) -> Option<&Condition> {
         self.0.iter().find(|Condition { claim, values }| {
             let mut texts = claims.texts(claim);
-            texts.extend(
-                claims
-                    .get(claim)
-                    .and_then(Value::as_bool)
-                    .map(|flag| flag.to_string()),
-            );
+            let flags = claims.items(claim).iter().filter_map(Value::as_bool);
+            texts.extend(flags.map(|flag| flag.to_string()));
             !texts.iter().any(|text| values.contains(text))
         })
     }

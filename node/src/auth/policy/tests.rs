@@ -1,3 +1,5 @@
+mod overlaps;
+
 use roomcast_core::limits;
 use serde_json::{Value, json};
 
@@ -216,29 +218,33 @@ fn all_conditions_must_hold_and_any_listed_value_counts() {
 }
 
 #[test]
-fn a_value_cannot_reach_the_rooms_of_another_value() {
-    let uuid = "123e4567-e89b-12d3-a456-426614174000";
-    for (patterns, value, room, is_allowed) in [
-        ("o:{v}:*", "acme", "o:acme:billing:x", true),
-        ("o:{v}:*", "acme:billing", "o:acme:billing:x", false),
-        ("o:{v}::*", "acme:", "o:acme:::x", false),
-        ("{v}:{w}", "a:b", "a:b:w", false),
-        ("o:{v} o:{v}:admin", "acme:admin", "o:acme:admin", false),
-        ("o:{v} o:{v}:admin", "urn:7", "o:urn:7", true),
-        ("o:{v} p:{v}:*", "urn:7", "o:urn:7", true),
-        ("{v}-", "a-b", "a-b-", true),
-        ("{v}-*", uuid, &format!("{uuid}-x"), true),
+fn every_spelling_of_a_claim_grants_the_same() {
+    let rules = "'o:{org}' = 'join'\nr = { allow = 'join', when = { x = [3, true] } }";
+    for (token, room) in [
+        (json!({ "org": 42.0 }), "o:42"),
+        (json!({ "org": 42, "rooms": [] }), "o:42"),
+        (json!({ "org": [null, "42"], "rooms": null }), "o:42"),
+        (json!({ "x": 3.0 }), "r"),
+        (json!({ "x": [true] }), "r"),
+        (json!({ "rooms": { "7": "history\tjoin" } }), "7"),
     ] {
-        let rules: Vec<_> = patterns
-            .split(' ')
-            .map(|room| format!("{room:?} = 'join'"))
-            .collect();
-        let token = json!({ "v": value, "w": "w" });
-        assert_eq!(
-            may_join(&rules.join("\n"), &token, room),
-            is_allowed,
-            "{patterns} {value}"
-        );
+        assert!(may_join(rules, &token, room), "{token}");
+    }
+}
+
+#[test]
+fn a_rounded_number_or_an_unexpected_type_grants_nothing() {
+    for value in [
+        "25000000000000000001",
+        "true",
+        "null",
+        "[[1]]",
+        r#"{"a":true}"#,
+    ] {
+        let value: Value = serde_json::from_str(value).unwrap();
+        let token = claims(json!({ "teams": value, "rooms": value }));
+        let grants = Permissions::parse(FILE).unwrap().grants("/", Some(&token));
+        assert_eq!(grants.unwrap().unwrap().may_be_in().0, ["lobby"], "{value}");
     }
 }
 

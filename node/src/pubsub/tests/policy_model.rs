@@ -10,7 +10,15 @@ pub(super) const ROOMS: [&str; 5] = ["lobby", "news", "t:red", "t:blue", "t:red:
 pub(super) const EVENTS: [&str; 3] = ["chat", "chatter", "note"];
 const RIGHTS: [&str; 5] = ["join", "publish", "history", "members", "sender"];
 /// The first four need no claim, so guests can have them.
-const PATTERNS: [&str; 6] = ["lobby", "news", "t:*", "*", "t:{team}", "t:{team}:*"];
+const PATTERNS: [&str; 7] = [
+    "lobby",
+    "news",
+    "t:*",
+    "*",
+    "t:{team}",
+    "t:{team}:*",
+    "{team}:*",
+];
 const ROLES: [&str; 2] = ["user", "mod"];
 
 pub(super) fn one(random: &mut Mutator, all: &[&'static str]) -> &'static str {
@@ -30,7 +38,7 @@ pub(super) struct Claims {
 impl Claims {
     pub(super) fn random(random: &mut Mutator) -> Self {
         Self {
-            team: one(random, &["red", "blue", "*", ""]),
+            team: one(random, &["red", "blue", "*", "", "t", "red:x"]),
             role: one(random, &ROLES),
         }
     }
@@ -60,7 +68,7 @@ fn matches(pattern: &str, team: &str, name: &str) -> bool {
 
 impl Rule {
     fn random(random: &mut Mutator, is_for_guests: bool) -> Self {
-        let pattern = one(random, &PATTERNS[..if is_for_guests { 4 } else { 6 }]);
+        let pattern = one(random, &PATTERNS[..if is_for_guests { 4 } else { 7 }]);
         let mut rights = rights(random);
         rights.extend((!pattern.ends_with('*') && random.one_in(3)).then_some("joined"));
         let publishes = rights.contains(&"publish");
@@ -129,6 +137,16 @@ impl Policy {
         self.guests.is_some()
     }
 
+    /// Whether a hostile team would reach the rooms of another line through this rule.
+    fn intrudes(&self, rule: &Rule, team: &str) -> bool {
+        let mut all = self.users.iter().chain(self.guests.iter().flatten());
+        match (rule.pattern, team) {
+            ("{team}:*", "t") => all.any(|other| other.pattern.starts_with("t:")),
+            ("t:{team}", "red:x") => all.any(|other| other.pattern == "t:{team}:*"),
+            _ => false,
+        }
+    }
+
     /// Whether one rule allows it. `event` describes a publish.
     pub(super) fn allows(
         &self,
@@ -139,7 +157,9 @@ impl Policy {
     ) -> bool {
         let rules = claims.map_or(self.guests.as_ref(), |_| Some(&self.users));
         rules.into_iter().flatten().any(|rule| {
-            matches(rule.pattern, claims.map_or("", |claims| claims.team), room)
+            let team = claims.map_or("", |claims| claims.team);
+            matches(rule.pattern, team, room)
+                && !self.intrudes(rule, team)
                 && rule
                     .role
                     .is_none_or(|role| claims.is_some_and(|claims| claims.role == role))
