@@ -114,7 +114,7 @@ test("the clients of a crashed process are not adopted before listen()", async (
   await until(() => io.sockets.sockets.has(id));
 });
 
-// README.md, "Older clusters", excludes these two.
+// Nodes below feature level 5 cannot do these two.
 if (!process.env.BELOW_LEVEL_5) {
   test("clients that were admitted too early must pass the middlewares at listen()", async (t) => {
     const http = createServer(), { io, pass } = starting(t, http), held = [];

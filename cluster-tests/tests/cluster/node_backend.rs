@@ -6,7 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::process::{released_binary, roomcast_binary};
+use roomcast_cluster_tests::prerequisite::installed;
+use roomcast_cluster_tests::process::{oldest_released_binary, released_binary, roomcast_binary};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
@@ -22,10 +23,7 @@ fn spec() -> ClusterSpec {
 /// Prepares to run a file of the package's tests. Without a cluster, the file starts its own nodes.
 fn node(cluster: Option<&Cluster>, file: &str) -> Command {
     let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../client-sdk/node-backend");
-    assert!(
-        package.join("dist/ready").exists(),
-        "the package is not built: `make interop`"
-    );
+    installed("client-sdk/node-backend/dist/ready").unwrap();
     let mut node = Command::new("node");
     node.arg(Path::new("test").join(file))
         .current_dir(package)
@@ -79,6 +77,11 @@ async fn socket_io_2_clients_behave_as_on_socket_io() {
 }
 
 #[tokio::test]
+async fn python_socketio_4_works_on_every_transport() {
+    succeed(&mut node(None, "socketio2_python.test.mjs")).await;
+}
+
+#[tokio::test]
 async fn websockets_are_compressed_on_every_path() {
     succeed(&mut node(None, "compression.test.mjs")).await;
 }
@@ -86,7 +89,7 @@ async fn websockets_are_compressed_on_every_path() {
 #[tokio::test]
 async fn released_nodes_never_get_a_wire_format_that_they_lack() {
     let released = ClusterSpec {
-        binary: Some(released_binary().unwrap()),
+        binary: Some(oldest_released_binary().unwrap()),
         ..ClusterSpec::new(1)
     };
     let current = ClusterSpec::new(1)
@@ -121,13 +124,27 @@ async fn the_adapter_survives_failures_and_a_restore() {
 
 #[tokio::test]
 async fn the_package_works_on_released_nodes() {
-    let binary = Some(released_binary().unwrap());
     let files = [
         "application.test.mjs",
         "emitter.test.mjs",
         "bridge.test.mjs",
     ];
-    pass_on(&ClusterSpec { binary, ..spec() }, &files).await;
+    for binary in [released_binary(), oldest_released_binary()] {
+        let binary = Some(binary.unwrap());
+        pass_on(&ClusterSpec { binary, ..spec() }, &files).await;
+    }
+}
+
+#[tokio::test]
+async fn an_application_gets_no_client_before_it_listens() {
+    pass("startup.test.mjs").await;
+}
+
+#[tokio::test]
+async fn an_application_gets_no_client_before_it_listens_below_feature_level_5() {
+    let spec = spec().flag("--feature-level-max", "4");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    succeed(node(Some(&cluster), "startup.test.mjs").env("BELOW_LEVEL_5", "1")).await;
 }
 
 #[tokio::test]

@@ -1,11 +1,13 @@
-//! Tests a rolling upgrade from the newest release to the current build.
+//! Tests rolling upgrades from the releases to the current build, and rollbacks.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use roomcast::state::FEATURE_LEVEL;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::link::Route;
-use roomcast_cluster_tests::process::{released_binary, roomcast_binary};
+use roomcast_cluster_tests::process::{oldest_released_binary, released_binary, roomcast_binary};
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_cluster_tests::seat::Make;
 use roomcast_cluster_tests::stage::Stage;
@@ -25,15 +27,22 @@ async fn update(stage: &mut Stage, node: usize, binary: &Path) {
     stage.wait_acked(30, LATER).await;
 }
 
-#[tokio::test]
-async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_back() {
-    let (old, new) = (released_binary().unwrap(), roomcast_binary().unwrap());
+/// Waits until every group of every member is at a feature level.
+async fn wait_level(cluster: &Cluster, level: u32) {
+    let groups = cluster.status(0).await.unwrap().groups;
+    let sum = groups.iter().map(|_| f64::from(level)).sum::<f64>();
+    let metric = ("roomcast_feature_level", &[][..]);
+    let reached = cluster.wait_metric(metric, |sums| sums.starts_with(&[sum; 3]));
+    reached.await.unwrap();
+}
+
+/// Starts three members and some gateways with a released binary, and clients on each of them.
+async fn released_stage(old: &Path, gateways: usize) -> Stage {
     let released = ClusterSpec {
-        binary: Some(old.clone()),
-        ..ClusterSpec::new(3).gateways(1)
+        binary: Some(old.to_owned()),
+        ..ClusterSpec::new(3).gateways(gateways)
     };
-    let updated = ClusterSpec::new(3).gateways(2);
-    let mut cluster = Cluster::prepare(&updated).unwrap();
+    let mut cluster = Cluster::prepare(&ClusterSpec::new(3).gateways(2 * gateways)).unwrap();
     cluster.run(&released).await.unwrap();
     let mut stage = Stage::on(cluster).unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
@@ -42,18 +51,94 @@ async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_bac
     }
     stage.publish_everywhere(&PublishSpec::new("lobby"));
     stage.wait_acked(60, LATER).await;
-    for (node, binary) in [(0, &new), (1, &new), (1, &old), (2, &new), (1, &new)] {
-        update(&mut stage, node, binary).await;
-    }
-    // The new gateway becomes thin after the released gateway is updated.
+    stage
+}
+
+async fn add_new_gateway(stage: &mut Stage) {
+    let updated = ClusterSpec::new(3).gateways(2);
     stage.cluster.join(&updated).await.unwrap();
     let seat = stage.seat(Make::Raw, NEW_GATEWAY, &["lobby"]).await;
     seat.unwrap();
     stage.wait_acked(30, LATER).await;
-    update(&mut stage, OLD_GATEWAY, &new).await;
+}
+
+/// Updates the members. One of them returns to the old version in between.
+async fn update_members(stage: &mut Stage, old: PathBuf) {
+    let new = roomcast_binary().unwrap();
+    for (node, binary) in [(0, &new), (1, &new), (1, &old), (2, &new), (1, &new)] {
+        update(stage, node, binary).await;
+    }
+}
+
+/// Updates the released gateway, which has held the feature level back.
+async fn finish_update(mut stage: Stage) {
+    update(&mut stage, OLD_GATEWAY, &roomcast_binary().unwrap()).await;
+    wait_level(&stage.cluster, FEATURE_LEVEL).await;
     for gateway in [OLD_GATEWAY, NEW_GATEWAY] {
         stage.cluster.wait_thin(gateway).await.unwrap();
     }
     stage.wait_acked(30, LATER).await;
     stage.finish("rolling update").await;
+}
+
+#[tokio::test]
+async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_back() {
+    let old = released_binary().unwrap();
+    let mut stage = released_stage(&old, 1).await;
+    // Thin gateways of both versions follow members of both versions.
+    add_new_gateway(&mut stage).await;
+    for gateway in [OLD_GATEWAY, NEW_GATEWAY] {
+        stage.cluster.wait_thin(gateway).await.unwrap();
+    }
+    update_members(&mut stage, old).await;
+    finish_update(stage).await;
+}
+
+#[tokio::test]
+async fn a_rolling_update_from_the_oldest_released_version_costs_nothing_and_may_go_back() {
+    let old = oldest_released_binary().unwrap();
+    let mut stage = released_stage(&old, 1).await;
+    update_members(&mut stage, old).await;
+    // The new gateway becomes thin after the released gateway is updated.
+    add_new_gateway(&mut stage).await;
+    finish_update(stage).await;
+}
+
+/// The examples of the upgrade guide do the same with the newest release.
+#[tokio::test]
+async fn the_oldest_released_version_can_return_until_the_feature_level_is_raised() {
+    let (old, new) = (
+        oldest_released_binary().unwrap(),
+        roomcast_binary().unwrap(),
+    );
+    let mut stage = released_stage(&old, 0).await;
+    for node in 0..3 {
+        let args = stage.cluster.nodes[node].args_mut();
+        args.push("--feature-level-max=4".to_owned());
+        update(&mut stage, node, &new).await;
+    }
+    for node in 0..3 {
+        let built = http::post(stage.cluster.addrs[node].api, "/v1/snapshot", "{}").await;
+        assert_eq!(built.unwrap().status, 200);
+        stage.cluster.nodes[node].args_mut().pop();
+        update(&mut stage, node, &old).await;
+    }
+    for node in 0..3 {
+        update(&mut stage, node, &new).await;
+    }
+    wait_level(&stage.cluster, FEATURE_LEVEL).await;
+
+    let process = &mut stage.cluster.nodes[2];
+    process.kill9().unwrap();
+    process.set_binary(old);
+    process.restart().unwrap();
+    let status = process.wait_exit(LATER).await.unwrap();
+    assert!(!status.expect("the old version exits").success());
+    let output = process.output();
+    let reasons = ["needs feature level", "snapshot has format version"];
+    assert!(reasons.iter().any(|it| output.contains(it)), "{output}");
+    process.set_binary(new);
+    stage.cluster.restart(2).await.unwrap();
+    stage.wait_acked(30, LATER).await;
+    stage.finish("rollback").await;
 }

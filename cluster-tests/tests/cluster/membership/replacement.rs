@@ -2,7 +2,8 @@
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
 use roomcast_cluster_tests::operator::{Discovery, stop};
-use roomcast_cluster_tests::process::{released_binary, roomcast_binary};
+use roomcast_cluster_tests::process::{oldest_released_binary, released_binary, roomcast_binary};
+use std::path::PathBuf;
 
 use super::{Site, spec};
 
@@ -95,9 +96,9 @@ async fn an_ordinary_replacement_logs_no_error() {
 }
 
 /// The node at index 0 keeps the released version. The node at `leader` leads group 0.
-async fn members_change_during_an_upgrade(discovery: Discovery, leader: usize) {
+async fn members_change_during_an_upgrade(old: PathBuf, discovery: Discovery, leader: usize) {
     let released = ClusterSpec {
-        binary: Some(released_binary().unwrap()),
+        binary: Some(old),
         ..spec()
     };
     let mut site = Site::with(released, discovery, 3).await;
@@ -123,10 +124,14 @@ async fn members_change_during_an_upgrade(discovery: Discovery, leader: usize) {
 
 #[tokio::test]
 async fn members_change_while_a_follower_runs_the_released_version() {
-    members_change_during_an_upgrade(Discovery::Static, 1).await;
+    for old in [released_binary(), oldest_released_binary()] {
+        members_change_during_an_upgrade(old.unwrap(), Discovery::Static, 1).await;
+    }
 }
 
 #[tokio::test]
 async fn members_change_while_the_leader_runs_the_released_version() {
-    members_change_during_an_upgrade(Discovery::Seeds, 0).await;
+    for old in [released_binary(), oldest_released_binary()] {
+        members_change_during_an_upgrade(old.unwrap(), Discovery::Seeds, 0).await;
+    }
 }

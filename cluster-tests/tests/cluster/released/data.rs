@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Role};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::payload::{BINARY, hex};
-use roomcast_cluster_tests::process::roomcast_binary;
+use roomcast_cluster_tests::process::{oldest_released_binary, roomcast_binary};
 use roomcast_cluster_tests::session::Session;
 use roomcast_cluster_tests::wire::Packet;
 use serde::Deserialize;
@@ -25,6 +25,7 @@ const AWAY: &str = "bob";
 
 /// The data that the released nodes stored.
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Want {
     /// By room: number and offset of each event, in order.
     rooms: BTreeMap<String, Vec<(u64, String)>>,
@@ -32,6 +33,25 @@ struct Want {
     members: BTreeMap<String, Vec<String>>,
     resume: Resume,
     subscriber: Subscriber,
+    /// The flags that the nodes ran with.
+    #[serde(default)]
+    flags: Vec<String>,
+    last_value: Option<LastValue>,
+    after_delete: Option<AfterDelete>,
+}
+
+/// The newest event of a room that retains its last event.
+#[derive(Deserialize)]
+struct LastValue {
+    room: String,
+    value: Value,
+}
+
+/// The events that remain in a room after one was deleted.
+#[derive(Deserialize)]
+struct AfterDelete {
+    room: String,
+    values: Vec<Value>,
 }
 
 #[derive(Deserialize)]
@@ -75,6 +95,12 @@ impl Want {
     fn read(folder: &Path) -> Self {
         let text = std::fs::read_to_string(folder.join("want.json")).unwrap();
         serde_json::from_str(&text).unwrap()
+    }
+
+    fn spec(&self) -> ClusterSpec {
+        let mut spec = ClusterSpec::new(3);
+        spec.flags.extend_from_slice(&self.flags);
+        spec
     }
 
     /// A restored cluster keeps the position of each event, under a new epoch.
@@ -177,9 +203,32 @@ impl Want {
         assert_eq!(session.events, self.events(&["lobby"]));
     }
 
+    async fn a_join_replays_the_last_value(&self, cluster: &Cluster, node: usize) {
+        let Some(LastValue { room, value }) = &self.last_value else {
+            return;
+        };
+        let mut viewer = open(cluster, node, &json!({})).await;
+        let join = format!("42{}", json!(["join", room, { "last": 1 }]));
+        assert!(viewer.wire.send_all(join, Vec::new()).await);
+        viewer.wait_events(1, LATER).await.unwrap();
+        assert_eq!(viewer.events[0][1], *value);
+    }
+
+    async fn a_deleted_event_stays_deleted(&self, cluster: &Cluster, node: usize) {
+        let Some(AfterDelete { room, values }) = &self.after_delete else {
+            return;
+        };
+        let page = ask(cluster, node, &format!("/v1/history?room={room}")).await;
+        let events = page["events"].as_array().unwrap().iter();
+        let found: Vec<_> = events.map(|event| event["args"][0].clone()).collect();
+        assert_eq!(found, *values, "{room} at {node}");
+    }
+
     async fn all_is_there(&self, cluster: &Cluster) {
         for node in 0..3 {
             self.history_is_whole(cluster, node).await;
+            self.a_join_replays_the_last_value(cluster, node).await;
+            self.a_deleted_event_stays_deleted(cluster, node).await;
         }
         self.a_session_resumes(cluster, 0).await;
         self.a_subscriber_is_served(cluster, 1).await;
@@ -202,9 +251,9 @@ fn assert_resumed(connected: &Packet) {
 }
 
 /// A cluster that is not started yet, with the archive of a release unpacked in its folder.
-fn unpacked(spec: &ClusterSpec, release: &str) -> Cluster {
+fn unpacked(release: &str) -> Cluster {
     println!("release {release}");
-    let cluster = Cluster::prepare(spec).unwrap();
+    let cluster = Cluster::prepare(&ClusterSpec::new(3)).unwrap();
     let mut unpack = Command::new("tar");
     unpack.arg("-xzf").arg(released(release, "data.tar.gz"));
     unpack.arg("-C").arg(cluster.folder());
@@ -223,15 +272,33 @@ async fn the_data_of_every_release_opens_whole() {
 async fn the_backup_of_every_release_restores() {
     // The first release could not write backups.
     for release in &RELEASES[1..] {
-        let spec = ClusterSpec::new(3);
-        let mut cluster = unpacked(&spec, release);
+        let mut cluster = unpacked(release);
         (0..3).for_each(|node| restore(&cluster, node));
-        cluster.run(&spec).await.unwrap();
         let mut want = Want::read(cluster.folder());
+        cluster.run(&want.spec()).await.unwrap();
         let page = ask(&cluster, 0, "/v1/history?room=lobby&limit=1").await;
         want.move_to_epoch_of(page["offset"].as_str().unwrap());
         want.all_is_there(&cluster).await;
     }
+}
+
+#[tokio::test]
+async fn the_oldest_released_version_rejects_a_restored_directory() {
+    let mut cluster = unpacked("b9a3b6e");
+    restore(&cluster, 0);
+    let spec = ClusterSpec {
+        binary: Some(oldest_released_binary().unwrap()),
+        ..ClusterSpec::new(3)
+    };
+    let role = Role::Listed {
+        id: 1,
+        members: (1..).zip(0..3).collect(),
+    };
+    cluster.start_as(0, &spec, &role).unwrap();
+    let status = cluster.nodes[0].wait_exit(LATER).await.unwrap();
+    assert!(!status.expect("the old version exits").success());
+    let output = cluster.nodes[0].output();
+    assert!(output.contains("snapshot has format version 8"), "{output}");
 }
 
 fn restore(cluster: &Cluster, node: usize) {
@@ -253,14 +320,13 @@ fn restore(cluster: &Cluster, node: usize) {
 }
 
 async fn opens_whole(release: &str) {
-    let spec = ClusterSpec::new(3);
-    let mut cluster = unpacked(&spec, release);
+    let mut cluster = unpacked(release);
     for node in 0..3 {
         let data = cluster.folder().join(format!("n{}", node + 1));
         std::fs::rename(data, cluster.data_dir(node)).unwrap();
     }
     let want = Want::read(cluster.folder());
-    cluster.run(&spec).await.unwrap();
+    cluster.run(&want.spec()).await.unwrap();
     want.all_is_there(&cluster).await;
 
     for addrs in &cluster.addrs {

@@ -15,7 +15,7 @@ mod settings;
 use std::path::{Path, PathBuf};
 
 /// The folders of `cluster-tests/released/`, oldest first.
-const RELEASES: [&str; 2] = ["fcde98f", "b9a3b6e"];
+const RELEASES: [&str; 3] = ["fcde98f", "b9a3b6e", "4845316"];
 
 /// A file or folder of a release.
 fn released(release: &str, name: &str) -> PathBuf {

@@ -58,12 +58,18 @@ const VALUES: &[(&str, &str)] = &[
     ("trace-endpoint", "http://127.0.0.1:4318"),
     ("admin-ui", "/admin"),
     ("rooms-per-namespace", "1000000"),
+    ("feature-level-max", "8"),
+    ("jwt-jwks-urls", "https://login.example.com/keys"),
+    ("outgoing-ca-file", "FILES/ca.crt"),
+    ("retention-by-room", "/#gauge:*=last:1,/#inbox:*=7d"),
 ];
 /// Flags that are valid only together; the first group that has a flag applies to it.
-const TOGETHER: [&[&str]; 6] = [
+const TOGETHER: [&[&str]; 8] = [
     &["seeds", "bootstrap-expect"],
     &["jwt-issuers", "jwt-audience"],
     &["jwt-secret-file", "jwt-cookie"],
+    &["jwt-secret-file", "jwt-identity-claim"],
+    &["jwt-jwks-urls", "jwt-issuers", "jwt-audience"],
     &["client-tls-cert-file", "client-tls-key-file"],
     &["api-tls-cert-file", "api-tls-key-file"],
     &[
@@ -102,7 +108,8 @@ fn promises(help: &str) -> Vec<Promise> {
         let Some(promise) = promises.last_mut() else {
             continue;
         };
-        promise.default = note("default").or(promise.default.take());
+        let default = note("default").map(|text| text.replace(", or off in development", ""));
+        promise.default = default.or(promise.default.take());
         promise.variable = note("env").unwrap_or(std::mem::take(&mut promise.variable));
         promise.file_key = note("file").unwrap_or(std::mem::take(&mut promise.file_key));
     }

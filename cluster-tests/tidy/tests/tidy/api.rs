@@ -130,14 +130,20 @@ fn new_documented_types_are_non_exhaustive() {
     expect_none(&complaints.collect::<Vec<_>>());
 }
 
-/// Writes `api.txt` into the checkout that `RELEASE_SOURCE` names.
+/// Writes `api.txt` into the checkout that `RELEASE_SOURCE` names. A hidden item is internal,
+/// unless an earlier release lists it.
 #[test]
 #[ignore = "a step of making a release"]
 fn list_the_paths_of_a_release() {
     let source = PathBuf::from(std::env::var_os("RELEASE_SOURCE").unwrap());
+    let earlier: BTreeSet<String> = released()
+        .into_iter()
+        .flat_map(|(_, paths)| paths)
+        .collect();
     let exports = exports(&source, &PUBLIC)
         .into_iter()
-        .filter(|export| !export.is_repeated);
+        .filter(|export| !export.is_repeated)
+        .filter(|export| !export.is_hidden || earlier.contains(&export.path));
     write(
         &source.join("api.txt"),
         &exports.map(|export| export.path).collect(),
