@@ -70,7 +70,7 @@ pub(super) fn decision(admission: api::Admission) -> Option<Result<Admission, Re
                 return None;
             }
             Some(Ok(Admission {
-                identity: accept.identity,
+                identity: accept.identity.filter(|identity| !identity.is_empty()),
                 data: json(&accept.data)?,
                 recovery,
             }))

@@ -417,3 +417,54 @@ async fn a_join_with_a_starting_point_replays_the_room() {
     client.close().await;
     stage.end().await;
 }
+
+#[tokio::test]
+async fn an_error_page_admits_no_client_and_reaches_no_client() {
+    let stage = Stage::set().await;
+    let page = Turn::Say("<b>Fatal error</b>: secret");
+    let error = |status| Turn::Answer(status, json!({ "error": "secret" }));
+    let redirect = Turn::Answer(StatusCode::FOUND, json!({}));
+    let turns = [page.clone(), redirect, error(StatusCode::FORBIDDEN)];
+    stage.application.turns("connect", turns);
+    let (_client, _socket, mut inbox) = stage.come(json!({}));
+    let rejection = loop {
+        match notice(&mut inbox).await {
+            Notice::Connected(_) => panic!("the client was admitted"),
+            Notice::ConnectError { data } => break data,
+            _ => {}
+        }
+    };
+    assert_eq!(rejection, json!({ "message": "forbidden" }));
+    let (_client, socket, mut inbox) = stage.come(json!({}));
+    connected(&mut inbox).await;
+    for turn in [page, error(StatusCode::OK), error(StatusCode::BAD_REQUEST)] {
+        stage.application.turns("event", [turn]);
+        assert_eq!(
+            ask(&socket, "a", Value::Null).await["error"],
+            json!({ "code": "internal", "message": "the application failed" })
+        );
+    }
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn an_invalid_operation_does_not_cancel_a_leave_or_a_disconnect() {
+    let stage = Stage::set().await;
+    let (_client, socket, mut inbox) = stage.come(json!({}));
+    connected(&mut inbox).await;
+    let invalid = json!({ "acknowledge": "no offset" });
+    for operations in [
+        json!([{ "join": ["a"] }]),
+        json!([invalid, { "leave": ["a"] }, { "join": ["a"] }]),
+        json!([invalid, { "disconnect": false }]),
+    ] {
+        let response = json!({ "operations": operations, "answer": [] });
+        stage.application.answers("event", response);
+    }
+    ask(&socket, "enter", Value::Null).await;
+    assert_eq!(ask(&socket, "exit", Value::Null).await["ok"], false);
+    assert_eq!(stage.server.io().of("/app").to("a").fetch_sockets(), []);
+    socket.emit("ban", Args::new()).expect("it is connected");
+    stage.application.asked("disconnect", 1).await;
+    stage.end().await;
+}

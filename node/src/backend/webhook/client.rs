@@ -111,6 +111,9 @@ impl Client {
             let (why, delay) = match attempt {
                 Ok(Ok(response)) if response.status.is_success() => return Ok(response.body),
                 Ok(Ok(Response { status, body, .. })) if is_final(status) => {
+                    if ![StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status) {
+                        self.log_failure(url, &format!("status {status}"));
+                    }
                     return Err(DeliveryError::Refused(status, body));
                 }
                 Ok(Ok(response)) => (format!("status {}", response.status), response.retry_after),
@@ -118,10 +121,7 @@ impl Client {
                 Err(_) => ("no response in time".to_owned(), None),
             };
             metrics::webhook_retries().increment(1);
-            let what = format!("{}: {why}", self.http.describe(url));
-            FAILED.count(&what, |webhook, count| {
-                tracing::warn!(webhook, count, "webhook requests failed");
-            });
+            self.log_failure(url, &why);
             // Add jitter, so that a restarted application does not get all retries at once.
             let spread = pause.mul_f64(rand::rng().random_range(0.5..1.0));
             let delay = delay.unwrap_or_default();
@@ -132,6 +132,13 @@ impl Client {
             tokio::time::sleep_until(next).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
+    }
+
+    fn log_failure(&self, url: &Uri, why: &str) {
+        let what = format!("{}: {why}", self.http.describe(url));
+        FAILED.count(&what, |webhook, count| {
+            tracing::warn!(webhook, count, "webhook requests failed");
+        });
     }
 
     async fn attempt(&self, url: &Uri, id: &str, body: &Bytes) -> Result<Response, String> {

@@ -11,8 +11,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::response::Contents;
 use crate::socketio::{Event, Recovery, Socket};
-use crate::spelling::names;
+use crate::spelling::{Name, name, names, optional, switch};
 
 /// The body of a webhook request.
 #[derive(Debug, Serialize)]
@@ -133,20 +134,19 @@ pub(super) fn event<'a>(socket: &'a Socket, event: &'a Event, wants_answer: bool
     }
 }
 
-/// Treats `null` as an absent field. Many languages serialize empty lists and options as `null`.
-fn absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    from: D,
-) -> Result<T, D::Error> {
-    Option::deserialize(from).map(Option::unwrap_or_default)
+fn required_name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    Name::deserialize(from).map(|name| name.0)
 }
 
 /// The response to a connect request: the client's identity, or a rejection.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ConnectResponse {
+    /// Never empty. Go writes an unset field as `""`, which must not replace a token's identity.
+    #[serde(deserialize_with = "name")]
     pub(super) identity: Option<String>,
     pub(super) data: Option<Value>,
-    #[serde(deserialize_with = "absent")]
+    #[serde(deserialize_with = "optional")]
     pub(super) recovery: Recover,
     /// Rejects the client with this `connect_error`.
     pub(super) reject: Option<Reject>,
@@ -156,6 +156,10 @@ pub(super) struct ConnectResponse {
     _answer: Nothing,
     #[serde(rename = "error")]
     _error: Nothing,
+}
+
+impl Contents for ConnectResponse {
+    const ADMITS: bool = true;
 }
 
 /// A field that belongs to the other response type. An application with one type for both responses
@@ -210,7 +214,7 @@ pub(super) struct Reject {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct EventResponse {
     /// Run in this order.
-    #[serde(deserialize_with = "absent")]
+    #[serde(deserialize_with = "operations")]
     pub(super) operations: Vec<SocketOperation>,
     /// The arguments of the acknowledgement. If absent, none is sent.
     pub(super) answer: Option<Vec<Box<RawValue>>>,
@@ -226,9 +230,24 @@ pub(super) struct EventResponse {
     _reject: Nothing,
 }
 
+impl Contents for EventResponse {
+    const ADMITS: bool = false;
+}
+
+/// Skips the entries `null` and `[]`, which is PHP's empty object.
+fn operations<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SocketOperation>, D::Error> {
+    let entries: Vec<Box<RawValue>> = optional(from)?;
+    let entries = entries.iter().map(|entry| entry.get());
+    let given = entries.filter(|entry| !["null", "[]"].contains(entry));
+    given
+        .map(|entry| serde_json::from_str(entry).map_err(D::Error::custom))
+        .collect()
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct EventError {
+    #[serde(deserialize_with = "required_name")]
     pub(super) code: String,
     pub(super) message: String,
 }
@@ -257,6 +276,7 @@ struct OperationFields {
     #[serde(default, deserialize_with = "names")]
     join: Option<Vec<String>>,
     /// An option of `join`.
+    #[serde(default, deserialize_with = "optional")]
     after: Option<String>,
     #[serde(default, deserialize_with = "names")]
     leave: Option<Vec<String>>,
@@ -264,6 +284,7 @@ struct OperationFields {
     /// `null` clears the data if no other operation is set.
     #[serde(default, deserialize_with = "given")]
     set_data: Option<Value>,
+    #[serde(default, deserialize_with = "optional")]
     acknowledge: Option<String>,
     disconnect: Option<bool>,
 }
@@ -312,19 +333,21 @@ pub(super) struct Emit {
     pub(super) rooms: Option<Vec<String>>,
     #[serde(default, deserialize_with = "names")]
     pub(super) except: Option<Vec<String>>,
+    #[serde(deserialize_with = "required_name")]
     pub(super) event: String,
-    #[serde(default, deserialize_with = "absent")]
+    #[serde(default, deserialize_with = "optional")]
     pub(super) args: Vec<Box<RawValue>>,
     /// Base64, for the placeholders in `args`.
     #[serde(default, deserialize_with = "attachments")]
     pub(super) attachments: Vec<Bytes>,
+    #[serde(default, deserialize_with = "name")]
     pub(super) key: Option<String>,
-    #[serde(default, deserialize_with = "absent")]
+    #[serde(default, deserialize_with = "switch")]
     pub(super) volatile: bool,
 }
 
 fn attachments<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Bytes>, D::Error> {
-    let texts: Vec<String> = absent(from)?;
+    let texts: Vec<String> = optional(from)?;
     let decode = |text: &String| base64::decode(text.as_bytes()).map_err(D::Error::custom);
     texts.iter().map(decode).collect()
 }
@@ -419,5 +442,22 @@ mod tests {
         assert!(serde_json::from_str::<EventResponse>(both).is_ok());
         let misplaced = r#"{"reject":{"message":"too late"}}"#;
         assert!(serde_json::from_str::<EventResponse>(misplaced).is_err());
+    }
+
+    #[test]
+    fn names_may_be_numbers_and_an_empty_identity_is_absent() {
+        for (given, identity) in [("\"\"", None), ("42", Some("42")), ("42.0", Some("42"))] {
+            let body = format!(r#"{{"identity":{given},"recovery":""}}"#);
+            let admitted: ConnectResponse = serde_json::from_str(&body).unwrap();
+            assert_eq!(admitted.identity.as_deref(), identity);
+        }
+        let body = r#"{"operations":[{"emit":{"event":1,"key":2}},[],null],
+            "error":{"code":404,"message":"no"}}"#;
+        let response: EventResponse = serde_json::from_str(body).unwrap();
+        let [SocketOperation::Emit(emit)] = &response.operations[..] else {
+            panic!("{response:?}");
+        };
+        assert_eq!((&*emit.event, emit.key.as_deref()), ("1", Some("2")));
+        assert_eq!(response.error.unwrap().code, "404");
     }
 }

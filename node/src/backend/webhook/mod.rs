@@ -25,13 +25,12 @@ use async_trait::async_trait;
 use client::{Client, DeliveryError};
 use http::{StatusCode, Uri};
 use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
-use response::ResponseBody;
+use response::{Contents, ResponseBody};
 use roomcast_base::https::redacted;
 use roomcast_base::logging::LogThrottle;
 use roomcast_base::metrics;
 use roomcast_base::shares::Shares;
 use roomcast_core::limits;
-use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -101,10 +100,7 @@ struct Webhook {
 
 impl Webhook {
     /// Sends a message to the application and parses the response, within the deadline.
-    async fn call<T: DeserializeOwned + Default>(
-        &self,
-        message: &Message<'_>,
-    ) -> Result<T, DeliveryError> {
+    async fn call<T: Contents>(&self, message: &Message<'_>) -> Result<T, DeliveryError> {
         let deadline = Instant::now() + self.deadline;
         let (kind, body) = (message.kind(), message.to_body());
         let response_body = self.client.deliver(&self.url, kind, body, deadline).await?;

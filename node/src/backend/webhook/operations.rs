@@ -27,30 +27,32 @@ pub(super) async fn run_and_ack(
 }
 
 /// Submits all operations in order, then waits for each. Returns the first error.
+///
+/// After an invalid operation, only the operations that withdraw access still run.
 pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Result<(), Refusal> {
     let mut issued = Vec::new();
     let mut end = None;
+    let mut validity = Ok(());
     for act in operations {
         let operation = match act {
-            SocketOperation::Join(rooms, after) => socket
-                .join(rooms)
-                .replaying(replay_request(after.as_deref())?),
-            SocketOperation::Leave(rooms) => socket.leave(rooms),
-            SocketOperation::SetData(data) => socket.set_data(data),
-            SocketOperation::Emit(emit) => match emitted(socket, emit)? {
-                Some(operation) => operation,
-                None => continue,
-            },
-            SocketOperation::Acknowledge(text) => {
-                socket.acknowledge_through(messages::resume_offset("acknowledge", &text)?)
-            }
+            SocketOperation::Leave(rooms) => Ok(Some(socket.leave(rooms))),
             SocketOperation::Disconnect(close) => {
                 end = Some(close);
                 break;
             }
+            _ if validity.is_err() => continue,
+            SocketOperation::Join(rooms, after) => replay_request(after.as_deref())
+                .map(|replay| Some(socket.join(rooms).replaying(replay))),
+            SocketOperation::SetData(data) => Ok(Some(socket.set_data(data))),
+            SocketOperation::Emit(emit) => emitted(socket, emit),
+            SocketOperation::Acknowledge(text) => messages::resume_offset("acknowledge", &text)
+                .map(|offset| Some(socket.acknowledge_through(offset))),
             SocketOperation::Nothing => continue,
         };
-        issued.push(operation.into_future());
+        match operation {
+            Ok(operation) => issued.extend(operation.map(IntoFuture::into_future)),
+            Err(refusal) => validity = Err(refusal),
+        }
     }
     let mut outcome = Ok(());
     for operation in issued {
@@ -60,7 +62,7 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
     if let Some(close) = end {
         socket.disconnect(close);
     }
-    outcome.map_err(Refusal::from)
+    outcome.map_err(Refusal::from).and(validity)
 }
 
 /// Starts an emit. Returns `None` for an unlogged event, which has already been sent.

@@ -1,17 +1,40 @@
 //! Parses the body of a webhook response.
 //!
 //! Many frameworks respond with a bare receipt, such as `OK`, `null` or `{"ok":true}`. A receipt
-//! counts as an empty response, so it never rejects a client.
+//! counts as an empty response, which admits a client. A broken application also responds with the
+//! status 200, so only listed receipts count where a response decides access.
 
 use roomcast_proto::socketio::plain;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Some editors add this to a source file, and the application then prints it before its output.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// The keys and values of an object that only confirms receipt.
-const RECEIPT_NAMES: [&str; 6] = ["ok", "success", "received", "status", "message", "result"];
+/// The texts that confirm receipt. PHP prints `true` as `1`.
+const RECEIPTS: [&str; 11] = [
+    "ok",
+    "success",
+    "received",
+    "accepted",
+    "created",
+    "no content",
+    "done",
+    "200",
+    "200 ok",
+    "true",
+    "1",
+];
+/// The texts that confirm receipt inside an object, where a number may be an error code.
 const RECEIPT_VALUES: [&str; 4] = ["ok", "success", "received", "accepted"];
+/// The longest text that can be a receipt without being listed.
+const PHRASE_BYTES_MAX: usize = 64;
+
+/// The contents of a kind of response.
+pub(super) trait Contents: DeserializeOwned + Default {
+    /// Whether an empty response admits a client.
+    const ADMITS: bool;
+}
 
 /// A parsed response body.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,42 +45,83 @@ pub(super) enum ResponseBody<T> {
     Receipt,
 }
 
-/// Parses a response body. Contents are always an object, so a body without a brace has none.
+/// Parses a response body. Contents are always an object.
 ///
 /// # Errors
-/// The body seems to have contents but cannot be parsed. It is not ignored, because it might be a
-/// rejection.
-pub(super) fn read<T: DeserializeOwned + Default>(body: &[u8]) -> Result<ResponseBody<T>, String> {
+/// The body is neither valid contents nor a receipt. It might be a rejection or an error page.
+pub(super) fn read<T: Contents>(body: &[u8]) -> Result<ResponseBody<T>, String> {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let body = body.trim_ascii();
     if body.is_empty() || body == b"null" {
         return Ok(ResponseBody::Contents(T::default()));
     }
-    if body == b"false" {
-        return Err("the response is false, which may mean a rejection".to_owned());
-    }
-    if !body.contains(&b'{') {
-        return Ok(ResponseBody::Receipt);
+    if !body.starts_with(b"{") {
+        return match is_listed_receipt(body) || !T::ADMITS && is_phrase(body) {
+            true => Ok(ResponseBody::Receipt),
+            false => Err("the body is neither a JSON object nor a receipt such as OK".to_owned()),
+        };
     }
     match serde_json::from_slice(body).or_else(|_| plain::read(body)) {
         Ok(contents) => Ok(ResponseBody::Contents(contents)),
-        Err(_) if is_receipt(body) => Ok(ResponseBody::Receipt),
+        Err(_) if serde_json::from_slice(body).is_ok_and(ReceiptObject::confirms) => {
+            Ok(ResponseBody::Receipt)
+        }
         Err(error) => Err(error.to_string()),
     }
 }
 
-fn is_receipt(body: &[u8]) -> bool {
-    let Ok(Value::Object(said)) = serde_json::from_slice(body) else {
-        return false;
-    };
-    said.iter().all(|(name, value)| {
-        let is_good = match value {
-            Value::Bool(good) => *good,
-            Value::String(text) => RECEIPT_VALUES.contains(&text.to_lowercase().as_str()),
-            _ => value.is_null(),
-        };
-        is_good && RECEIPT_NAMES.contains(&name.as_str())
-    })
+fn is_listed_receipt(body: &[u8]) -> bool {
+    let is_listed =
+        |text: &str| RECEIPTS.contains(&text.to_lowercase().trim_end_matches(['.', '!']));
+    match serde_json::from_slice(body) {
+        // PHP encodes an empty object as an empty array.
+        Ok(Value::Array(items)) => items.is_empty(),
+        Ok(Value::String(text)) => text.is_empty() || is_listed(&text),
+        _ => std::str::from_utf8(body).is_ok_and(is_listed),
+    }
+}
+
+/// Whether a body is one short line without markup, unlike an error page.
+fn is_phrase(body: &[u8]) -> bool {
+    body.len() <= PHRASE_BYTES_MAX
+        && !body.eq_ignore_ascii_case(b"false")
+        && !body
+            .iter()
+            .any(|byte| byte.is_ascii_control() || b"<[{".contains(byte))
+}
+
+/// An object that may only confirm receipt.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ReceiptObject {
+    ok: Value,
+    success: Value,
+    received: Value,
+    status: Value,
+    message: Value,
+    result: Value,
+    #[serde(rename = "error")]
+    _error: (),
+}
+
+impl ReceiptObject {
+    /// Whether a field reports success, and no field reports anything else.
+    fn confirms(self) -> bool {
+        let all = [
+            self.ok,
+            self.success,
+            self.received,
+            self.status,
+            self.message,
+            self.result,
+        ];
+        let mut given = all.iter().filter(|value| !value.is_null()).peekable();
+        given.peek().is_some()
+            && given.all(|value| match value {
+                Value::String(text) => RECEIPT_VALUES.contains(&text.to_lowercase().as_str()),
+                _ => value.as_bool() == Some(true),
+            })
+    }
 }
 
 #[cfg(test)]
@@ -78,8 +142,10 @@ mod tests {
             "[]",
             "true",
             "1",
-            "Créé",
-            "<html><body>It works!</body></html>",
+            "Created",
+            "No Content",
+            "[ ]",
+            r#"{"ok":true,"error":null}"#,
             r#"{"ok":true}"#,
             r#"{"received":true}"#,
             r#"{"status":"OK","message":null}"#,
@@ -108,6 +174,43 @@ mod tests {
             r#"{"reject":{"message":"no""#,
         ] {
             assert!(read::<ConnectResponse>(odd.as_bytes()).is_err(), "{odd}");
+        }
+    }
+
+    #[test]
+    fn an_error_page_is_no_receipt() {
+        for page in [
+            "<b>Fatal error</b>: timeout",
+            "Traceback:\n  File hook.py",
+            r#"["error",{"code":500}]"#,
+            r#"["denied"]"#,
+            r#"{"ok":null}"#,
+            r#"{"ok":false,"ok":true}"#,
+            r#"{"error":{}}"#,
+            r#"{"error":"down"}"#,
+            r#"{"identity":false}"#,
+            r#"{"reject":{"message":"no"},"reject":null}"#,
+            "False",
+            "[",
+        ] {
+            assert!(read::<ConnectResponse>(page.as_bytes()).is_err(), "{page}");
+            assert!(read::<EventResponse>(page.as_bytes()).is_err(), "{page}");
+        }
+    }
+
+    #[test]
+    fn only_a_listed_receipt_admits_a_client() {
+        for text in [
+            "Unauthorized",
+            "not ok",
+            "0",
+            "403",
+            "\"no\"",
+            "nul",
+            "Créé",
+        ] {
+            assert!(read::<ConnectResponse>(text.as_bytes()).is_err(), "{text}");
+            assert!(read::<EventResponse>(text.as_bytes()).is_ok(), "{text}");
         }
     }
 }
