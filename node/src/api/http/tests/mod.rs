@@ -224,7 +224,7 @@ async fn states_are_hashed_for_those_who_ask() {
         assert_eq!(status, StatusCode::OK);
         assert_eq!(hashes(answer), [hash.clone(), hash], "{path}");
     }
-    let (status, _) = port.ask("/v1/status?hash=1", None).await;
+    let (status, _) = port.ask("/v1/status?hash=yes", None).await;
     assert_eq!(status, StatusCode::BAD_REQUEST);
 }
 
