@@ -105,7 +105,7 @@ impl Authenticator {
     /// Verifies the token of a connect, a resume or a renewal.
     async fn verify_login(&self, token: &str) -> Result<Arc<VerifiedToken>, VerifyError> {
         let token = self.tokens.verify(token).await?;
-        if token.claims.all().contains_key(ROOM_GRANT_CLAIM) {
+        if token.claims.given(ROOM_GRANT_CLAIM).is_some() {
             let why = "it is a room token; pass it to `join`, and connect with a login token";
             return Err(InvalidToken::invalid(why).into());
         }

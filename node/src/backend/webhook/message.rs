@@ -275,8 +275,7 @@ pub(super) enum SocketOperation {
 struct OperationFields {
     #[serde(default, deserialize_with = "names")]
     join: Option<Vec<String>>,
-    /// An option of `join`.
-    #[serde(default, deserialize_with = "optional")]
+    /// An option of `join`. An empty offset is not absent: it tells the client of a gap.
     after: Option<String>,
     #[serde(default, deserialize_with = "names")]
     leave: Option<Vec<String>>,
@@ -301,7 +300,7 @@ impl TryFrom<OperationFields> for SocketOperation {
             Some(Value::Null) => (Some(Self::SetData(Value::Null)), None),
             data => (None, data),
         };
-        if named.after.is_some() && named.join.is_none() {
+        if named.after.as_ref().is_some_and(|at| !at.is_empty()) && named.join.is_none() {
             return Err("an entry of operations has after without join");
         }
         let acts = [
@@ -459,5 +458,11 @@ mod tests {
         };
         assert_eq!((&*emit.event, emit.key.as_deref()), ("1", Some("2")));
         assert_eq!(response.error.unwrap().code, "404");
+    }
+
+    #[test]
+    fn an_empty_starting_point_of_a_join_is_not_absent() {
+        let join = serde_json::from_str(r#"{"join": ["a"], "after": ""}"#).unwrap();
+        assert!(matches!(join, SocketOperation::Join(_, Some(at)) if at.is_empty()));
     }
 }
