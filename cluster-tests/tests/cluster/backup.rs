@@ -246,7 +246,7 @@ async fn restore_in_place(cluster: &mut Cluster, members: usize, file: &Path) {
     }
 }
 
-async fn member(cluster: &Cluster) -> Session {
+pub(crate) async fn member(cluster: &Cluster) -> Session {
     let session = Session::open(cluster.addrs[0].client, "", &json!({})).await;
     let mut session = session.unwrap();
     session.join(ROOM).await.unwrap();
@@ -254,7 +254,7 @@ async fn member(cluster: &Cluster) -> Session {
 }
 
 /// The resumed session, or `None` if the client was not recovered.
-async fn resumed(cluster: &Cluster, auth: &Value) -> Option<Session> {
+pub(crate) async fn resumed(cluster: &Cluster, auth: &Value) -> Option<Session> {
     let session = Session::open(cluster.addrs[0].client, "", auth).await;
     let session = session.unwrap();
     let is_recovered = session.connected.data["resume"]["ok"] == json!(true);

@@ -18,6 +18,7 @@ mod client_wire;
 mod closes;
 mod configured;
 mod contract;
+mod copies;
 mod diagnostics;
 mod disk;
 mod doors;

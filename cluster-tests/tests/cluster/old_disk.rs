@@ -13,13 +13,13 @@ use tokio::time::{Instant, sleep};
 
 const LATER: Duration = Duration::from_secs(40);
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status();
     assert!(copied.unwrap().success());
 }
 
 /// Retries a publish over HTTP until it is acknowledged.
-async fn publish(cluster: &Cluster, node: usize, text: &str) {
+pub(crate) async fn publish(cluster: &Cluster, node: usize, text: &str) {
     let deadline = Instant::now() + LATER;
     let body = json!({"rooms": ["lobby"], "event": "e", "args": [text], "key": text}).to_string();
     loop {

@@ -33,6 +33,11 @@ pub trait StateMachine: Send + Sync + 'static {
     fn lacks_entries(&self) -> bool {
         false
     }
+    /// The epoch of the applied log; 0 if it has none.
+    #[doc(hidden)]
+    fn log_epoch(&self) -> u64 {
+        0
+    }
     /// What this state follows, if the node is a gateway.
     #[doc(hidden)]
     fn following(&self) -> Following {

@@ -290,6 +290,7 @@ pub(super) fn log_end(group: &Group) -> pb::LogEnd {
         term: group.term(),
         last: group.last().as_ref().map(log_id_to_wire),
         hashes: group.divergence.hashes(),
+        applied: group.applied(),
         membership: Some(membership_to_wire(membership.membership())),
         membership_log_id: membership.log_id().as_ref().map(log_id_to_wire),
     }

@@ -229,11 +229,12 @@ impl Explainer<'_> {
     /// named. Returns the verdict.
     async fn explain_event(&mut self, requested: Offset) -> String {
         let namespace = &self.query.namespace;
-        if requested.epoch != self.group.epoch() {
+        let Offset { epoch, index, .. } = requested;
+        if !self.group.with_state(|it| it.has_offset(epoch, index)) {
             let mut groups = self.adapter.groups().iter();
             return match groups.any(|group| group.epoch() == requested.epoch) {
                 true => "this offset belongs to another namespace: specify that namespace",
-                false => "this offset belongs to another cluster, or predates a restore",
+                false => "this offset belongs to another cluster, or a restore discarded it",
             }
             .to_owned();
         }

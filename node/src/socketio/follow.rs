@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::io::Io;
 use super::operation::OperationError;
-use crate::adapter::{Group, Source, offset};
+use crate::adapter::{Group, Source};
 
 /// The pause after an empty page on a thin gateway, where each page costs a call to a replica.
 const THIN_PAUSE: Duration = Duration::from_millis(25);
@@ -226,7 +226,7 @@ impl Follow {
         };
         let (_, found) = self.group.query(query).await?;
         if self.group.epoch() != self.epoch {
-            // This gateway has switched to the state of a restored log.
+            // The log was rolled back, so the cursor may name a discarded position.
             return Err(OperationError::Unavailable);
         }
         Ok(found)
@@ -252,6 +252,8 @@ impl Follow {
                     true,
                 )
             }
+            // This node may not have applied the entry that starts the offset's epoch.
+            Some(_) if !group.holds_lease() => return Err(OperationError::Unavailable),
             // The offset belongs to another log, or is later than the backup that this log was
             // restored from.
             Some(_) => {
@@ -279,7 +281,7 @@ impl Follow {
     }
 
     fn push(&mut self, at: Position, what: What) {
-        let offset = offset(self.epoch, at);
+        let offset = self.group.replica.event_offset(self.epoch, at);
         let last = true;
         self.items
             .push_back((Followed { offset, last, what }, Source::SERVER));
@@ -348,7 +350,7 @@ impl Follow {
                     (What::Event(event), source)
                 }
             };
-            let offset = offset(self.epoch, at);
+            let offset = self.group.replica.event_offset(self.epoch, at);
             followed.push_back((Followed { offset, last, what }, source));
         }
         Ok(Some(followed))

@@ -226,11 +226,12 @@ impl Io {
             })?;
             for (event, source) in read {
                 bytes += entry_bytes(&event, &source);
-                entries.push((offset(epoch, event.position), event, source));
+                let at = group.replica.event_offset(epoch, event.position);
+                entries.push((at, event, source));
             }
         }
         // Check the lease last, so that it covers the read even if the process was paused.
-        if !group.holds_lease() {
+        if !group.holds_lease() || group.epoch() != epoch {
             return Err(OperationError::Unavailable);
         }
         entries.sort_by_key(|(_, event, _)| event.position);
@@ -238,11 +239,12 @@ impl Io {
             entries,
             complete: located.complete,
             more: located.more,
-            offset: offset(epoch, located.through),
+            offset: group.replica.event_offset(epoch, located.through),
             is_backward,
         };
         if let Some(before) = query.before
-            && page.offset == boundary::page_end(before)
+            && let end = boundary::page_end(before)
+            && located.through == Position::new(end.index, end.op)
             && !page.more
         {
             // The page is empty. Its end may be the position of an event, which `after` would skip.

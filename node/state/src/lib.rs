@@ -83,10 +83,10 @@ pub use effect::{
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,
     FollowItem, FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage,
-    KEY_BYTES_MAX, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS,
-    LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS, Member,
-    MembersPage, MembersQuery, NamespaceCounts, Owed, Payload, SERVER_TARGETS_MAX, SnapshotError,
-    TARGETS_MAX,
+    KEY_BYTES_MAX, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS,
+    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS,
+    LEVEL_OF_UNTRUSTED_USERS, Member, MembersPage, MembersQuery, NamespaceCounts, Owed, Payload,
+    SERVER_TARGETS_MAX, SnapshotError, TARGETS_MAX,
 };
 pub use group::{queries, thin};
 pub use join_replays::ReplayPoint;

@@ -2,9 +2,13 @@
 //! (docs/internals/design.md, "Backup and restore").
 
 use crate::codec::{Reader, Writer};
-use crate::group::{FORMAT_OF_UNTRUSTED_USERS, SnapshotError};
+use crate::group::{FORMAT_OF_EPOCHS, FORMAT_OF_UNTRUSTED_USERS, SnapshotError};
 
-/// Empty unless the log was restored. It grows by one ancestor with each restore.
+/// The most ancestors that a log remembers. Offsets of older ones count as discarded. Part of the
+/// format.
+const ANCESTORS_MAX: usize = 256;
+
+/// Empty unless the log was restored, from a backup or from copies of disks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Lineage {
     /// Oldest first.
@@ -13,6 +17,8 @@ pub(super) struct Lineage {
     pub(super) restored_at: u64,
     /// The first leader after the restore has not chosen the new epoch yet.
     pub(super) awaits_epoch: bool,
+    /// How many of the newest ancestors were continued from copies of disks. A restore resets it.
+    pub(super) copies: usize,
 }
 
 /// A log that this log was restored from, directly or through other restores.
@@ -24,11 +30,31 @@ pub(super) struct Ancestor {
 }
 
 impl Lineage {
+    /// Ends `epoch` before the entry `at`.
+    pub(super) fn branch(&mut self, epoch: u64, shared_through: u64, at: u64) {
+        self.ancestors.push_back(Ancestor {
+            epoch,
+            shared_through: shared_through.min(at - 1),
+        });
+        if self.ancestors.len() > ANCESTORS_MAX {
+            self.ancestors.pop_front();
+        }
+        self.restored_at = at;
+    }
+
+    /// The earlier epoch that the events of an entry keep, because they came from copies of disks.
+    pub(super) fn kept_epoch(&self, index: u64) -> Option<u64> {
+        let count = self.ancestors.len();
+        let mut copies = (count.saturating_sub(self.copies)..count).map(|at| &self.ancestors[at]);
+        Some(copies.find(|of| index <= of.shared_through)?.epoch)
+    }
+
     pub(super) fn write(&self, out: &mut Writer) {
         let Self {
             ancestors,
             restored_at,
             awaits_epoch,
+            copies,
         } = self;
         out.count(ancestors.len());
         for ancestor in ancestors {
@@ -36,7 +62,8 @@ impl Lineage {
             out.int(ancestor.shared_through);
         }
         out.int(*restored_at);
-        out.flag(*awaits_epoch);
+        // Without copies, this is the flag that older snapshots and gateways have here.
+        out.count((copies << 1) | usize::from(*awaits_epoch));
     }
 
     pub(super) fn read(from: &mut Reader<'_>, version: u8) -> Result<Self, SnapshotError> {
@@ -49,10 +76,16 @@ impl Lineage {
         if ancestors.is_empty() && version < FORMAT_OF_UNTRUSTED_USERS {
             return Err(SnapshotError::Invalid("lineage"));
         }
+        let (restored_at, packed) = (from.int()?, from.int32()? as usize);
+        let copies = packed >> 1;
+        if copies > ancestors.len() || (copies > 0 && version < FORMAT_OF_EPOCHS) {
+            return Err(SnapshotError::Invalid("lineage"));
+        }
         Ok(Self {
             ancestors: ancestors.into_iter().collect(),
-            restored_at: from.int()?,
-            awaits_epoch: from.flag()?,
+            restored_at,
+            awaits_epoch: packed & 1 == 1,
+            copies,
         })
     }
 }

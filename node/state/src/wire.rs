@@ -184,7 +184,8 @@ wire!(WallClock, |it, out| out.int(it.0), |from| from
     .map(Self));
 wire!(RoomGrant, |it, out| it.write(out), |from| Self::read(from));
 wire!(Lineage, |it, out| it.write(out), |from| Self::read(
-    from, FORMAT
+    from,
+    crate::group::FORMAT_OF_EPOCHS
 ));
 wire!(OpResult, |it, out| write_result(out, it), |from| {
     read_result(from, FORMAT)

@@ -40,6 +40,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
         peers,
         heard: Instant::now(),
         gap: Gap::None,
+        epoch: 0,
     };
     loop {
         let leader = pull.followed.status().leader;
@@ -79,6 +80,8 @@ struct Pull {
     /// When any replica last sent a message.
     heard: Instant,
     gap: Gap,
+    /// The last epoch that a replica has reported; 0 if none has.
+    epoch: u64,
 }
 
 /// Whether replicas lack a thin gateway's next effects.
@@ -87,7 +90,8 @@ enum Gap {
     None,
     /// One replica lacks them, and the others are being tried.
     Reported,
-    /// No replica has supplied them, so the gateway must start again.
+    /// The gateway must start again: no replica has supplied them, or its state may belong to a log
+    /// that was rolled back. This also applies to a full gateway.
     Confirmed,
 }
 
@@ -123,6 +127,7 @@ impl Pull {
             let mut has_better = false;
             match received {
                 Received::Standing(standing) => {
+                    self.check_epoch(standing.epoch)?;
                     for (member, address) in &standing.members {
                         self.peers.learn(*member, address);
                     }
@@ -133,11 +138,14 @@ impl Pull {
                         && !buffer.is_begun();
                     has_better = may_be_thin || leads && self.has_better(node, sources);
                 }
-                Received::State(piece) => followed.restore(&mut buffer, piece).await?,
+                Received::State(piece) => {
+                    followed.restore(&mut buffer, piece).await?;
+                    self.close_gap(&buffer);
+                }
                 Received::Entries(next) => followed.apply(next).await?,
                 Received::Effects(piece) => {
                     followed.apply_effects(&mut buffer, piece).await?;
-                    self.gap = Gap::None;
+                    self.close_gap(&buffer);
                 }
             }
             if has_better && began.elapsed() > PATIENCE {
@@ -150,7 +158,10 @@ impl Pull {
     /// Requests effects if the gateway can use them and the replica serves them, otherwise entries.
     async fn begin(&mut self, node: NodeId) -> Result<Subscription, Status> {
         let (following, of) = (self.followed.following(), (node, self.followed.id));
-        let mut applied = match self.gap == Gap::Confirmed || self.heard.elapsed() > FORGET_AFTER {
+        if self.heard.elapsed() > FORGET_AFTER {
+            self.gap = Gap::Confirmed;
+        }
+        let mut applied = match self.gap == Gap::Confirmed {
             true => 0,
             false => self.followed.status().applied,
         };
@@ -166,9 +177,27 @@ impl Pull {
                 opened => return opened,
             }
         }
-        let stream = Subscription::entries(&self.peers, of, applied).await?;
-        self.gap = Gap::None;
-        Ok(stream)
+        Subscription::entries(&self.peers, of, applied).await
+    }
+
+    /// Starts again if the epoch has changed, because the applied entries may have been discarded.
+    fn check_epoch(&mut self, epoch: u64) -> Result<(), Status> {
+        if epoch == 0 {
+            return Ok(());
+        }
+        let previous = std::mem::replace(&mut self.epoch, epoch);
+        if previous == 0 || previous == epoch || self.gap == Gap::Confirmed {
+            return Ok(());
+        }
+        self.gap = Gap::Confirmed;
+        Err(Status::aborted("the Raft log has a new epoch"))
+    }
+
+    /// Ends a gap after the last piece of a snapshot or page. The stream may break before that.
+    fn close_gap(&mut self, buffer: &SnapshotBuffer) {
+        if !buffer.is_begun() {
+            self.gap = Gap::None;
+        }
     }
 
     /// Whether a replica other than the leader responds and has not failed recently.

@@ -28,6 +28,7 @@ pub struct StatusReports {
     /// The leader and term that were reported last, and when.
     reported: Option<(Option<NodeId>, u64)>,
     reported_at: Instant,
+    reported_epoch: u64,
 }
 
 impl std::fmt::Debug for StatusReports {
@@ -66,6 +67,7 @@ impl StatusReports {
             status: group.watch(),
             reported: None,
             reported_at: Instant::now(),
+            reported_epoch: 0,
         })
     }
 
@@ -79,16 +81,19 @@ impl StatusReports {
     pub fn due(&mut self) -> Option<pb::Standing> {
         let status = *self.status.borrow_and_update();
         let now = Some((status.leader, status.term));
-        if self.reported == now && self.reported_at.elapsed() < REPORT_EVERY {
+        let epoch = self.group.state.log_epoch();
+        let is_reported = self.reported == now && self.reported_epoch == epoch;
+        if is_reported && self.reported_at.elapsed() < REPORT_EVERY {
             return None;
         }
-        (self.reported, self.reported_at) = (now, Instant::now());
+        (self.reported, self.reported_epoch, self.reported_at) = (now, epoch, Instant::now());
         let peers = &self.peers;
         let members = self.group.members().into_iter();
         Some(pb::Standing {
             without_vote: self.group.without_vote(),
             leader: status.leader.filter(|id| peers.may_lead(*id)).unwrap_or(0),
             term: status.term,
+            epoch,
             applied: self.group.applied(),
             members: members
                 .map(|(id, address)| (id, peers.address(id).unwrap_or(address)))

@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_core::ids::NodeId;
+use roomcast_proto::command::NewEpoch;
 use roomcast_proto::peer as pb;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Listened, PeerResponse, first_silent, received};
 
@@ -145,12 +147,53 @@ fn alone(
 /// A voter that has to respond, unless the trusted responders already overlap every majority.
 /// When every voter has responded, the furthest log is the best there is, trusted or not.
 fn missing_voter(own: NodeId, config: &BTreeSet<NodeId>, witnesses: &Witnesses) -> Option<NodeId> {
-    let is_trusted = |id: &&NodeId| witnesses.get(id).is_some_and(|it| !it.in_doubt);
-    if config.iter().filter(is_trusted).count() >= config.len().div_ceil(2) {
+    if is_vouched_for(config, witnesses) {
         return None;
     }
     let mut others = config.iter().copied().filter(|id| *id != own);
     others.find(|id| !witnesses.contains_key(id))
+}
+
+/// Whether every majority of these voters includes a responder whose disk is trusted.
+fn is_vouched_for(config: &BTreeSet<NodeId>, witnesses: &Witnesses) -> bool {
+    let is_trusted = |id: &&NodeId| witnesses.get(id).is_some_and(|it| !it.in_doubt);
+    config.iter().filter(is_trusted).count() >= config.len().div_ceil(2)
+}
+
+/// The epoch that a group must start, if even its furthest log may lack acknowledged entries. The
+/// responses must have satisfied [`needs`]. `run` is the random id of this node's process.
+///
+/// The epoch is a hash of the voters' runs. All nodes therefore choose the same one, and another
+/// start from the same copies gets a different one.
+pub(crate) fn new_epoch(
+    disk: Disk<'_>,
+    run: u64,
+    responses: &[PeerResponse],
+    group: usize,
+) -> Option<NewEpoch> {
+    let witnesses = witnesses(disk, responses);
+    let voters = configs(newest(group, disk, &witnesses)).pop()?;
+    if is_vouched_for(&voters, &witnesses) {
+        return None;
+    }
+    let (mut epoch, mut logs) = (group as u64, Vec::new());
+    for id in &voters {
+        let (run, log) = witnesses.get(id).map_or((run, &disk.logs[group]), |peer| {
+            let life = peer.lives.as_ref().and_then(|lives| lives.own);
+            (life.map_or(0, |life| life.run), &peer.log_ends[group])
+        });
+        epoch = xxh3_64_with_seed(&run.to_le_bytes(), epoch);
+        logs.push(log);
+    }
+    // After the copies were made, a leader may have replaced the entries that only a minority had.
+    logs.sort_by_key(|log| position(log.last.as_ref()));
+    let majority = logs.iter().rev().take(logs.len() / 2 + 1);
+    let stored = majority.map(|log| log.last.map_or(0, |id| id.index)).min();
+    let applied = logs.iter().map(|log| log.applied).max();
+    Some(NewEpoch {
+        epoch: epoch.max(1),
+        shared_through: stored.max(applied)?,
+    })
 }
 
 fn describe_missing(node: NodeId, responses: &[PeerResponse]) -> String {

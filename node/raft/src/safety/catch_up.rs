@@ -3,7 +3,7 @@
 //! [`crate::rules::rejoin`] decides from the peers' responses what the node needs. After that the
 //! node follows no leader of an earlier term, and votes only for a candidate that has every
 //! acknowledged entry. It is trusted again after its own log has them. If all disks were restored
-//! together, the node with the furthest log is elected.
+//! together, the node with the furthest log is elected, and it starts a new epoch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::local::LocalNode;
 use crate::network::survey::{identify_all, survey};
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
-use crate::rules::rejoin::{self, Needs, SoleVoter};
+use crate::rules::rejoin::{self, Disk, Needs, SoleVoter};
 use crate::safety::barrier::VoteBarrier;
 use crate::safety::other_cluster;
 use crate::startup::bootstrap::{ROUND, WaitReporter};
@@ -174,6 +174,8 @@ async fn catch_up(local: &Arc<LocalNode>, wal: &Wal) {
     // Make the new generation durable before the peers learn of it.
     store(local).await;
     let furthest = query_furthest(local).await;
+    // A rollback must be durable before this node votes.
+    store(local).await;
     heartbeat(groups, true);
     for (group, furthest) in groups.iter().zip(&furthest) {
         if let Err(error) = advance_term(group, furthest).await {
@@ -218,13 +220,35 @@ async fn query_furthest(local: &LocalNode) -> Vec<Furthest> {
         }
         let logs = local.log_ends();
         match rejoin::needs(local.disk(&logs), &responses, &local.called_by(), listened) {
-            Ok(needs) => return needs.into_iter().map(Furthest::from).collect(),
+            Ok(mut needs) => {
+                record_rollbacks(local, local.disk(&logs), &responses, &mut needs);
+                return needs.into_iter().map(Furthest::from).collect();
+            }
             Err(what) => {
                 local.generations.barrier.set_reason(&what);
                 waiting.set_reason(what);
             }
         }
         sleep(ROUND).await;
+    }
+}
+
+/// Records the groups that need a new epoch. Each also needs an election, because the votes carry
+/// the record to the leader.
+fn record_rollbacks(
+    local: &LocalNode,
+    disk: Disk<'_>,
+    responses: &PeerResponses,
+    needs: &mut [Needs],
+) {
+    let generations = &local.generations;
+    for (group, needs) in local.started().iter().zip(needs) {
+        if let Some(new) = rejoin::new_epoch(disk, generations.run, responses, group.id as usize)
+            && !is_planted("copies-keep-epoch")
+        {
+            generations.record_rollback(group.id, new);
+            needs.term = needs.term.max(group.term()) + 1;
+        }
     }
 }
 

@@ -21,17 +21,22 @@ use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
 use roomcast_base::edge::is_planted;
-use roomcast_core::ids::NodeId;
+use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_proto::command::NewEpoch;
 use roomcast_proto::peer as pb;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::safety::barrier::VoteBarrier;
+use crate::safety::rollback::Rollbacks;
 
 pub(crate) const FILE_NAME: &str = "life.json";
 /// A marker file by which an operator confirms that a copy was made after the node last stopped. It
 /// is valid for one start.
 const NEWEST_MARKER: &str = "newest";
+/// A marker file by which an operator reports a rollback that no node can detect. The directory
+/// then counts as a copy.
+const ROLLED_BACK_MARKER: &str = "rolled-back";
 
 /// The content of the file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -43,10 +48,12 @@ struct Stored {
     number: u64,
     /// The node may lack acknowledged entries and must not vote.
     doubtful: bool,
-    /// A peer has reported that this disk is old. The `newest` marker cannot override that.
+    /// A peer or the operator has reported that this disk is old. `newest` cannot override that.
     outdated: bool,
     /// The last known generation of each peer.
     peers: BTreeMap<NodeId, Generation>,
+    #[serde(default)]
+    rollbacks: Rollbacks,
 }
 
 /// A disk generation of another node.
@@ -81,10 +88,10 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct Generations {
     dir: PathBuf,
-    run: u64,
+    pub(super) run: u64,
     state: Mutex<State>,
-    /// Serializes writes of the file.
-    writing: Mutex<()>,
+    /// Serializes writes of the file. Holds the operator's marker until a write has recorded it.
+    writing: Mutex<Option<PathBuf>>,
     /// Closed when this node's disk turns out to be old.
     pub(crate) barrier: Arc<VoteBarrier>,
     /// Notified when the file needs to be written.
@@ -98,6 +105,16 @@ impl Generations {
         let barrier = Arc::new(VoteBarrier::default());
         let (mut stored, is_copy) = read(&dir.join(FILE_NAME))?;
         let is_vouched_for = fs::remove_file(dir.join(NEWEST_MARKER)).is_ok();
+        let marker = dir.join(ROLLED_BACK_MARKER);
+        let marker = marker.try_exists()?.then_some(marker);
+        if marker.is_some() {
+            tracing::warn!(
+                dir = %dir.display(),
+                "this data directory is marked as rolled back: the node does not vote until it \
+                 has caught up"
+            );
+            stored.outdated = true;
+        }
         if stored.outdated {
             barrier.close();
         } else if (is_copy || stored.doubtful) && !is_vouched_for {
@@ -119,7 +136,7 @@ impl Generations {
                 since,
                 durable: (since, since),
             }),
-            writing: Mutex::default(),
+            writing: Mutex::new(marker),
             barrier,
             changed: Notify::new(),
         })
@@ -127,7 +144,7 @@ impl Generations {
 
     /// Replaces the file durably. Blocks.
     pub(crate) fn store(&self) -> io::Result<()> {
-        let _guard = roomcast_base::edge::lock_for_io(&self.writing);
+        let mut marker = roomcast_base::edge::lock_for_io(&self.writing);
         let (mut stored, since) = {
             let mut state = self.state.lock();
             state.stored.doubtful = self.barrier.is_in_doubt();
@@ -143,6 +160,9 @@ impl Generations {
         fs::rename(&temporary, self.dir.join(FILE_NAME))?;
         File::open(&self.dir)?.sync_all()?;
         self.state.lock().durable = (stored.number, since);
+        if let Some(marker) = marker.take() {
+            fs::remove_file(marker)?;
+        }
         Ok(())
     }
 
@@ -150,6 +170,15 @@ impl Generations {
     pub(crate) fn advance(&self) {
         let number = &mut self.state.lock().stored.number;
         *number = number.saturating_add(1);
+    }
+
+    pub(super) fn record_rollback(&self, group: GroupId, new: NewEpoch) {
+        self.state.lock().stored.rollbacks.record(group, new);
+        self.changed.notify_one();
+    }
+
+    pub(super) fn required_epoch(&self, group: GroupId) -> Option<NewEpoch> {
+        self.state.lock().stored.rollbacks.required_epoch(group)
     }
 
     /// Returns the generations to send to a peer.
@@ -168,6 +197,7 @@ impl Generations {
         pb::Lives {
             own: Some(own),
             known,
+            rollbacks: state.stored.rollbacks.to_wire(),
         }
     }
 
@@ -193,8 +223,8 @@ impl Generations {
             known = known.or(request.known_lives.get(&own.wrapping_sub(1)));
         }
         let generations = pb::Lives {
-            own: request.lives.and_then(|generations| generations.own),
             known: known.copied(),
+            ..request.lives.clone().unwrap_or_default()
         };
         self.observe(request.from, Some(&generations));
     }
@@ -206,6 +236,9 @@ impl Generations {
             return true;
         };
         let mut state = self.state.lock();
+        if state.stored.rollbacks.merge(&received.rollbacks) {
+            self.changed.notify_one();
+        }
         if let Some(known) = received.known
             && known.run != self.run
             && known.number > state.since
@@ -354,6 +387,41 @@ mod tests {
     }
 
     #[test]
+    fn the_marker_of_a_rollback_outlasts_a_crash_and_counts_once() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(ROLLED_BACK_MARKER), "").unwrap();
+        drop(Generations::begin(dir.path(), 1).unwrap());
+        assert!(start(dir.path(), 2).barrier.is_closed());
+        let last = start(dir.path(), 3);
+        assert!(last.barrier.is_closed());
+        last.barrier.needs(Vec::new());
+        assert!(last.barrier.open());
+        last.store().unwrap();
+        assert!(!start(dir.path(), 4).barrier.is_closed());
+    }
+
+    #[test]
+    fn the_latest_rollback_reaches_the_peers_and_outlasts_their_restart() {
+        let dirs = [1, 2].map(|_| tempfile::tempdir().unwrap());
+        let (one, two) = (start(dirs[0].path(), 1), start(dirs[1].path(), 2));
+        let new = |epoch| NewEpoch {
+            epoch,
+            shared_through: 5,
+        };
+        two.record_rollback(1, new(9));
+        meet(&one, &two);
+        one.record_rollback(1, new(8));
+        meet(&one, &two);
+        two.store().unwrap();
+        for node in [one, start(dirs[1].path(), 3)] {
+            assert_eq!(
+                [0, 1].map(|it| node.required_epoch(it)),
+                [None, Some(new(8))]
+            );
+        }
+    }
+
+    #[test]
     fn a_file_is_known_by_its_birth_or_else_by_its_inode() {
         assert!(is_same_file((1, 7), (1, 7)) && is_same_file((1, 7), (2, 7)));
         assert!(
@@ -453,7 +521,11 @@ mod tests {
             number: u64::MAX,
             since: 0,
         });
-        generations.observe(2, Some(&pb::Lives { own: None, known }));
+        let lives = pb::Lives {
+            known,
+            ..pb::Lives::default()
+        };
+        generations.observe(2, Some(&lives));
         generations.advance();
         generations.store().unwrap();
         let own = start(dir.path(), 2).for_peer(2).own.unwrap();

@@ -97,6 +97,7 @@ fn vote_request(term: u64, last: u64) -> pb::VoteRequest {
         }),
         last_log_id: id(term - 1, last),
         lives: Some(pb::Lives {
+            rollbacks: vec![pb::Rollback::default()],
             own: life,
             known: life,
         }),

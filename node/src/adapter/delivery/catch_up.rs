@@ -161,7 +161,10 @@ impl CatchUp {
             if session.is_excepted(&event.except, event.position) {
                 continue;
             }
-            let mut encoded = Encoded::new(&event, self.replica.epoch(), self.socket.parser);
+            let own = self
+                .replica
+                .event_offset(self.replica.epoch(), event.position);
+            let mut encoded = Encoded::new(&event, own.epoch, self.socket.parser);
             let own_rooms = || session.rooms_at(&event.rooms, event.position);
             let frames = match MetaView::of(&self.socket, &event, own_rooms) {
                 Some(meta) => encoded.with_meta(meta, &source, self.socket.recoverable, None),
@@ -200,7 +203,10 @@ impl CatchUp {
                 };
                 let at = replayed_offset(self.replica.epoch(), point(event.position));
                 let data: Cow<'_, [u8]> = match MetaView::of(socket, &event, || rooms) {
-                    Some(meta) => meta.append(&event.event, at, &event.rooms, &source).into(),
+                    Some(meta) => {
+                        let own = self.replica.event_offset(at.offset.epoch, event.position);
+                        meta.append_replayed(&event, own, at, &source).into()
+                    }
                     None => event.event[..].into(),
                 };
                 let stamp = socket.recoverable.then_some(at);

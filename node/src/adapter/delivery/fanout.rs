@@ -415,7 +415,9 @@ impl<S: SocketHooks> Fanout<S> {
                     OpResult::Done | OpResult::Resume(_) => {
                         Outcome::Applied(offset(epoch, position))
                     }
-                    OpResult::Duplicate { first } => Outcome::Duplicate(offset(epoch, first)),
+                    OpResult::Duplicate { first } => {
+                        Outcome::Duplicate(self.replica.event_offset(epoch, first))
+                    }
                     OpResult::Refused(refusal) => Outcome::Refused(refusal),
                 };
                 call(outcome, details.joins.get(&position));

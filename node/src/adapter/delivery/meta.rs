@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use roomcast_base::clock::unix_time;
 use roomcast_core::ids::SocketId;
-use roomcast_proto::offset::ResumeOffset;
+use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::peer::SenderRooms;
 use roomcast_state::Event;
 use serde_json::Value;
@@ -137,17 +137,29 @@ impl MetaView {
     pub(super) fn append(
         &self,
         event: &[u8],
-        at: impl Into<ResumeOffset>,
+        at: Offset,
         targets: &[Arc<str>],
         source: &Source,
     ) -> Vec<u8> {
+        let fields = self.fields(targets, source);
+        Self::close(event, &format!(r#",{{"offset":"{at}"{fields}}}]"#))
+    }
+
+    /// Like [`Self::append`] for an event of a join's replay, which continues at `resume`.
+    pub(super) fn append_replayed(
+        &self,
+        event: &Event,
+        at: Offset,
+        resume: ResumeOffset,
+        source: &Source,
+    ) -> Vec<u8> {
+        let fields = self.fields(&event.rooms, source);
+        let meta = format!(r#",{{"offset":"{at}","resume":"{resume}"{fields}}}]"#);
+        Self::close(&event.event, &meta)
+    }
+
+    fn close(event: &[u8], meta: &str) -> Vec<u8> {
         let open = event.trim_ascii_end().strip_suffix(b"]").unwrap_or(event);
-        let (at, fields) = (at.into(), self.fields(targets, source));
-        let offset = at.event();
-        let meta = match at.replayed {
-            None => format!(r#",{{"offset":"{offset}"{fields}}}]"#),
-            Some(_) => format!(r#",{{"offset":"{offset}","resume":"{at}"{fields}}}]"#),
-        };
         [open, meta.as_bytes()].concat()
     }
 }

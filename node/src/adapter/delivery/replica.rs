@@ -10,9 +10,11 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::RwLock;
+use roomcast_base::opaque::Opaque;
 use roomcast_base::{edge, probe};
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_core::ids::{GroupId, NodeId, Position};
 use roomcast_core::limits;
+use roomcast_proto::offset::Offset;
 use roomcast_raft::{
     Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
 };
@@ -22,6 +24,7 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::apply_time::ApplyTime;
+use super::encoded::offset;
 use crate::adapter::maintenance::settings::Changes;
 use crate::adapter::thin::updates::Updates;
 
@@ -83,11 +86,12 @@ impl Holding {
 pub(crate) struct Replica {
     group: GroupId,
     holding: Holding,
-    state: RwLock<LocalState>,
-    pub(in crate::adapter) updates: Updates,
+    /// Every socket can reach the replica, so its large types are opaque to the compiler.
+    state: Opaque<RwLock<LocalState>>,
+    pub(in crate::adapter) updates: Opaque<Updates>,
     /// The Raft log's epoch; 0 before the bootstrap entry.
     epoch: AtomicU64,
-    effects: mpsc::Sender<Applied>,
+    effects: Opaque<mpsc::Sender<Applied>>,
     /// Whether the fan-out is listening. Entries replayed at startup concern no socket of this
     /// process.
     listening: AtomicBool,
@@ -119,10 +123,10 @@ impl Replica {
         Self {
             group,
             holding: Holding::Member,
-            state: RwLock::default(),
-            updates: Updates::default(),
+            state: Opaque::new(RwLock::default()),
+            updates: Opaque::new(Updates::default()),
             epoch: AtomicU64::new(0),
-            effects,
+            effects: Opaque::new(effects),
             listening: AtomicBool::new(false),
             entries_applied: roomcast_base::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
@@ -226,12 +230,19 @@ impl Replica {
         self.epoch.load(Ordering::Acquire)
     }
 
+    /// The offset of a stored event that was read in `epoch`. An event from copies of disks keeps
+    /// the offset that it was published with.
+    pub(crate) fn event_offset(&self, epoch: u64, position: Position) -> Offset {
+        let kept = self.state.read().kept_epoch(position.index);
+        offset(kept.unwrap_or(epoch), position)
+    }
+
     fn apply_one(&self, committed: &Committed) -> (Vec<Effect>, EffectDetails) {
         let mut state = self.state.write();
         let state = state.whole_mut().expect(NOT_THIN);
         match state.apply_with_details(committed.index, &committed.command) {
             Ok(effects) => {
-                if self.epoch() == 0 {
+                if effects.1.changes_header {
                     self.epoch
                         .store(state.epoch().unwrap_or(0), Ordering::Release);
                 }
@@ -327,6 +338,10 @@ impl StateMachine for Replica {
         self.restores.fetch_add(1, Ordering::Release);
         self.report(Applied::Restored).await;
         Ok(())
+    }
+
+    fn log_epoch(&self) -> u64 {
+        self.epoch()
     }
 
     fn following(&self) -> Following {

@@ -1,7 +1,8 @@
 //! The duties of a group's leader in addition to Raft.
 //!
-//! The leader stamps commands with log time, bootstraps the log, tracks the producers' leases in
-//! memory, and proposes ticks while a timer is due or the state has a backlog.
+//! The leader stamps commands with log time, bootstraps the log, and starts a new epoch after a
+//! rollback. It tracks the producers' leases in memory, and proposes ticks while a timer is due or
+//! the state has a backlog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,11 @@ use roomcast_base::clock::unix_ms;
 use roomcast_base::edge::{is_planted, tuned};
 use roomcast_base::probe;
 use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
-use roomcast_proto::command::{Command, Detach, Founding, RaiseLevel, Settings, command::Body};
+use roomcast_proto::command::{
+    Command, Detach, Founding, NewEpoch, RaiseLevel, Settings, command::Body,
+};
 use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::GroupState;
+use roomcast_state::{GroupState, LEVEL_OF_EPOCHS};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -139,6 +142,9 @@ impl Leadership {
             // transfer leadership.
             return Err(ProposeError::NotLeader(None));
         }
+        if self.missing_epoch().is_some() && !self.leads_to_epoch(command) {
+            return Err(ProposeError::NotLeader(None));
+        }
         let elapsed = self.clock.lock().elapsed(status.term);
         let stamp = Command {
             elapsed_us: u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
@@ -152,6 +158,44 @@ impl Leadership {
         self.consensus.propose(self.group, stamped.freeze()).await?;
         self.clock.lock().stamp(status.term, elapsed);
         Ok(())
+    }
+
+    /// The epoch that the log must start before it accepts operations again.
+    fn missing_epoch(&self) -> Option<NewEpoch> {
+        let new = self.consensus.required_epoch(self.group)?;
+        let is_begun = self.replica.with_whole(|it| it.has_had_epoch(new.epoch));
+        (!is_begun).then_some(new)
+    }
+
+    /// Whether a command may precede a missing epoch. If the feature level is too low for the
+    /// epoch, the nodes must first register and report their levels.
+    fn leads_to_epoch(&self, command: &Bytes) -> bool {
+        match Command::decode(command.clone()).ok().and_then(|it| it.body) {
+            Some(Body::NewEpoch(_) | Body::Founding(_)) => true,
+            Some(Body::Register(_) | Body::Detach(_) | Body::RaiseLevel(_)) => {
+                self.replica.with_whole(GroupState::feature_level) < LEVEL_OF_EPOCHS
+            }
+            _ => false,
+        }
+    }
+
+    /// Continues without a missing epoch if the group cannot reach the level that it needs.
+    fn waive_unsupported_epoch(&self, now: Duration, lease: Duration) {
+        if self.supported_level >= LEVEL_OF_EPOCHS
+            && self
+                .lease_table
+                .lock()
+                .may_reach(LEVEL_OF_EPOCHS, now, lease)
+        {
+            return;
+        }
+        tracing::warn!(
+            group = self.group,
+            "the group continues from copies of its disks, but a new epoch needs feature level \
+             {LEVEL_OF_EPOCHS}: if the copies are old, offsets are reused and readers can miss \
+             events unknowingly"
+        );
+        self.consensus.waive_epoch(self.group);
     }
 
     /// Renews a lease, if this node leads and knows the incarnation. `level` is the feature level
@@ -239,6 +283,15 @@ impl Leadership {
             tracing::info!(group = self.group, "bootstrapping the group's Raft log");
             return Some(vec![encode(Body::Founding(self.bootstrap_command()))]);
         }
+        let missing_epoch = self.missing_epoch();
+        if let Some(new) = missing_epoch.filter(|_| view.feature_level() >= LEVEL_OF_EPOCHS) {
+            tracing::warn!(
+                group = self.group,
+                shared_through = new.shared_through,
+                "starting a new epoch, because the group continues from copies of its disks"
+            );
+            return Some(vec![encode(Body::NewEpoch(new))]);
+        }
         let lease = Duration::from_millis(view.settings().lease_ms);
         let producers = view.producer_incarnations();
         let expired = self
@@ -257,6 +310,10 @@ impl Leadership {
         }
         if let Some(raise) = self.raise(view.feature_level(), &producers) {
             return Some(vec![encode(Body::RaiseLevel(raise))]);
+        }
+        if missing_epoch.is_some() {
+            self.waive_unsupported_epoch(now, lease);
+            return None;
         }
         let ahead = self.clock.lock().elapsed(term);
         let log_time = view.log_time_us().saturating_add(ahead.as_micros() as u64);

@@ -11,6 +11,8 @@ use roomcast_core::ids::{Incarnation, NodeId};
 pub(super) struct LeaseTable {
     /// The term in which the renewals were received.
     term: u64,
+    /// When this node began to lead in that term.
+    since: Duration,
     known: HashMap<Incarnation, Producer>,
 }
 
@@ -39,6 +41,7 @@ impl LeaseTable {
             // A new leader does not know earlier renewals, so every producer gets a full lease.
             *self = Self {
                 term,
+                since: now,
                 known: HashMap::new(),
             };
         }
@@ -56,6 +59,12 @@ impl LeaseTable {
             }
         }
         expired
+    }
+
+    /// Whether all nodes may still report `level` soon. It takes a lease to detach a dead gateway.
+    pub(super) fn may_reach(&self, level: u32, now: Duration, lease: Duration) -> bool {
+        let is_older = |producer: &Producer| (1..level).contains(&producer.level);
+        !self.known.values().any(is_older) && now.saturating_sub(self.since) < lease * 3
     }
 
     /// The highest feature level that all members and registered gateways support; 0 until each of
@@ -78,6 +87,17 @@ impl LeaseTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_level_is_awaited_neither_from_an_older_node_nor_for_long() {
+        let (mut lease_table, lease) = (LeaseTable::default(), Duration::from_secs(5));
+        lease_table.expired(1, lease, lease, &[(1, 10), (2, 20)]);
+        lease_table.renew(10, lease, 9);
+        assert!(lease_table.may_reach(9, lease * 3, lease));
+        assert!(!lease_table.may_reach(9, lease * 4, lease));
+        lease_table.renew(20, lease, 8);
+        assert!(!lease_table.may_reach(9, lease, lease));
+    }
 
     #[test]
     fn the_level_is_that_of_the_oldest_member_and_of_nobody_who_is_away() {

@@ -272,7 +272,7 @@ fn is_supported(command: &Bytes) -> bool {
     };
     let known = command.version == COMMAND_VERSION;
     match command.body {
-        None | Some(Body::Kept(_)) => false,
+        None | Some(Body::Kept(_) | Body::NewEpoch(_)) => false,
         Some(Body::Batch(batch)) => {
             let batch = Batch::decode(batch);
             known && batch.is_ok_and(|batch| batch.ops.iter().all(is_complete))

@@ -483,7 +483,8 @@ impl GroupState {
     ///
     /// A session from a backup may have received events and changed rooms after the backup. Its
     /// client must therefore bring an offset that this log has. Only a durable subscriber may come
-    /// without one: it asks for everything that it has not acknowledged, at least once.
+    /// without one: it asks for everything that it has not acknowledged, at least once. After
+    /// copies of disks any client may, because the disks may only have been moved.
     fn replay_start(
         &self,
         session: &Session,
@@ -495,7 +496,7 @@ impl GroupState {
         match &resume.offset {
             // `unreadable: false` means that the client sent no offset.
             None | Some(Offset::Unreadable(false)) => {
-                if is_from_backup && session.subscription.is_none() {
+                if is_from_backup && self.lineage.copies == 0 && session.subscription.is_none() {
                     return Err(ResumeRefusal::Dropped);
                 }
                 Ok(self.default_start(session, resume))

@@ -3,6 +3,7 @@
 //! - `connect`: the connect and resume operations.
 //! - `sessions`: how sessions go away and end, and their lifecycle records.
 //! - `detach`: detaching an incarnation, and marking its sessions as away.
+//! - `epochs`: starting a new epoch, and the offsets of earlier ones.
 //! - `tokens`: token renewal, and the grants of room tokens.
 //! - `rooms`: join, leave, publish, and the server's operations on many sockets.
 //! - `join_replay`: joins with a starting point.
@@ -21,6 +22,7 @@
 
 mod connect;
 mod detach;
+mod epochs;
 mod join_replay;
 mod moderation;
 pub mod queries;
@@ -51,7 +53,9 @@ use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
 pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 pub use snapshot::SnapshotError;
-pub(crate) use snapshot::{FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS};
+pub(crate) use snapshot::{
+    FORMAT_OF_EPOCHS, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS,
+};
 
 use crate::backlog::{Backlog, Budget};
 use crate::bucket::{BUCKET_COUNT, default_table};
@@ -73,7 +77,7 @@ use crate::tombstones::Tombstones;
 pub const COMMAND_VERSION: u32 = 1;
 
 /// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 8;
+pub const FEATURE_LEVEL: u32 = 9;
 
 /// The feature level that enables removing rooms on resume, token revocation and the limit on
 /// sessions per identity. Below it, apply ignores those fields, as older builds do.
@@ -107,6 +111,9 @@ pub const LEVEL_OF_ROOM_RULES: u32 = 8;
 
 /// The feature level at which every replica serves thin gateways.
 pub const LEVEL_OF_THIN_GATEWAYS: u32 = 8;
+
+/// The feature level at which a log that may have been rolled back starts a new epoch.
+pub const LEVEL_OF_EPOCHS: u32 = 9;
 
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.
@@ -402,6 +409,7 @@ impl GroupState {
             }
             Some(Body::RaiseLevel(raise)) => self.raise_level(raise.feature_level),
             Some(Body::GiveNode(give)) => self.assign_node_id(*give),
+            Some(Body::NewEpoch(new)) => self.begin_epoch(ctx, *new, effects),
             Some(Body::Batch(_)) => {
                 let batch = batch.expect("the caller has decoded the batch");
                 self.apply_batch(ctx, batch, effects);

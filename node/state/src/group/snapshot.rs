@@ -17,8 +17,9 @@ use xxhash_rust::xxh3::Xxh3;
 
 use self::events::{read_events, write_events};
 use super::{
-    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS,
-    LEVEL_OF_RIGHTS, LEVEL_OF_SLICES, LEVEL_OF_UNTRUSTED_USERS, LOG_TIME_MAX_US, OpContext,
+    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS,
+    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES, LEVEL_OF_UNTRUSTED_USERS,
+    LOG_TIME_MAX_US, OpContext,
 };
 use crate::backlog::{Backlog, Budget};
 use crate::codec::{Reader, Writer};
@@ -26,7 +27,7 @@ use crate::encoding::{
     read_identity, read_key, read_producer, read_session, read_settings, read_tombstones,
     write_identity, write_key, write_producer, write_session, write_settings, write_tombstones,
 };
-use crate::lineage::{Ancestor, Lineage};
+use crate::lineage::Lineage;
 use crate::namespace::{EventMeta, Namespace};
 use crate::records::Records;
 use crate::revocations::Revocations;
@@ -50,13 +51,17 @@ const MAGIC: &[u8; 4] = b"RCGS";
 /// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
 /// - 9 lacks join replays, and a subscriber's last resume and loss.
 /// - 10 lacks the backlog and room rules.
+/// - 11 lacks whether the log continues copies of disks.
 ///
-/// Formats 5 to 10 are still written until the feature level is raised. Until then there is nothing
+/// Formats 5 to 11 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.
 ///
 /// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
 /// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
-const VERSION: u8 = 11;
+const VERSION: u8 = 12;
+
+/// The first format with the state of [`LEVEL_OF_EPOCHS`].
+pub(crate) const FORMAT_OF_EPOCHS: u8 = 12;
 
 /// The first format with the state of [`LEVEL_OF_SLICES`], and with room rules.
 pub(crate) const FORMAT_OF_SLICES: u8 = 11;
@@ -121,7 +126,8 @@ impl GroupState {
     /// Returns the newest format that every node of the cluster can read.
     fn format(&self) -> u8 {
         match self.feature_level {
-            LEVEL_OF_SLICES.. => FORMAT_OF_SLICES,
+            LEVEL_OF_EPOCHS.. => FORMAT_OF_EPOCHS,
+            LEVEL_OF_SLICES => FORMAT_OF_SLICES,
             LEVEL_OF_JOIN_REPLAYS => FORMAT_OF_JOIN_REPLAYS,
             LEVEL_OF_UNTRUSTED_USERS => FORMAT_OF_UNTRUSTED_USERS,
             _ if self.is_restored() => VERSION_WITH_LINEAGE,
@@ -410,11 +416,8 @@ impl GroupState {
     /// chooses it at random, so two restores of one backup never share an epoch.
     pub fn begin_restored_log(&mut self, shared_through: u64, wall_ms: u64) {
         if let Some(epoch) = self.epoch() {
-            self.lineage.ancestors.push_back(Ancestor {
-                epoch,
-                shared_through: shared_through.min(self.index),
-            });
-            self.lineage.restored_at = self.index + 1;
+            self.lineage.branch(epoch, shared_through, self.index + 1);
+            self.lineage.copies = 0;
             self.lineage.awaits_epoch = true;
         }
         self.index += 1;
@@ -493,30 +496,6 @@ impl GroupState {
                 self.pinning.remove(&id);
             }
         }
-    }
-
-    /// Whether an offset with this epoch and entry index names a position of this log. That holds
-    /// for the log's own offsets, and for an earlier log's offsets that lie within the backup.
-    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
-        let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
-        self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
-    }
-
-    /// Whether this log was restored from a backup.
-    pub(crate) fn is_restored(&self) -> bool {
-        !self.lineage.ancestors.is_empty()
-    }
-
-    /// Where the latest restore continued this log. A reader with a discarded offset continues
-    /// here, because it has probably read the events of the backup.
-    pub fn restore_point(&self) -> Option<Position> {
-        self.is_restored()
-            .then(|| Position::new(self.lineage.restored_at, 0))
-    }
-
-    /// Whether a position came from the backup that this log was restored from.
-    pub(super) fn is_from_backup(&self, position: Position) -> bool {
-        position.index < self.lineage.restored_at
     }
 }
 

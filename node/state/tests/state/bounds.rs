@@ -418,3 +418,13 @@ fn a_namespace_that_was_full_before_level_6_gets_shares_gradually() {
         .room_events("/", "quiet", HistoryFrom::Oldest, 9);
     assert_eq!((page.positions.len(), page.complete), (1, true));
 }
+
+#[test]
+fn a_log_remembers_its_last_256_earlier_epochs() {
+    let mut group = Group::configured(roomcast_state::FEATURE_LEVEL, "");
+    for epoch in 8..=8 + 256 {
+        group.line(&format!("epoch {epoch} through=2"));
+    }
+    assert!(!group.state.has_offset(7, 2) && group.state.has_offset(8, 2));
+    assert_eq!(GroupState::decode(&group.state.encode()), Ok(group.state));
+}

@@ -85,6 +85,8 @@ pub(crate) struct Model {
     pub(crate) inherited: BTreeSet<(u64, u64)>,
     /// The sessions that were in the latest backup; `None` in a log that was never restored.
     pub(crate) backed_up: Option<BTreeSet<(SocketId, Position)>>,
+    /// Whether those sessions came from copies of disks instead.
+    pub(crate) is_copy: bool,
     pub(crate) settings: Settings,
     /// Retention overrides: the pattern and its retention times.
     pub(crate) overrides: Vec<(String, u64, u64)>,
@@ -164,6 +166,7 @@ impl Model {
             epoch,
             inherited: BTreeSet::new(),
             backed_up: None,
+            is_copy: false,
             settings,
             overrides: Vec::new(),
             room_rules: Vec::new(),
@@ -185,20 +188,32 @@ impl Model {
         }
     }
 
-    /// The log is restored from a backup whose entries up to `shared_through` are confirmed.
-    pub(crate) fn restore(&mut self, shared_through: u64) {
+    fn end_epoch(&mut self, shared_through: u64, is_copy: bool) {
         let epoch = self.epoch;
         self.inherited
             .extend((0..=shared_through).map(|index| (epoch, index)));
         let sessions = self.sessions.iter();
         self.backed_up = Some(sessions.map(|(id, of)| (*id, of.connect)).collect());
+        (self.epoch, self.is_copy) = (epoch + 1, is_copy);
+    }
+
+    /// The log continues from copies of disks whose entries up to `shared_through` are confirmed.
+    pub(crate) fn new_epoch(&mut self, shared_through: u64) {
+        self.end_epoch(shared_through, true);
+        for incarnation in self.producers.clone().into_keys() {
+            self.detach(incarnation);
+        }
+    }
+
+    /// The log is restored from a backup whose entries up to `shared_through` are confirmed.
+    pub(crate) fn restore(&mut self, shared_through: u64) {
+        self.end_epoch(shared_through, false);
         let incarnations: Vec<u64> = self.producers.keys().copied().collect();
         self.sweep(Position::new(self.index, 0), usize::MAX);
         for incarnation in incarnations {
             self.detach(incarnation);
             self.sweep(Position::new(self.index, 0), usize::MAX);
         }
-        self.epoch += 1;
     }
 
     pub(crate) fn has_offset(&self, offset: &command::Offset) -> bool {

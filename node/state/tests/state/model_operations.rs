@@ -468,7 +468,7 @@ impl Model {
             let is_backed_up = backed_up.contains(&(id, session.connect));
             let is_refused = match resume.offset {
                 Some(_) => is_backed_up || is_by_name,
-                None => is_backed_up && session.subscriber.is_none(),
+                None => is_backed_up && !self.is_copy && session.subscriber.is_none(),
             };
             if is_refused {
                 return Err(ResumeRefusal::Dropped);

@@ -429,6 +429,10 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
             settings: Some(settings(&mut words)),
             node_id: 1,
         })),
+        "epoch" => Some(Body::NewEpoch(command::NewEpoch {
+            epoch: words.word().parse().expect("an epoch"),
+            shared_through: words.number("through").expect("through"),
+        })),
         "level" => {
             let feature_level = words.word().parse().expect("a level");
             Some(Body::RaiseLevel(command::RaiseLevel { feature_level }))

@@ -72,6 +72,10 @@ pub(crate) enum Step {
     Restore {
         unconfirmed: u64,
     },
+    /// The log continues from copies of its disks, whose last entries may be unconfirmed.
+    NewEpoch {
+        unconfirmed: u64,
+    },
 }
 
 /// One operation, still without ids.
@@ -121,6 +125,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         1 => (0..10usize).prop_map(|back| Step::Repeat { back }),
         1 => Just(Step::Gap),
         1 => (0..3u64).prop_map(|unconfirmed| Step::Restore { unconfirmed }),
+        1 => (0..3u64).prop_map(|unconfirmed| Step::NewEpoch { unconfirmed }),
     ]
 }
 

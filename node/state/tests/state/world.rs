@@ -158,12 +158,16 @@ impl World {
         let index = self.index;
         self.entry(step);
         if self.index > index {
-            let end = Position::new(self.index, u32::MAX);
-            self.model.sweep(end, SWEEP_SESSIONS_MAX as usize);
-            self.model.drop_early();
-            self.model.end_over_limit();
-            self.model.commit_records();
+            self.finish_entry();
         }
+    }
+
+    fn finish_entry(&mut self) {
+        let end = Position::new(self.index, u32::MAX);
+        self.model.sweep(end, SWEEP_SESSIONS_MAX as usize);
+        self.model.drop_early();
+        self.model.end_over_limit();
+        self.model.commit_records();
     }
 
     fn entry(&mut self, step: &Step) {
@@ -208,6 +212,7 @@ impl World {
                 self.send(incarnation, 0, vec![report]);
             }
             Step::Restore { unconfirmed } => self.restore(*unconfirmed),
+            Step::NewEpoch { unconfirmed } => self.new_epoch(*unconfirmed),
             Step::Repeat { back } => self.repeat(*back),
             Step::Gap => {
                 let Some((&incarnation, &(_, last))) = self.model.producers.iter().next() else {
@@ -242,6 +247,21 @@ impl World {
             ..command::Founding::default()
         };
         self.apply(0, Some(Body::Founding(founding)));
+        self.register_again();
+    }
+
+    fn new_epoch(&mut self, unconfirmed: u64) {
+        let new = command::NewEpoch {
+            epoch: self.model.epoch + 1,
+            shared_through: self.index - unconfirmed,
+        };
+        self.apply(0, Some(Body::NewEpoch(new)));
+        self.model.new_epoch(new.shared_through);
+        self.finish_entry();
+        self.register_again();
+    }
+
+    fn register_again(&mut self) {
         self.step(&Step::Register {
             node: 1,
             fresh: true,

@@ -4,7 +4,9 @@ use roomcast_proto::peer as pb;
 
 use super::super::bootstrap::{Candidate, Step, decide};
 use super::super::meeting::{Side, yields};
-use super::super::rejoin::{Disk, Needs, SoleVoter, forked_from, needs, sole_voter, was_removed};
+use super::super::rejoin::{
+    Disk, Needs, SoleVoter, forked_from, needs, new_epoch, sole_voter, was_removed,
+};
 use super::super::{Listened, PeerResponse};
 use super::address;
 use crate::peers::PeerAddress;
@@ -84,6 +86,7 @@ fn log(index: u64, voters: &[u64]) -> pb::LogEnd {
         term: index,
         last: id,
         hashes: Vec::new(),
+        applied: 0,
         membership: Some(pb::Membership { configs, nodes }),
         membership_log_id: id,
     }
@@ -248,6 +251,42 @@ fn a_copy_of_a_sole_voter_waits_for_every_address_and_every_caller() {
         error.contains("host2:1") && error.contains("refused"),
         "{error}"
     );
+}
+
+#[test]
+fn a_majority_of_copies_agrees_on_a_new_epoch_that_shares_only_certain_entries() {
+    // The logs of nodes 1, 2 and 3 end at entries 10, 20 and 30.
+    let decide = |node_id: u64, start: u64, copies: u64, applied: u64| {
+        let log = |id| pb::LogEnd {
+            applied: applied.min(id * 10),
+            ..log(id * 10, &[1, 2, 3])
+        };
+        let responses = [1, 2, 3].map(|id| {
+            member(id, |it| {
+                (it.log_ends, it.in_doubt) = (vec![log(id)], id <= copies);
+                it.lives
+                    .get_or_insert_default()
+                    .own
+                    .get_or_insert_default()
+                    .run = start + id;
+            })
+        });
+        let own = [log(node_id)];
+        new_epoch(
+            Disk {
+                node_id,
+                ..disk(&own)
+            },
+            start + node_id,
+            &responses,
+            0,
+        )
+    };
+    assert_eq!(decide(1, 0, 1, 0), None);
+    let new = decide(1, 0, 2, 0).unwrap();
+    assert_eq!((new.shared_through, decide(3, 0, 3, 0)), (20, Some(new)));
+    assert_eq!(decide(1, 0, 3, 25).unwrap().shared_through, 25);
+    assert_ne!(decide(1, 7, 3, 0).unwrap().epoch, new.epoch);
 }
 
 #[test]

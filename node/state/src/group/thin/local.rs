@@ -191,6 +191,12 @@ impl LocalState {
         self.state.has_offset(epoch, index)
     }
 
+    /// The earlier epoch that the events of an entry keep, because they came from copies of disks.
+    #[must_use]
+    pub fn kept_epoch(&self, index: u64) -> Option<u64> {
+        self.state.lineage.kept_epoch(index)
+    }
+
     /// See [`GroupState::restore_point`].
     #[must_use]
     pub fn restore_point(&self) -> Option<Position> {

@@ -1,0 +1,57 @@
+//! Starts a new epoch after a rollback, and decides which offsets of earlier epochs are valid
+//! (docs/internals/design.md, "Rollbacks").
+
+use roomcast_core::ids::{Incarnation, Position};
+use roomcast_proto::command::NewEpoch;
+
+use super::{GroupState, LEVEL_OF_EPOCHS, OpContext};
+use crate::effect::Effect;
+use crate::lineage::Ancestor;
+
+impl GroupState {
+    /// Starts an epoch. All producers are detached, so that no connection spans two epochs.
+    pub(super) fn begin_epoch(&mut self, ctx: OpContext, new: NewEpoch, effects: &mut Vec<Effect>) {
+        let is_due = self.feature_level >= LEVEL_OF_EPOCHS && !self.has_had_epoch(new.epoch);
+        let Some(identity) = self.identity.as_mut().filter(|_| is_due) else {
+            return;
+        };
+        let previous = std::mem::replace(&mut identity.epoch, new.epoch);
+        self.lineage
+            .branch(previous, new.shared_through, self.index);
+        self.lineage.copies = self.lineage.ancestors.len().min(self.lineage.copies + 1);
+        let producers: Vec<Incarnation> = self.producers.keys().copied().collect();
+        for incarnation in producers {
+            self.detach(ctx, incarnation, effects);
+        }
+    }
+
+    /// Whether this is the current epoch, or an earlier one that the log remembers.
+    #[must_use]
+    pub fn has_had_epoch(&self, epoch: u64) -> bool {
+        self.has_offset(epoch, 0)
+    }
+
+    /// Whether an offset with this epoch and entry index names a position of this log. That holds
+    /// for the log's own offsets, and for an earlier log's offsets that lie within the backup.
+    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
+        let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
+        self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
+    }
+
+    /// Whether this log continues a backup or copies of disks.
+    pub(crate) fn is_restored(&self) -> bool {
+        !self.lineage.ancestors.is_empty()
+    }
+
+    /// Where the latest restore continued this log. A reader with a discarded offset continues
+    /// here, because it has probably read the events of the backup.
+    pub fn restore_point(&self) -> Option<Position> {
+        self.is_restored()
+            .then(|| Position::new(self.lineage.restored_at, 0))
+    }
+
+    /// Whether a position came from the backup or the copies that this log continues.
+    pub(super) fn is_from_backup(&self, position: Position) -> bool {
+        position.index < self.lineage.restored_at
+    }
+}
