@@ -9,7 +9,8 @@ use crate::effect::Effect;
 use crate::lineage::Ancestor;
 
 impl GroupState {
-    /// Starts an epoch. All producers are detached, so that no connection spans two epochs.
+    /// Starts an epoch. Producers that have written a batch are detached, so that no socket spans
+    /// two epochs. The others may have registered to raise the feature level, and are ready.
     pub(super) fn begin_epoch(&mut self, ctx: OpContext, new: NewEpoch, effects: &mut Vec<Effect>) {
         let is_due = self.feature_level >= LEVEL_OF_EPOCHS && !self.has_had_epoch(new.epoch);
         let Some(identity) = self.identity.as_mut().filter(|_| is_due) else {
@@ -19,7 +20,8 @@ impl GroupState {
         self.lineage
             .branch(previous, new.shared_through, self.index);
         self.lineage.copies = self.lineage.ancestors.len().min(self.lineage.copies + 1);
-        let producers: Vec<Incarnation> = self.producers.keys().copied().collect();
+        let producers = self.producers.values().filter(|it| it.sequence > 0);
+        let producers: Vec<Incarnation> = producers.map(|it| it.incarnation).collect();
         for incarnation in producers {
             self.detach(ctx, incarnation, effects);
         }

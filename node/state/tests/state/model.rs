@@ -200,8 +200,10 @@ impl Model {
     /// The log continues from copies of disks whose entries up to `shared_through` are confirmed.
     pub(crate) fn new_epoch(&mut self, shared_through: u64) {
         self.end_epoch(shared_through, true);
-        for incarnation in self.producers.clone().into_keys() {
-            self.detach(incarnation);
+        for (incarnation, (_, sequence)) in self.producers.clone() {
+            if sequence > 0 {
+                self.detach(incarnation);
+            }
         }
     }
 
