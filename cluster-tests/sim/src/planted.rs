@@ -27,4 +27,5 @@ pub(crate) const BUGS: &[&str] = &[
     "closed-connection-not-freed",
     "gateway-skips-evicted-updates",
     "gateway-reads-stale-replica",
+    "copies-keep-epoch",
 ];

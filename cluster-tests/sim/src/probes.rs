@@ -48,6 +48,8 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("node detached", Log("node leases expired")),
     ("copy of a disk detected", Log("this data directory is a copy")),
     ("rolled-back disk detected", Log("disk is out of date")),
+    ("rollback reported by the operator", Log("marked as rolled back")),
+    ("new epoch started", Log("starting a new epoch")),
     ("disk trusted again", Log("votes again")),
     ("log writes paused by a full disk", Log("log writes are paused")),
     ("stalled disk detected", Log("other nodes take over")),

@@ -22,6 +22,8 @@ const NOTICE_WITHIN: Duration = Duration::from_secs(10);
 struct Monitor {
     /// The hash of a cluster's group at an entry, and the node that reported it.
     hashes: BTreeMap<(String, u32, u64), (String, String)>,
+    /// The number of restores before these hashes.
+    era: u32,
     /// Since when each member has been down or not ready.
     unwell_since: BTreeMap<String, Duration>,
 }
@@ -30,6 +32,11 @@ pub(crate) async fn watch(run: &Run) {
     let mut monitor = Monitor::default();
     loop {
         sleep(INTERVAL).await;
+        if monitor.era != run.clients.era.get() {
+            // Copies of disks keep the cluster's id, but not the entries after them.
+            monitor.era = run.clients.era.get();
+            monitor.hashes.clear();
+        }
         let nodes = run.cluster.nodes();
         let statuses = join_all(
             nodes
@@ -37,9 +44,11 @@ pub(crate) async fn watch(run: &Run) {
                 .map(|it| api::status_at(it, "/v1/status?hash=true")),
         )
         .await;
+        let is_same_era = monitor.era == run.clients.era.get();
         for (node, status) in nodes.iter().zip(&statuses) {
             status
                 .iter()
+                .filter(|_| is_same_era)
                 .for_each(|status| monitor.compare(node, status));
             if is_unwell(node, status.as_ref()) && node.is_member() && node.is_settled.get() {
                 monitor

@@ -1,6 +1,6 @@
 //! The record of one namespace: the oracle of the cluster tests, and what restores add to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::oracle::{EventId, Oracle, Outcome, Target};
@@ -20,6 +20,14 @@ pub(crate) struct Book {
     pub(super) stretches: Vec<Stretch>,
     /// The epoch of the one log that may acknowledge and deliver.
     epoch: Option<u64>,
+    /// The epoch before the restore. Its offsets may already name other events.
+    former_epoch: Option<u64>,
+    /// Whether the log continues copies of disks, whose events keep their offsets.
+    pub(crate) continues_copies: bool,
+    /// Whether the copies are still starting. Each crash can then cause another epoch.
+    pub(crate) is_starting: bool,
+    /// The epochs that were seen during that start.
+    starting_epochs: BTreeSet<u64>,
     /// All clients count as one publisher, so that the oracle checks real-time order across them.
     publisher: u32,
     events: BTreeMap<EventId, (Target, Outcome)>,
@@ -39,6 +47,10 @@ impl Book {
             newest_acknowledged: 0,
             stretches: Vec::new(),
             epoch: None,
+            former_epoch: None,
+            continues_copies: false,
+            is_starting: false,
+            starting_epochs: BTreeSet::new(),
             events: BTreeMap::new(),
             subscribers: Vec::new(),
             next_seq: 0,
@@ -52,7 +64,26 @@ impl Book {
             fail("protocol", format!("{offset:?} is not an offset"));
             return Offset::default();
         };
-        if *self.epoch.get_or_insert(offset.epoch) != offset.epoch {
+        let is_copied = self.continues_copies && Some(offset.index) <= self.restored_through;
+        if is_copied
+            && self
+                .former_epoch
+                .is_none_or(|former| former == offset.epoch)
+        {
+            return Offset { epoch: 0, ..offset };
+        }
+        if self.former_epoch == Some(offset.epoch) {
+            fail(
+                "P4",
+                format!("{offset} has the epoch from before the restore"),
+            );
+        }
+        if self.is_starting {
+            self.starting_epochs.insert(offset.epoch);
+        }
+        if !self.starting_epochs.contains(&offset.epoch)
+            && *self.epoch.get_or_insert(offset.epoch) != offset.epoch
+        {
             fail(
                 "one cluster",
                 format!("{offset} in {} belongs to a second log", self.namespace),
@@ -105,6 +136,7 @@ impl Book {
             .for_each(|missing| fail("P4", missing));
         let old = std::mem::replace(self, Self::new(self.namespace.clone()));
         (self.restored_through, self.next_seq) = (Some(through), old.next_seq);
+        self.former_epoch = old.epoch;
         (self.events, self.is_exact) = (old.events, applied.is_none());
         for (id, (target, _)) in &self.events {
             self.oracle.sent(*id, target.clone());

@@ -77,7 +77,7 @@ pub(crate) struct Clients {
     /// The Raft group of each book.
     groups: RefCell<Vec<usize>>,
     /// The number of restores.
-    era: Cell<u32>,
+    pub(crate) era: Cell<u32>,
 }
 
 impl Clients {

@@ -213,15 +213,7 @@ pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Opti
         is_of_running_node,
     } = node.copy.borrow().clone()?;
     // Such a copy waits for every address in its configuration.
-    let is_vacant = |host: &IpAddr| {
-        run.cluster
-            .members()
-            .iter()
-            .all(|it| it.host.get() != *host)
-    };
-    let has_dead_seed =
-        run.cluster.setup.uses_seeds && run.cluster.founders.borrow().iter().any(is_vacant);
-    (!is_of_sole_voter || !has_dead_seed).then_some(())?;
+    (!is_of_sole_voter || !has_dead_seed(run)).then_some(())?;
     // The manual demands that the other nodes run. They alone can tell this node its age.
     let needs_all = keeps_inodes || is_of_sole_voter;
     let _alone_and_calm = match needs_all {
@@ -249,6 +241,18 @@ pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Opti
     drop(hold);
     run.until_ready(&node).await;
     Some(())
+}
+
+/// Whether a seed is the address of no member.
+pub(super) fn has_dead_seed(run: &Run) -> bool {
+    let is_vacant = |host: &IpAddr| {
+        run.cluster
+            .members()
+            .iter()
+            .all(|it| it.host.get() != *host)
+    };
+
+    run.cluster.setup.uses_seeds && run.cluster.founders.borrow().iter().any(is_vacant)
 }
 
 /// Claims all members but the one that the caller has. Fails if another operator has one.

@@ -3,11 +3,13 @@
 //! An operator knows only what the API reports. Before a step that destroys a disk, he checks what
 //! the manual tells him to check, and no more.
 //!
+//! - `copies`: copies of all disks.
 //! - `disks`: lost disks, copies and replacements.
 //! - `members`: adding, removing and moving nodes.
 //! - `restore`: backup, restore and recovery.
 //! - `routine`: restarts, gateways, settings and upgrades.
 
+mod copies;
 mod disks;
 mod members;
 mod restore;
@@ -53,12 +55,16 @@ impl Operator {
 
 /// Performs an operation, unless the cluster has no node that it could apply to.
 pub(crate) async fn perform(run: &Run, operation: Operation, step: &Step) {
-    use Operation::{BackUpAndRestore, BootstrapTwice, LoseMajority};
+    use Operation::{
+        BackUpAndRestore, BootstrapTwice, LoseMajority, MoveAllDisks, RollBackAllDisks,
+    };
     let operator = &run.operator;
     let _turn = match operation {
         // It takes the write lock after its backup.
         BackUpAndRestore => (None, None),
-        LoseMajority | BootstrapTwice => (None, Some(operator.cluster.write().await)),
+        LoseMajority | BootstrapTwice | MoveAllDisks | RollBackAllDisks => {
+            (None, Some(operator.cluster.write().await))
+        }
         _ => (Some(operator.cluster.read().await), None),
     };
     if operator.at_work.replace(operator.at_work.get() + 1) > 0 {
@@ -82,6 +88,8 @@ pub(crate) async fn perform(run: &Run, operation: Operation, step: &Step) {
         Operation::ChangeSettings => routine::change_settings(run, step).await,
         Operation::Upgrade => routine::upgrade(run).await,
         BackUpAndRestore => restore::back_up_and_restore(run, step).await,
+        RollBackAllDisks => copies::roll_back(run, step).await,
+        MoveAllDisks => copies::move_all(run).await,
         LoseMajority => restore::lose_majority(run, step).await,
     };
     operator.at_work.update(|count| count - 1);

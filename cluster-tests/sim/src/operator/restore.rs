@@ -100,7 +100,7 @@ pub(super) async fn lose_majority(run: &Run, step: &Step) -> Option<()> {
     restore_all(run, holds, RECOVERED_FILE, Some(&applied)).await
 }
 
-async fn stop_all(run: &Run, nodes: &[Rc<Node>]) -> Vec<Hold> {
+pub(super) async fn stop_all(run: &Run, nodes: &[Rc<Node>]) -> Vec<Hold> {
     futures_util::future::join_all(nodes.iter().map(|node| stop(run, node, End::Killed))).await
 }
 
@@ -175,7 +175,7 @@ async fn restore(file: &str, mut flags: Flags) -> Result<String, Failure> {
 }
 
 /// Runs `roomcast restore` or `roomcast recover`, and returns its output.
-async fn command(name: &'static str, arguments: Vec<String>) -> Result<String, Failure> {
+pub(super) async fn command(name: &'static str, arguments: Vec<String>) -> Result<String, Failure> {
     let line = ["roomcast", name]
         .map(str::to_owned)
         .into_iter()

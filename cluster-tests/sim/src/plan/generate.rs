@@ -56,13 +56,14 @@ fn subset<T: Copy>(rng: &mut StdRng, all: &[T], sizes: &[usize]) -> Vec<T> {
 fn setup(rng: &mut StdRng) -> Setup {
     use Retention::{Everything, Short, Unacknowledged};
     let tick_ms = of(rng, &[2, 5, 5, 10, 10, 10]);
+    let newest = NEWEST_FEATURE_LEVEL;
     Setup {
         founders: of(rng, &[1, 1, 3, 3, 3, 3, 3, 5]),
         gateways: of(rng, &[0, 0, 0, 1, 1, 2]),
         groups: of(rng, &[1, 1, 2, 2, 3]),
         uses_seeds: rng.random(),
         founder_keeps_config: rng.random(),
-        feature_level: NEWEST_FEATURE_LEVEL - of(rng, &[4, 0, 0, 0]),
+        feature_level: of(rng, &[4, newest, newest, newest]),
         retention: of(rng, &[Everything, Everything, Unacknowledged, Short]),
         snapshot_every_entries: of(rng, &[100, 100, 100_000]),
         snapshots_eagerly: rng.random_ratio(1, 3),

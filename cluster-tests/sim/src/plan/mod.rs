@@ -219,6 +219,10 @@ listed! {
         /// Restarts the nodes one by one with a higher feature level.
         Upgrade,
         BackUpAndRestore,
+        /// Copies all disks, lets the cluster continue, and puts all copies back.
+        RollBackAllDisks,
+        /// Copies all disks, and continues on the copies.
+        MoveAllDisks,
         /// Loses a majority of the disks, and recovers from a remaining one.
         LoseMajority,
         /// Beyond the manual: starts a sole founder on an empty disk while all others are down.
