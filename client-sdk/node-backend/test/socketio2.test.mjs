@@ -185,7 +185,7 @@ test("the query that a socket repeats does not override the current token", LIMI
   await check(await nodeWithTokens(t), common);
   await check(await ownNodes(1, ALLOW), [
     ...common,
-    [{ token: "first", name: "Ann" }, { token: "second", name: "Bob" }, { token: "second", name: "Bob" }],
+    [{ token: "first", name: "Ann" }, { token: "second", name: "Bob" }, conflict],
     ...["", null, undefined].map((token) => [{ token: ann, name: "Ann" }, { token }, { token: `${token}` }]),
   ]);
 });

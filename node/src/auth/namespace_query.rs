@@ -15,7 +15,10 @@ use super::Authenticator;
 use super::jwt::{LEEWAY_S, SUBJECT, UnverifiedToken};
 use super::tokens::{TOKEN_QUERY_PARAMETERS, bare_token, find_in_request, token_in_url};
 
-/// The namespace's query and the connection name different users.
+/// The claims that differ between two tokens of one user.
+const CHANGING_CLAIMS: [&str; 4] = ["iat", "nbf", "exp", "jti"];
+
+/// The namespace's query and the connection name different users, or may do so.
 #[derive(Debug, thiserror::Error)]
 #[error("the namespace's query and the connection have tokens of different users")]
 pub(crate) struct TwoUsers;
@@ -25,8 +28,8 @@ pub(crate) struct TwoUsers;
 enum Change {
     /// The user is the same.
     Renewed,
-    /// The tokens do not show whether the user is the same.
-    Replaced,
+    /// The query has no user.
+    SignedIn,
     /// The query's user has signed out.
     SignedOut,
 }
@@ -34,7 +37,8 @@ enum Change {
 /// The unverified claims by which two tokens are compared.
 struct Summary {
     issuer: Option<String>,
-    user: Option<String>,
+    /// The identity, or else the claims that a renewal does not change.
+    user: Value,
     issued_s: Option<f64>,
     is_expired: bool,
 }
@@ -47,9 +51,14 @@ impl Summary {
         let claims = token.unverified_claims();
         let time = |name| claims.all().get(name).and_then(Value::as_f64);
         let now_s = unix_time().as_secs().saturating_sub(LEEWAY_S) as f64;
+        let lasting_claims = || {
+            let mut all = claims.all().clone();
+            all.retain(|name, _| !CHANGING_CLAIMS.contains(&name.as_str()));
+            Value::Object(all)
+        };
         Some(Self {
             issuer: token.issuer().map(str::to_owned),
-            user: claims.subject().map(str::to_owned),
+            user: claims.subject().map_or_else(lasting_claims, Value::from),
             issued_s: time("iat"),
             is_expired: time("exp").is_some_and(|expires_s| expires_s <= now_s),
         })
@@ -57,11 +66,10 @@ impl Summary {
 
     fn change_to(&self, other: &Self) -> Result<Option<Change>, TwoUsers> {
         let rank = |of: &Self| (!of.is_expired, of.issued_s);
-        match (self.user == other.user, &self.user) {
-            (false, _) if self.is_expired => Ok(Some(Change::SignedOut)),
-            (false, _) => Err(TwoUsers),
-            (true, None) => Ok(Some(Change::Replaced)),
-            (true, Some(_)) => Ok((rank(other) >= rank(self)).then_some(Change::Renewed)),
+        match self.user == other.user {
+            true => Ok((rank(other) >= rank(self)).then_some(Change::Renewed)),
+            false if self.is_expired => Ok(Some(Change::SignedOut)),
+            false => Err(TwoUsers),
         }
     }
 }
@@ -108,11 +116,11 @@ fn compare(
     let namesake = handshake.query(name).map(bare_token);
     let in_url = namesake.or_else(|| token_in_url(handshake).map(|(_, token)| Some(token)));
     match (own, in_url) {
-        (None, _) => Ok(namesake.flatten().map(|_| Change::Replaced)),
+        (None, _) => Ok(namesake.flatten().map(|_| Change::SignedIn)),
         (Some(_), Some(None)) => Ok(Some(Change::SignedOut)),
         (Some(own), Some(Some(other))) if own != other => match (read(own), read(other)) {
             (Some(own), Some(other)) => own.change_to(&other),
-            (None, _) if namesake.is_some() => Ok(Some(Change::Replaced)),
+            (None, _) if namesake.is_some() => Err(TwoUsers),
             // The URL's parameter has another purpose.
             _ => Ok(None),
         },

@@ -40,7 +40,7 @@ impl Io {
         Self { adapter, namespace }
     }
 
-    /// Returns the handle for another namespace. `namespace` must start with a slash.
+    /// Returns the handle for another namespace. Its leading slash is optional.
     #[must_use]
     pub fn of(&self, namespace: &str) -> Self {
         Self::new(

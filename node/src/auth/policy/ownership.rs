@@ -62,12 +62,15 @@ impl<'a> Reading<'a> {
         if !self.is_prefix && SocketId::parse(self.name).is_some_and(|id| id.is_generated()) {
             return Err(self.describe(0, "a socket"));
         }
+        let has_separator =
+            |(_, value): &(_, Range<usize>)| self.name[value.clone()].contains([':', '/']);
+        let yields_to_names = first.start == 0 || self.values.iter().any(has_separator);
         for Rule {
             rooms, line, key, ..
         } in rules
         {
             // Next to `team:{teams}`, the line `team:red` is about the room of the team `red`.
-            let competes = first.start == 0 || rooms.claims().next().is_some();
+            let competes = yields_to_names || rooms.claims().next().is_some();
             if competes
                 && let Pattern::Rooms { parts, is_prefix } = rooms
                 && let Some(index) = self.losing_value(parts, *is_prefix)
@@ -103,6 +106,10 @@ impl<'a> Reading<'a> {
                     }
                 }
                 Part::Claim(_) if at < value.start => return None,
+                // The common case needs no search.
+                Part::Claim(_) if self.lacks_next_text(value, rest) => {
+                    (at, index) = (value.end, index + 1);
+                }
                 Part::Claim(_) => {
                     let mut ends = self.value_ends(&[at], rest, has_star);
                     let can_agree = ends.contains(&value.end);
@@ -115,6 +122,12 @@ impl<'a> Reading<'a> {
             }
         }
         None
+    }
+
+    /// Whether `rest` starts with text that cannot begin inside a value.
+    fn lacks_next_text(&self, value: &Range<usize>, rest: &[Part]) -> bool {
+        let lacks = |byte| !self.name.as_bytes()[value.clone()].contains(byte);
+        matches!(rest, [Part::Text(text), ..] if text.as_bytes().first().is_some_and(lacks))
     }
 
     /// Whether the rest of a pattern matches one of this reading's rooms from one of the sorted

@@ -68,6 +68,15 @@ fn a_line_without_claims_reserves_its_beginning() {
 }
 
 #[test]
+fn a_value_with_a_separator_does_not_reach_a_line_without_claims() {
+    let policy = policy("org:{v} org:acme:billing org:staff:*".split(' '));
+    for (value, enters) in [("acme:billing", false), ("staff:hr", false), ("a:b", true)] {
+        let room = format!("org:{value}");
+        assert_eq!(admits(&policy, json!({ "v": value }), &room), enters);
+    }
+}
+
+#[test]
 fn no_value_names_the_private_room_of_a_socket() {
     let id = roomcast_core::ids::Entropy::from_seed(1)
         .socket_id()
