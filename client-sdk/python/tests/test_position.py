@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from roomcast.client._position import Position
+from roomcast.client._position import Position, Room, without_boundary
 
 ROOMS = "abc"
 RUNS = 4000
@@ -134,3 +134,16 @@ def test_a_room_that_a_restored_session_still_has_does_not_hide_the_replay_of_an
     position = position.with_event(offset(5), None, ["a"])
     assert position.wants(offset(3), ["b"])
     assert position.with_session("pid").after(["a"]) == offset(5)
+
+
+def test_only_a_boundary_is_shortened_to_the_offset_before_it() -> None:
+    assert without_boundary("e.5.1.5.1") == without_boundary("e.5.1") == "e.5.1"
+    assert without_boundary("e.9.0.5.1") == "e.9.0.5.1"
+
+
+def test_an_event_that_kept_an_earlier_epoch_precedes_new_events() -> None:
+    live, old = Room("n.20.0", "n.21.0", "n.21.0"), Room("o.4.0", "o.4.0", "o.4.0")
+    position = Position(epoch="n", rooms={"live": live, "old": old})
+    assert position.after(["live", "old"]) == "o.4.0"
+    position = position.with_event("o.5.0", "n.22.0.5.0", ["old"])
+    assert not position.wants("n.21.0", ["live"])

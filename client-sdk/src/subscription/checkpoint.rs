@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::{Connected, ResumeToken};
 use crate::pubsub::Joined;
-use crate::resume::{is_before, log_position};
+use crate::resume::log_position;
 use crate::subscription::Gap;
 use crate::typed::Meta;
 
@@ -168,7 +168,7 @@ impl Checkpoint {
         }) = meta
             && rooms.iter().any(|room| self.rooms.contains(room))
             // A backend's join can replay older events of the same rooms.
-            && !(self.is_joined() && self.after.as_ref().is_some_and(|at| is_before(position, at)))
+            && !(self.is_joined() && self.after.as_ref().is_some_and(|at| precedes(position, at)))
         {
             match self.stage {
                 Stage::Joined => self.after = Some(position.clone()),
@@ -176,6 +176,21 @@ impl Checkpoint {
             }
         }
     }
+}
+
+/// Compares two offsets that are both valid in the current log. Their epochs may differ, because
+/// events from copies of disks keep their offsets.
+fn precedes(first: &str, second: &str) -> bool {
+    let position = |text: &str| {
+        let at = text
+            .parse::<roomcast_proto::offset::ResumeOffset>()
+            .ok()?
+            .event();
+        Some((at.index, at.op))
+    };
+    position(first)
+        .zip(position(second))
+        .is_some_and(|(first, second)| first < second)
 }
 
 impl fmt::Debug for Checkpoint {
@@ -202,7 +217,11 @@ mod tests {
             stage: Stage::Joined,
             ..Checkpoint::default()
         };
-        for (trailing, offset) in [("z.5.0", "z.5.0"), ("z.6.0.2.0", "z.2.0")] {
+        for (trailing, offset) in [
+            ("z.5.0", "z.5.0"),
+            ("z.6.0.1.0", "y.1.0"),
+            ("z.6.0.2.0", "z.2.0"),
+        ] {
             let meta = json!({ "offset": offset, "rooms": ["a"], "origin": "server" });
             checkpoint.on_event(Some(trailing), Some(&serde_json::from_value(meta).unwrap()));
             assert_eq!(checkpoint.after.as_deref(), Some("z.5.0"));

@@ -15,7 +15,7 @@ from .._results import Disconnected, Published, PublishError, RoomcastError
 from ._connection import Connection, Transport
 from ._events import Event, Gap
 from ._inbox import Inbox
-from ._position import is_offset
+from ._position import is_offset, without_boundary
 from ._rooms import Rooms, RoomToken
 from ._session import Session, Token
 from ._store import Store
@@ -133,7 +133,7 @@ class Client:
     async def join(self, rooms: str | Iterable[str], *, after: str | None = None) -> None:
         """Joins rooms. The rooms that are not in `self.rooms` first replay their events after `after`."""
         names = _checks.names("rooms", rooms)
-        if after is not None and not is_offset(after):
+        if after is not None and not is_offset(after := without_boundary(after)):
             raise ValueError(f"after is {after!r}; expected the offset of an event")
         self._started()
         async with self._membership:

@@ -22,22 +22,18 @@ def is_offset(value: object) -> TypeGuard[str]:
     return isinstance(value, str) and _OFFSET.fullmatch(value) is not None
 
 
+def without_boundary(offset: str) -> str:
+    """A join with `last` may be acknowledged with `E.I.O.I.O`, which means "after `E.I.O`"."""
+    parts = str(offset).split(".")
+    return ".".join(parts[:3]) if len(parts) == 5 and parts[1:3] == parts[3:] else offset
+
+
 def _order(offset: str) -> tuple[int, ...]:
-    return tuple(int(part, 36) for part in offset.split("."))
+    return tuple(int(part, 36) for part in offset.split(".")[1:])
 
 
 def epoch_of(offset: str) -> str:
     return offset.partition(".")[0]
-
-
-def _follows(new: str, known: str) -> bool:
-    """An offset of another epoch comes from a restored or new cluster, and so counts as later."""
-    left, right = _order(new), _order(known)
-    return left[0] != right[0] or left > right
-
-
-def _later(known: str, new: str | None) -> str:
-    return new if new and _follows(new, known) else known
 
 
 class Room(NamedTuple):
@@ -94,11 +90,22 @@ class Position:
     def needs_bound(self) -> bool:
         return self.joins > max(self.reached, self.bound.join if self.bound else 0)
 
+    def _follows(self, new: str, known: str) -> bool:
+        """An offset of the current epoch is later than one of another epoch, which may have been discarded.
+
+        Events from copies of disks keep an earlier epoch, and are ordered by their positions.
+        """
+        is_newer = epoch_of(new) != epoch_of(known) and self.epoch in (None, epoch_of(new))
+        return is_newer or _order(new) > _order(known)
+
+    def _later(self, known: str, new: str | None) -> str:
+        return new if new and self._follows(new, known) else known
+
     def _room(self, name: str) -> Room | None:
         room = self.rooms.get(name)
         if room is None or name in self.pending or room.join > self.reached:
             return room
-        return room._replace(through=_later(room.through, self.latest))
+        return room._replace(through=self._later(room.through, self.latest))
 
     def _current_rooms(self) -> dict[str, Room | None]:
         return {name: self._room(name) for name in self.rooms}
@@ -113,7 +120,7 @@ class Position:
         if offset in self.early or self._precedes_start(offset, names):
             return False
         rooms = [room for name in names if (room := self._room(name))]
-        return all(_follows(offset, room.through) for room in rooms if _follows(offset, room.start))
+        return all(self._follows(offset, room.through) for room in rooms if self._follows(offset, room.start))
 
     def _precedes_start(self, offset: str, names: Sequence[str]) -> bool:
         """Whether the client's own join has replayed the event only because another room starts earlier.
@@ -121,12 +128,12 @@ class Position:
         That join replays all events after `replay_from`, so a backend's join can only add earlier ones.
         """
         rooms = [room for name in names if (room := self.rooms.get(name))]
-        is_own = any(room.replay_from and _follows(offset, room.replay_from) for room in rooms)
-        return is_own and not any(_follows(offset, room.start) for room in rooms)
+        is_own = any(room.replay_from and self._follows(offset, room.replay_from) for room in rooms)
+        return is_own and not any(self._follows(offset, room.start) for room in rooms)
 
     def can_replay(self, after: str) -> bool:
         """A skipped event may also belong to a further room, but a session is sent each event only once."""
-        return not (self.skipped and _follows(self.skipped, after))
+        return not (self.skipped and self._follows(self.skipped, after))
 
     def incomplete_since(self, earlier: Self) -> tuple[str, ...]:
         """The rooms whose join was acknowledged before the event that makes `can_replay` false for them."""
@@ -155,17 +162,17 @@ class Position:
             else:
                 advances, early = False, early | {offset}
             if room and advances:
-                rooms = {**rooms, name: room._replace(through=_later(room.through, offset))}
+                rooms = {**rooms, name: room._replace(through=self._later(room.through, offset))}
         if not resume and not self.pending and reached == self.joins:
             early = frozenset()
         skipped = self.skipped
         if resume and self._precedes_start(offset, names):
-            skipped = _later(skipped or offset, offset)
+            skipped = self._later(skipped or offset, offset)
         return replace(
             self,
             resume=resume or offset,
             rooms=rooms,
-            latest=_later(latest or offset, offset),
+            latest=self._later(latest or offset, offset),
             early=early,
             skipped=skipped,
             reached=reached,
@@ -176,7 +183,7 @@ class Position:
         """A room's events follow its join, and the session delivers its joins in order."""
         rooms = [room for name in names if (room := self.rooms.get(name))]
         joins = [room.join for room in rooms if resume or not room.repeated]
-        if self.bound and _follows(offset, self.bound.offset):
+        if self.bound and self._follows(offset, self.bound.offset):
             joins.append(self.bound.join)
         return max([self.reached, *joins])
 
@@ -230,7 +237,7 @@ class Position:
         rooms, join = self._current_rooms(), 0 if offset else self.joins + 1
         for name in self.pending.intersection(names):
             if room := rooms[name]:
-                rooms[name] = room._replace(through=_later(room.through, offset), after=None, join=join)
+                rooms[name] = room._replace(through=self._later(room.through, offset), after=None, join=join)
             elif offset:
                 rooms[name] = Room(offset, offset)
         return replace(self._settled(names), rooms=rooms, latest=None, joins=max(self.joins, join))
