@@ -18,6 +18,7 @@ TIMES ?= 1
 CLUSTER_THREADS ?= 4
 UNIT_THREADS ?= 6
 CARGO ?= cargo
+export CLUSTER_THREADS UNIT_THREADS
 # Whether the static binary is built with profile-guided optimisation, as a release is.
 GUIDED ?= $(filter dist dist-platform,$(MAKECMDGOALS))
 override GUIDED := $(filter-out 0,$(GUIDED))
@@ -37,25 +38,19 @@ SCRIPT_CHECKS := .ci/scripts
 EXAMPLE := node/examples/python
 STREAM := node/examples/stream
 CONSOLE := node/console
-EXAMPLE_VENV := .tools/example-venv
 SIM_PACKAGE := -p roomcast-sim --features simulate
 SIM_BIN := $(TARGET)/sim/sim
-NPM_CI := npm ci --no-audit --no-fund --loglevel=error
+NPM_CI := npm ci --no-audit --no-fund --loglevel=error --cache "$(CURDIR)/.tools/npm-cache"
+# What Cargo reported about the test programs that it built last.
+PROGRAMS_FILE := $(TARGET)/test-programs.json
+RUST_TESTS := ROOMCAST_BIN="$(BIN)" node .ci/test/rust.mjs "$(PROGRAMS_FILE)"
 
 FUZZ := proto/fuzz
 FUZZ_TARGETS := frames payload query packet args assembler msgpack offset
 AUTOBAHN := $(INTEROP)/autobahn
 PYTHON2 ?= python2.7
-INTEROP_VENV := .tools/interop-venv
-NATS_VENV := .tools/nats-venv
-OTLP_VENV := .tools/otlp-venv
 MANUAL := cluster-tests/manual
-MANUAL_VENV := .tools/manual-venv
 SITE := .ci/site
-SITE_VENV := .tools/site-venv
-API_VENV := .tools/api-venv
-DENY_VENV := .tools/deny-venv
-PYTHON_CHECKS := .tools/python-checks
 # This client needs OpenSSL, so it has its own workspace, lock file and target directory.
 INTEROP_RUST := $(INTEROP)/rust_socketio
 # Servers that `make bench PEERS=1` measures in the same runs.
@@ -64,20 +59,17 @@ PEER_RUST := cluster-tests/peers/socketioxide
 # Socket.IO applications in Node.js.
 NODE_BACKEND := client-sdk/node-backend
 PYTHON_SDK := client-sdk/python
-PYTHON_SDK_VENV := .tools/python-sdk-venv
 WHEELS := .tools/wheels
+VENV := .tools/venv
+PIP := $(VENV)/bin/pip install -q --disable-pip-version-check
+# python-socketio 4 cannot share an environment with version 5, so its tests put it first on the module path.
+SOCKETIO_4 := .tools/python-socketio-4
 
-# Creates a virtual environment in the target's directory from the requirements in its first prerequisite.
-define install-venv
-@.ci/need "python3 -c 'import venv, ensurepip'" python3 python3-venv
-@echo "pip: installing what $< names into $(@D)"
-@python3 -m venv --clear $(@D)
-@$(@D)/bin/pip install -q --disable-pip-version-check -r $<
-endef
-
-.PHONY: help run example quick build test check generate lint verify fix deny unit cluster interop rust-client balancers chart e2e-k8s \
+.PHONY: help run example quick build test check generate lint verify fix deny cluster interop rust-client balancers chart e2e-k8s \
 	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
-	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release test-programs first-version \
+	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release \
+	test-all main-programs test-programs main-tests plain-tests ignored-tests portable-tests doc-tests script-tests \
+	js-client packages releases soak-program page-kill sim-check-program \
 	differential bench-node release-node python python-lint
 
 include .ci/release.mk
@@ -86,16 +78,16 @@ help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "  PORT=$(PORT) and MODE=$(MODE) for run; MINUTES=$(MINUTES) for soak and page-polling; SECONDS=$(SECONDS) for fuzz; EXAMPLES=$(EXAMPLES) for api-fuzz;"
 	@echo "  SEED, SEEDS, PLAN, BUG, GATEWAYS, KEEP_GOING and LOG for sim (docs/internals/testing.md);"
-	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for test and cluster; KINDS=kill,pause for a soak with only these failures; PAGES and TIMES=$(TIMES) for examples"
+	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for the tests; KINDS=kill,pause for a soak with only these failures; PAGES and TIMES=$(TIMES) for examples"
 
 run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production runs a chat with tokens
 	@echo "The address of the demo page follows; open it in two windows. Ctrl-C stops everything; data stays in roomcast-data."
 	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) --data-dir roomcast-data/$(DATA_$(MODE)) \
 		$(if $(OFFICIAL),--page-dir $(DEMO) --client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
 
-example: quick $(OFFICIAL) $(EXAMPLE_VENV)/ready ## Start the same cluster with a chat backend in Python (node/examples/python/chat.py)
+example: quick $(OFFICIAL) $(VENV)/example ## Start the same cluster with a chat backend in Python (node/examples/python/chat.py)
 	@echo "Open http://127.0.0.1:$(PORT)/?namespace=/chat in two windows; @name sends to one person. Ctrl-C stops everything."
-	@PYTHONPATH=$(EXAMPLE_VENV)/stubs exec $(EXAMPLE)/run $(EXAMPLE_VENV)/bin/python $(PORT) \
+	@PYTHONPATH=$(VENV)/stubs exec $(EXAMPLE)/run $(VENV)/bin/python $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --page-dir $(DEMO)
 
 example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when its node is killed (docs/guides/streaming.md)
@@ -104,10 +96,23 @@ example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when i
 	@exec python3 -B $(STREAM)/start.py $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --data-dir roomcast-data/stream
 
-# The Python package, and the stubs that programs for roomcast_backend.py import. pip builds the package from its
-# source, which must not happen while the wheel is being built.
-$(EXAMPLE_VENV)/ready: $(EXAMPLE)/requirements.txt $(WHEELS)/ready
-	$(install-venv)
+# Each target installs what it needs into this one environment.
+$(VENV)/created:
+	@.ci/need "python3 -c 'import venv, ensurepip'" python3 python3-venv
+	python3 -m venv --clear $(VENV)
+	@touch $@
+
+$(VENV)/ready: .ci/requirements.txt $(wildcard $(PYTHON_SDK)/requirements*.txt) | $(VENV)/example
+	$(PIP) -r $<
+	@cd $(@D) && ln -sf lib/python3*/site-packages/rotel/rotel-agent .
+	@touch $@
+
+PYTHON_SOURCE := Cargo.toml proto/proto/api.proto proto/proto/backend.proto \
+	$(wildcard $(addprefix $(PYTHON_SDK)/,README.md pyproject.toml *.py src/roomcast/*.py src/roomcast/*/_*.py))
+
+# The Python package from its source, and the stubs that programs for roomcast_backend.py import.
+$(VENV)/example: $(EXAMPLE)/requirements.txt $(PYTHON_SOURCE) $(VENV)/created
+	$(PIP) -r $<
 	@mkdir -p $(@D)/stubs
 	@$(@D)/bin/python -m grpc_tools.protoc -Iproto/proto --python_out=$(@D)/stubs \
 		--grpc_python_out=$(@D)/stubs api.proto backend.proto
@@ -121,13 +126,13 @@ quick:
 build: ## Build the binary
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bin roomcast
 
-# Downloads and builds run in parallel first. The tests then have the machine to themselves.
-# Without MAKEFLAGS Cargo counts the cores itself.
-# A filter in the environment must not shorten the run, and dist/ stays as it is.
-test: ## Run everything that must pass before a change lands (.ci/run adds a soak)
-	@$(MAKE) -j4 MAKEFLAGS= DIST=$(TARGET)/checked test-programs first-version deny interop docs
-	@$(MAKE) -j1 ONLY= PAGES= PREBUILT= LOG= SEEDS= unit guard sim-check cluster python examples chart packaging
-	@echo "make test: all passed"
+# .ci/test/stages.mjs lists the stages of both targets.
+test: npm ## Run the unit tests, and real clusters with unmodified clients and kill -9; needs only Rust and Node.js
+	@node .ci/test/run.mjs test
+
+test-all: ## Run all other tests and checks; STRICT=1 turns a skipped test into a failure
+	@.ci/prerequisites
+	@node .ci/test/run.mjs test-all
 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
 	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
@@ -139,64 +144,73 @@ lint:
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 
-test-programs: verify
-	$(CARGO) test --workspace --no-run
-	$(MAKE) sim-program
+# Cargo builds the binary for the program `cli`.
+main-programs: SELECTION := --lib --test state --test tidy --test cli --test cluster
+test-programs: SELECTION :=
+main-programs test-programs:
+	@mkdir -p "$(TARGET)"
+	$(CARGO) test --workspace --no-run $(SELECTION) --message-format=json-render-diagnostics >"$(PROGRAMS_FILE)"
 
-first-version:
-	@.ci/released >/dev/null
+# A release that is not in the Git history is no error here. The tests that need it report that they were skipped.
+releases: build
+	@for release in "" b9a3b6e; do .ci/released $$release || [ $$? = 3 ] || exit 1; done
 
-verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready $(PYTHON_CHECKS)/ready ## Check formatting, lints and types in every language
+verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready ## Check formatting, lints and types in every language
 	$(CARGO) clippy $(SIM_PACKAGE) -- -D warnings
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
-		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded
+		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded .ci/test
+	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p .ci/test
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(PYTHON_CHECKS)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING)
-	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(STREAM)
-	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
-	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(SITE)
-	$(PYTHON_CHECKS)/bin/mypy --strict --no-error-summary $(PACKAGING)
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING)
+	$(VENV)/bin/mypy --strict --no-error-summary $(STREAM)
+	$(VENV)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
+	$(VENV)/bin/mypy --strict --no-error-summary $(SITE)
+	$(VENV)/bin/mypy --strict --no-error-summary $(PACKAGING)
 
-MYPY_SDK := $(abspath $(PYTHON_CHECKS))/bin/mypy --no-error-summary --python-executable $(abspath $(PYTHON_SDK_VENV))/bin/python
+MYPY_SDK := $(abspath $(VENV))/bin/mypy --no-error-summary
 
-python-lint: $(PYTHON_CHECKS)/ready $(PYTHON_SDK_VENV)/installed
-	$(PYTHON_CHECKS)/bin/ruff check --quiet $(PYTHON_SDK)
-	$(PYTHON_CHECKS)/bin/ruff format --quiet --diff $(PYTHON_SDK)
+python-lint: $(VENV)/installed
+	$(VENV)/bin/ruff check --quiet $(PYTHON_SDK)
+	$(VENV)/bin/ruff format --quiet --diff $(PYTHON_SDK)
 	cd $(PYTHON_SDK) && $(MYPY_SDK)
 	$(MYPY_SDK) --strict --ignore-missing-imports $(EXAMPLE)
-
-$(PYTHON_CHECKS)/ready: .ci/python-requirements.txt
-	$(install-venv)
-	@touch $@
 
 fix: ## Apply rustfmt and the suggestions of clippy
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-deny: $(DENY_VENV)/ready ## Check the licences, sources and duplicate versions of dependencies (deny.toml)
-	$(DENY_VENV)/bin/cargo-deny --log-level error check bans licenses sources
-
-# A prebuilt cargo-deny.
-$(DENY_VENV)/ready: .ci/deny-requirements.txt
-	$(install-venv)
-	@touch $@
+deny: $(VENV)/ready ## Check the licences, sources and duplicate versions of dependencies (deny.toml)
+	$(VENV)/bin/cargo-deny --log-level error check bans licenses sources
 
 UNIT := $(CARGO) test --workspace --exclude roomcast-cluster-tests
 
-# Unit tests mostly wait, so more run at a time than there are cores. The integration tests start whole nodes.
-unit: npm $(NODE_BACKEND)/dist/ready ## Run the unit tests and the single-process integration tests
-	$(UNIT) --lib -- --test-threads=$(UNIT_THREADS)
-	$(UNIT) --test '*'
-	$(UNIT) --doc
+# .ci/test/selection.mjs defines these sets of Rust tests.
+main-tests: main-programs js-client
+	@$(RUST_TESTS) main
+
+plain-tests: test-programs
+	@$(RUST_TESTS) plain
+
+ignored-tests: test-programs releases interop
+	@$(RUST_TESTS) ignored
+
+portable-tests: test-programs js-client
+	@FORCE_PORTABLE=1 $(RUST_TESTS) portable
+
+doc-tests:
+	$(CARGO) test --workspace --doc
+
+script-tests: $(NODE_BACKEND)/dist/ready
+	node --test .ci/test/*.test.mjs
 	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations}.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
 
 guard: ## Count the instructions of hot paths; none may grow by 10%. WRITE=1 records new counts
 	@.ci/need "valgrind --version" valgrind
-	@.ci/guard $(UNIT) --lib
+	@.ci/guard $(CARGO) test --workspace --lib
 
 sim: sim-program ## Simulate a cluster with faults: SEED=7 runs one seed, SEEDS=1000 searches (docs/internals/testing.md)
 	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(GATEWAYS:%=--gateways %) $(KEEP_GOING:%=--keep-going)
@@ -204,55 +218,50 @@ sim: sim-program ## Simulate a cluster with faults: SEED=7 runs one seed, SEEDS=
 sim-planted: sim-program ## Plant known bugs one at a time, and count the seeds that find each; BUG=name selects one
 	@$(SIM_BIN) planted $(SEEDS:%=--seeds %) $(BUG)
 
-sim-check: sim-program ## The simulation's part of `make test`: regression scenarios, fixed seeds and some planted bugs
-	@$(SIM_BIN) check cluster-tests/sim/scenarios
+sim-check: sim-check-program ## The simulation's part of `make test-all`: regression scenarios, fixed seeds and some planted bugs
+	@$(TARGET)/debug/sim check cluster-tests/sim/scenarios
+
+sim-check-program:
+	@$(CARGO) build --config cluster-tests/sim/check.toml $(SIM_PACKAGE)
 
 sim-program:
 	@$(CARGO) build --profile sim $(SIM_PACKAGE)
 
-cluster: build first-version interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
-	ROOMCAST_BIN=$(BIN) CARGO="$(CARGO)" .ci/cluster $(CLUSTER_THREADS) $(ONLY)
+cluster: test-programs releases interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
+	@$(RUST_TESTS) cluster $(ONLY)
 
-python: $(if $(PREBUILT),,build) $(PYTHON_SDK_VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
-	ROOMCAST_BIN=$(abspath $(or $(PREBUILT),$(BIN))) $(PYTHON_SDK_VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
+python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
+	ROOMCAST_BIN=$(abspath $(or $(PREBUILT),$(BIN))) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
 
-$(PYTHON_SDK_VENV)/ready: $(PYTHON_SDK)/requirements-dev.txt $(PYTHON_SDK)/requirements.txt
-	$(install-venv)
-	@touch $@
-
-$(WHEELS)/ready: $(PYTHON_SDK_VENV)/ready Cargo.toml proto/proto/api.proto proto/proto/backend.proto \
-		$(wildcard $(addprefix $(PYTHON_SDK)/,README.md pyproject.toml *.py src/roomcast/*.py src/roomcast/*/_*.py))
+$(WHEELS)/ready: $(VENV)/ready $(PYTHON_SOURCE)
 	@rm -rf $(@D)
-	cd $(PYTHON_SDK) && $(abspath $(PYTHON_SDK_VENV))/bin/python -B -m hatchling build -t wheel -d $(abspath $(@D))
+	cd $(PYTHON_SDK) && $(abspath $(VENV))/bin/python -B -m hatchling build -t wheel -d $(abspath $(@D))
 	@touch $@
 
-$(PYTHON_SDK_VENV)/installed $(MANUAL_VENV)/installed: %/installed: %/ready $(WHEELS)/ready
-	@$(@D)/bin/pip install -q --disable-pip-version-check --no-index --no-deps --force-reinstall $(WHEELS)/*.whl
+$(VENV)/installed: $(WHEELS)/ready
+	@$(PIP) --no-index --no-deps --force-reinstall $(WHEELS)/*.whl
 	@touch $@
 
-examples: build first-version interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
+examples: test-programs releases interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
-	@node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || { echo "examples: expected Node.js 20 or later" >&2; exit 1; }
-	$(CARGO) build --workspace --examples
-	$(MANUAL_VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
+	$(VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
 	ROOMCAST_RELEASED_BIN=$$(.ci/released) \
-		$(MANUAL_VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
+		$(VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
 
-$(MANUAL_VENV)/ready: $(MANUAL)/requirements.txt $(PYTHON_SDK)/requirements.txt
-	$(install-venv)
+docs: $(VENV)/ready ## Build the documentation site, with search, in dist/site
+	@$(VENV)/bin/python -B $(SITE)/build.py $(DIST)/site
+
+interop: packages rust-client balancers ## Install the third-party clients and load balancers that the tests use
+
+js-client: $(INTEROP)/node_modules
+
+packages: $(VENV)/installed $(NODE_BACKEND)/dist/ready $(SOCKETIO_4)/ready \
+	$(addsuffix /node_modules,$(INTEROP) $(MANUAL) $(PEER_NODE) $(DEMO) $(SCRIPT_CHECKS))
+
+$(SOCKETIO_4)/ready: $(INTEROP)/python/requirements-v4.txt | $(VENV)/installed
+	@rm -rf $(@D)
+	$(PIP) --no-deps --target $(@D) -r $<
 	@touch $@
-
-docs: $(SITE_VENV)/ready ## Build the documentation site, with search, in dist/site
-	@$(SITE_VENV)/bin/python -B $(SITE)/build.py $(DIST)/site
-
-$(SITE_VENV)/ready: $(SITE)/requirements.txt
-	$(install-venv)
-	@touch $@
-
-interop: $(INTEROP)/node_modules $(INTEROP_VENV)/ready $(API_VENV)/ready $(EXAMPLE_VENV)/ready $(OTLP_VENV)/ready $(MANUAL)/node_modules $(MANUAL_VENV)/installed $(NODE_BACKEND)/dist/ready rust-client balancers ## Install the third-party clients and load balancers that the tests use
-
-# The Rust client is also tested against npm socket.io.
-interop: $(PEER_NODE)/node_modules
 
 # The package @roomcast/backend, which its examples use as their dependency.
 $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts backend/*.ts cluster/*.ts) proto/proto/*.proto) \
@@ -261,22 +270,9 @@ $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts bac
 	cd $(NODE_BACKEND) && npm run --silent build
 	@touch $@
 
-$(INTEROP_VENV)/ready: $(INTEROP)/python/requirements.txt
-	$(install-venv)
-	@touch $@
-
-$(OTLP_VENV)/ready: $(INTEROP)/otlp-requirements.txt
-	$(install-venv)
-	@cd $(@D) && ln -s lib/python3*/site-packages/rotel/rotel-agent .
-	@touch $@
-
-$(API_VENV)/ready: $(INTEROP)/api/requirements.txt
-	$(install-venv)
-	@touch $@
-
-api-fuzz: build $(API_VENV)/ready ## Fuzz the HTTP API from its own document, EXAMPLES for each operation
+api-fuzz: build $(VENV)/ready ## Fuzz the HTTP API from its own document, EXAMPLES for each operation
 	ROOMCAST_BIN=$(BIN) API_FUZZ_EXAMPLES=$(EXAMPLES) \
-		$(CARGO) test -p roomcast-cluster-tests --test cluster api_fuzz:: -- --nocapture
+		$(CARGO) test -p roomcast-cluster-tests --test cluster api_fuzz:: -- --ignored --nocapture
 
 rust-client:
 	@.ci/need "pkg-config --exists openssl && cc --version" build-essential pkg-config libssl-dev
@@ -285,17 +281,18 @@ rust-client:
 balancers:
 	@.ci/need "PATH=\$$PATH:/usr/sbin && haproxy -v && nginx -v" haproxy nginx
 
-chart: build ## Check the Helm chart with a real Helm, against the binary's own flags
-	@.ci/need "python3 -c 'import venv, ensurepip'" python3 python3-venv
-	ROOMCAST_BIN=$(BIN) helm/check
+chart: build $(VENV)/ready ## Check the Helm chart with a real Helm, against the binary's own flags
+	ROOMCAST_BIN=$(BIN) $(VENV)/bin/python helm/check
 
 e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE: upgrades, drains, lost pods (helm/e2e)
 	helm/e2e
 
-page: build $(DEMO)/node_modules ## Play the demo in headless Chromium: two windows, a killed node, and the chat of production mode
+page: page-kill ## Play the demo in headless Chromium: two windows, a killed node, and the chat of production mode
+	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill --own && node chat.mjs --bin $(BIN) && node chat.mjs --bin $(BIN) --own
+
+page-kill: build $(DEMO)/node_modules
 	@.ci/need "chromium --version" chromium
-	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill && node screenshot.mjs --bin $(BIN) --kill --own && \
-		node chat.mjs --bin $(BIN) && node chat.mjs --bin $(BIN) --own
+	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill
 
 page-console: build $(DEMO)/node_modules ## Try the operators' console in Chromium, with 1,000 clients and a killed node
 	@.ci/need "chromium --version" chromium
@@ -305,10 +302,10 @@ page-stream: build $(DEMO)/node_modules ## Kill a node while an AI answer stream
 	@.ci/need "chromium --version" chromium
 	node $(STREAM)/test.mjs --bin $(BIN)
 
-page-backend: build $(DEMO)/node_modules $(EXAMPLE_VENV)/ready ## Play the demo with chat.py as its backend, and kill the backend
+page-backend: build $(DEMO)/node_modules $(VENV)/example ## Play the demo with chat.py as its backend, and kill the backend
 	@.ci/need "chromium --version" chromium
-	cd $(DEMO) && PYTHONPATH=$(abspath $(EXAMPLE_VENV)/stubs) node backend.mjs --bin $(BIN) \
-		--python $(abspath $(EXAMPLE_VENV)/bin/python)
+	cd $(DEMO) && PYTHONPATH=$(abspath $(VENV)/stubs) node backend.mjs --bin $(BIN) \
+		--python $(abspath $(VENV)/bin/python)
 
 page-polling: build $(DEMO)/node_modules ## A long-polling chat in Chromium for MINUTES, nodes killed and restarted
 	@.ci/need "chromium --version" chromium
@@ -318,8 +315,8 @@ picture: build $(DEMO)/node_modules ## Play the demo, and take README's picture 
 	@.ci/need "chromium --version" chromium
 	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill --out $(CURDIR)/docs/images/page.png
 
-bench: $(if $(GUIDED),static bench-programs,release) $(NATS_VENV)/ready $(if $(PEERS),peers) ## Run the benchmarks; PEERS=1 adds other servers, ONLY=rooms selects one, GUIDED=1 uses the release build
-	ulimit -n hard && ROOMCAST_BIN=$(if $(GUIDED),$(STATIC_BIN),$(RELEASE_BIN)) NATS_SERVER=$(NATS_VENV)/bin/nats-server \
+bench: $(if $(GUIDED),static bench-programs,release) $(VENV)/nats $(if $(PEERS),peers) ## Run the benchmarks; PEERS=1 adds other servers, ONLY=rooms selects one, GUIDED=1 uses the release build
+	ulimit -n hard && ROOMCAST_BIN=$(if $(GUIDED),$(STATIC_BIN),$(RELEASE_BIN)) NATS_SERVER=$(VENV)/bin/nats-server \
 		$(TARGET)/release/bench
 
 bench-programs:
@@ -347,12 +344,14 @@ flood: release ## Measure how abusive clients affect the others; LIMITS=off disa
 restarts: release $(INTEROP)/node_modules ## Measure how restarts and a killed node affect clients; ONLY=rolling or storm
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/restarts
 
-$(NATS_VENV)/ready: $(INTEROP)/nats-requirements.txt
-	$(install-venv)
+$(VENV)/nats: $(INTEROP)/nats-requirements.txt $(VENV)/created
+	$(PIP) -r $<
 	@touch $@
 
-soak: $(INTEROP)/node_modules ## Inject random faults and membership changes for MINUTES; no event may be lost, duplicated or reordered
+soak-program:
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bins
+
+soak: soak-program js-client ## Inject random faults and membership changes for MINUTES; no event may be lost, duplicated or reordered
 	ROOMCAST_BIN=$(BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
 
 fuzz: ## Fuzz every decoder, one after the other, SECONDS each (proto/fuzz/README.md)
@@ -378,7 +377,8 @@ $(AUTOBAHN)/packages: $(AUTOBAHN)/requirements.txt
 	@touch $@
 
 npm:
-	@.ci/need "node --version && npm --version" nodejs npm
+	@command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' \
+		|| { echo "missing: Node.js 20 or later, with npm" >&2; exit 1; }
 
 # Installs the npm packages of a folder.
 %/node_modules: %/package.json %/package-lock.json | npm

@@ -28,7 +28,6 @@ CHART_ARCHIVE = $(DIST)/roomcast-$(VERSION).tgz
 NPM_ARCHIVE = $(abspath $(DIST))/roomcast-backend-$(VERSION).tgz
 # Python writes the version 1.0.0-rc.1 as 1.0.0rc1.
 WHEEL = roomcast-$(shell sed -E 's/-(a|b|rc)[a-z]*\.?/\1/' <<< '$(VERSION)')-py3-none-any.whl
-TWINE_VENV := .tools/twine-venv
 RELEASE_FILES = $(sort $(shell ls -d $(DIST)/roomcast-*$(VERSION)* $(DIST)/$(WHEEL) 2>/dev/null))
 # Reproducible archives.
 TAR := tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX
@@ -118,11 +117,11 @@ versions:
 image-check: balancers
 	@IMAGE_ARCHIVE=$(abspath $(IMAGE_ARCHIVE)) python3 -B $(PACKAGING)/run.py test_containers
 
-rehearsal: $(NODE_BACKEND)/node_modules $(WHEELS)/ready $(TWINE_VENV)/ready ## Run the publishing targets against registries on loopback
+rehearsal: $(NODE_BACKEND)/node_modules $(WHEELS)/ready $(VENV)/twine ## Run the publishing targets against registries on loopback
 	@python3 -B $(PACKAGING)/run.py test_publishing
 
-advisories: $(DENY_VENV)/ready npm ## Check the dependencies for security advisories; needs the internet
-	$(DENY_VENV)/bin/cargo-deny --locked check advisories
+advisories: $(VENV)/ready npm ## Check the dependencies for security advisories; needs the internet
+	$(VENV)/bin/cargo-deny --locked check advisories
 	cd $(NODE_BACKEND) && npm audit --omit=dev
 
 # Publishing. Except for the crates, these targets upload the files in DIST and build nothing.
@@ -158,11 +157,11 @@ publish-crates:
 publish-npm:
 	npm publish $(NPM_ARCHIVE) --access public $(if $(findstring -,$(VERSION)),--tag next) $(PUBLISH_FLAGS)
 
-publish-pypi: $(TWINE_VENV)/ready
-	$(TWINE_VENV)/bin/twine upload --non-interactive $(PUBLISH_FLAGS) $(DIST)/$(WHEEL)
+publish-pypi: $(VENV)/twine
+	$(VENV)/bin/twine upload --non-interactive $(PUBLISH_FLAGS) $(DIST)/$(WHEEL)
 
-$(TWINE_VENV)/ready: .ci/twine-requirements.txt
-	$(install-venv)
+$(VENV)/twine: .ci/twine-requirements.txt | $(VENV)/ready
+	$(PIP) -r $<
 	@touch $@
 
 # The notes are the version's section of the changelog.

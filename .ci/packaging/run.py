@@ -10,8 +10,9 @@ def main() -> None:
     unittest.defaultTestLoader.loadTestsFromNames(sys.argv[1:]).run(result)
     for test, trace in result.errors + result.failures:
         print(f"packaging: FAILED {test.id()}\n{trace}")
+    missing = [test for test, reason in result.skipped if not reason.startswith("UNSUPPORTED: ")]
     for test, reason in result.skipped:
-        print(f"packaging: skipped, {reason} ({test.id()})")
+        print(f"{'SKIPPED: ' if test in missing else ''}{reason} ({test.id()})")
     if not result.wasSuccessful():
         sys.exit(1)
     if result.skipped and os.environ.get("STRICT"):

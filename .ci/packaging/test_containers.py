@@ -41,7 +41,7 @@ class Containers(unittest.TestCase):
             not shutil.which("unshare")
             or attempt(*ISOLATION, "sh", "-c", PROBE, env=environment()).returncode
         ):
-            self.skipTest("this user may not create network and mount namespaces; run it as root")
+            self.skipTest("UNSUPPORTED: this user may not create network and mount namespaces")
         if archive := os.environ.get("IMAGE_ARCHIVE"):
             (folder / "image.tar").symlink_to(archive)
         else:

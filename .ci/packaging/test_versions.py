@@ -115,7 +115,7 @@ class Guard(unittest.TestCase):
         clone = scratch(self)
         self.git("clone", "--depth", "1", self.root.as_uri(), clone)
         self.root = clone
-        self.expect(0, "skipped, this shallow clone")
+        self.expect(0, "SKIPPED: this shallow clone")
         self.expect(1, "this shallow clone", strict="1")
         self.git("fetch", "--depth", "1", "--tags")
         self.expect(1, CHANGES[0][0])

@@ -147,7 +147,7 @@ def main() -> None:
     except Unknown as reason:
         if os.environ.get("STRICT"):
             sys.exit(f"versions: {reason}")
-        print(f"versions: skipped, {reason}")
+        print(f"SKIPPED: {reason} (versions)")
 
 
 if __name__ == "__main__":

@@ -35,6 +35,19 @@ jobs:
       - name: Test as root
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+      - run: make test
+
   rehearsal:
     runs-on: ubuntu-24.04
     timeout-minutes: 20

@@ -163,6 +163,10 @@ def main() -> None:
     options = parser.parse_args()
     manual = [page for pattern in PAGES for page in sorted(ROOT.glob(pattern))]
     pages = [page.resolve() for page in options.pages or manual if "node_modules" not in page.parts]
+    if not os.environ.get("ROOMCAST_RELEASED_BIN"):
+        for page in [page for page in pages if "RELEASED_BIN" in page.read_text()]:
+            print(f"SKIPPED: the last release is not in the Git history ({os.path.relpath(page, ROOT)})")
+            pages.remove(page)
     binary, isolation = options.bin.resolve(strict=True), find_isolation()
     with ThreadPoolExecutor(options.jobs if isolation else 1) as pool:
         reports = pool.map(lambda page: run_page(page, binary, isolation), pages * options.times)

@@ -58,8 +58,7 @@ impl Disk {
         let mut mount = Command::new("mount");
         mount.args(["-t", kind, "-o", options]).arg(source);
         if let Err(error) = run(mount.arg(self.path())) {
-            println!("{error}");
-            return Err(unsupported(&format!("this user cannot mount {kind} here")));
+            return Err(unsupported(&format!("cannot mount {kind}: {error}")));
         }
         Ok(self)
     }
@@ -164,7 +163,7 @@ fn run(command: &mut Command) -> io::Result<()> {
     let message = match command.env("LC_ALL", "C").output() {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
-        Err(error) => error.to_string(),
+        Err(error) => format!("{}: {error}", command.get_program().display()),
     };
-    Err(io::Error::other(format!("{command:?}: {}", message.trim())))
+    Err(io::Error::other(message.lines().next().unwrap_or_default()))
 }

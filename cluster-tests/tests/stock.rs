@@ -60,6 +60,7 @@ async fn told(client: &Client) -> (String, bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn both_sides_hear_why_a_socket_ends() {
     let node = one_node(Options::default()).await;
     let driver = StockDriver::start().unwrap();
@@ -108,6 +109,7 @@ async fn both_sides_hear_why_a_socket_ends() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_stock_client_answers_with_text_and_bytes() {
     let node = one_node(Options::default()).await;
     let driver = StockDriver::start().unwrap();
@@ -134,6 +136,7 @@ async fn a_stock_client_answers_with_text_and_bytes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_namespace_too_many_is_told_to_the_client() {
     let settings = Settings {
         namespaces_max: 1,
@@ -157,6 +160,7 @@ async fn a_namespace_too_many_is_told_to_the_client() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn recovery_on_request_is_recovery_with_the_stock_client() {
     let node = one_node(Options::default()).await;
     let driver = StockDriver::start().unwrap();

@@ -1,4 +1,4 @@
-"""The claims about the rendered chart; started by helm/check inside its own venv.
+"""The claims about the rendered chart; started by helm/check.
 
 Arguments: helm, roomcast binary, Kubernetes version to lint for, Kubernetes versions to render for.
 Each claim prints a line only when it fails; the closing line counts them.

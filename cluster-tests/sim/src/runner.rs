@@ -11,7 +11,7 @@ use crate::outcome::{Outcome, Violation};
 use crate::plan::Plan;
 
 /// A run that takes this much real time is blocked, or loops without waiting.
-const REAL_TIME_MAX: Duration = Duration::from_secs(300);
+const REAL_TIME_MAX: Duration = Duration::from_secs(900);
 
 /// Runs a plan in a new process and a new directory.
 pub(crate) fn run(plan: &Plan) -> Outcome {

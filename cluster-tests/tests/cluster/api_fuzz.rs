@@ -19,6 +19,7 @@ const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 const WITHIN: Duration = Duration::from_secs(1_200);
 
 #[tokio::test]
+#[ignore = "needs Python packages"]
 async fn the_api_keeps_to_its_document_whatever_it_is_asked() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let program = installed(".tools/venv/bin/schemathesis").unwrap();

@@ -16,6 +16,7 @@ const SOON: Duration = Duration::from_secs(20);
 const LATER: Duration = Duration::from_secs(30);
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn every_member_on_every_node_gets_every_event_once() {
     let mut stage = Stage::three().await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
@@ -35,6 +36,7 @@ async fn every_member_on_every_node_gets_every_event_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn all_nodes_see_one_order_under_concurrent_publishers() {
     let mut stage = Stage::three().await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
@@ -55,6 +57,7 @@ async fn all_nodes_see_one_order_under_concurrent_publishers() {
 /// Unmodified clients also publish, to one room, to several and with excluded rooms, while members
 /// join and leave. Each event reaches exactly the members at its log position.
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn events_reach_exactly_the_members_at_their_position() {
     let mut stage = Stage::three().await.unwrap();
     for node in 0..3 {
@@ -116,6 +119,7 @@ async fn events_reach_exactly_the_members_at_their_position() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn namespaces_do_not_hear_each_other() {
     let mut stage = Stage::three().await.unwrap();
     stage.namespace = "/one".to_owned();
@@ -156,6 +160,7 @@ async fn two_in_the_lobby(stage: &Stage) -> (Client, Client) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn refusals_carry_the_codes_of_the_contract() {
     let stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
     let (ann, bob) = two_in_the_lobby(&stage).await;
@@ -181,6 +186,7 @@ async fn refusals_carry_the_codes_of_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn the_handler_answers_as_the_contract_says_on_one_node() {
     let stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
     let (ann, _bob) = two_in_the_lobby(&stage).await;

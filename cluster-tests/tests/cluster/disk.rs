@@ -124,6 +124,7 @@ async fn let_first_lead(cluster: &Cluster, group: u32) {
 
 /// Another file fills the disk and is then deleted.
 #[tokio::test]
+#[ignore = "needs Node.js packages and root"]
 async fn a_full_disk_refuses_publishes_until_there_is_space() {
     let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).flag("--disk-reserve-bytes", RESERVE);
@@ -167,6 +168,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
 /// A node that only forwards publishes needs disk space only for its replica. Its clients continue,
 /// and new clients are sent elsewhere.
 #[tokio::test]
+#[ignore = "needs Node.js packages and root"]
 async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
     let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", RESERVE);
@@ -187,6 +189,7 @@ async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
 /// The test writes more than the disk holds, long before a snapshot is due. The nodes reject
 /// publishes, drop events whose retention has expired, and recover automatically.
 #[tokio::test]
+#[ignore = "needs Node.js packages and root"]
 async fn a_small_disk_that_fills_is_survived() {
     // Above the reserve, one segment per log fits but two do not. Nothing is dropped that early, so
     // the disk fills however slowly this machine writes.
@@ -215,6 +218,7 @@ async fn a_small_disk_that_fills_is_survived() {
 
 /// The disk has no space left for anything, including the node's own output.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
     let disk = Disk::in_memory("150m").unwrap();
     let mut spec = ClusterSpec::new(1).flag("--disk-reserve-bytes", "30MiB");
@@ -257,6 +261,7 @@ async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
 
 /// The follower receives heartbeats but no entries, so its state is stale.
 #[tokio::test]
+#[ignore = "needs Node.js packages and root"]
 async fn a_follower_with_a_full_disk_sends_its_clients_away() {
     let disk = Disk::in_memory("260m").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(2, "--disk-reserve-bytes", "60MiB");
@@ -284,6 +289,7 @@ async fn a_follower_with_a_full_disk_sends_its_clients_away() {
 /// The followers fall below half of the reserve first, so an event that they have rejected precedes
 /// the new setting in the leader's log.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_the_reserve() {
     const LEFT: u64 = 24 << 20;
     let disks = (0..3).map(|_| Disk::in_memory("300m").unwrap());
@@ -356,6 +362,7 @@ async fn wait_backed_up(cluster: &Cluster, node: usize, file: &Path) {
 
 /// The leader must not buffer in memory what its disk does not accept.
 #[tokio::test]
+#[ignore = "needs Node.js packages and root"]
 async fn a_leader_whose_disk_hangs_is_relieved() {
     let mut disk = Disk::that_freezes(GIB / 2).unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", "16MiB");

@@ -44,6 +44,7 @@ async fn first_ack(clients: &[Client], killed: Instant) -> Duration {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn the_first_publish_after_a_leaders_death_is_acknowledged_soon() {
     let mut stage = Stage::three().await.unwrap();
     let group = stage.group_of_namespace().await.unwrap();

@@ -101,16 +101,19 @@ fn three_nodes() -> ClusterSpec {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js packages"]
 async fn a_round_trip_of_twice_the_default_needs_no_setting() {
     elects_and_serves(three_nodes(), 220).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js packages"]
 async fn the_setting_allows_a_round_trip_longer_than_the_default_vote_timeout() {
     elects_and_serves(three_nodes().flag(FLAG, "400ms"), 400).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js packages"]
 async fn nodes_with_different_settings_form_one_cluster() {
     let spec = three_nodes().node_flag(0, FLAG, "500ms");
     elects_and_serves(spec.node_flag(1, FLAG, "250ms"), 160).await;

@@ -33,6 +33,7 @@ async fn sent(cluster: &Cluster, group: u32) -> Vec<f64> {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn clients_of_gateways_miss_nothing_whoever_dies() {
     let mut stage = Stage::open(&spec()).await.unwrap();
     let group = stage.group_of_namespace().await.unwrap();
@@ -70,6 +71,7 @@ async fn clients_of_gateways_miss_nothing_whoever_dies() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_gateway_that_was_cut_off_gives_its_clients_up() {
     let spec = spec().node_flag(0, "--role", "core");
     let mut stage = Stage::open(&spec).await.unwrap();

@@ -50,6 +50,7 @@ async fn listed(cluster: &Cluster, words: &str, count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn who_is_revoked_leaves_every_node() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let driver = StockDriver::start().unwrap();
@@ -83,6 +84,7 @@ async fn who_is_revoked_leaves_every_node() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn one_tab_too_many_ends_the_oldest_or_is_refused() {
     for policy in ["oldest-out", "refuse"] {
         let spec = ClusterSpec::new(3)

@@ -65,6 +65,7 @@ async fn assert_resumable(stage: &Stage, story: &[(Offset, Told)]) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn what_becomes_of_sockets_is_told_exactly_though_nodes_are_killed() {
     let spec = ClusterSpec::new(3).flag("--resume-window", RESUME_WINDOW);
     let mut stage = Stage::open(&spec).await.unwrap();

@@ -85,6 +85,7 @@ async fn expect(listener: &Listener, expected: &[Value]) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn the_largest_event_passes_everywhere_and_one_byte_more_nowhere() {
     let driver = StockDriver::start().unwrap();
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();

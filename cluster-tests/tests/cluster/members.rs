@@ -76,6 +76,7 @@ fn operate(cluster: &Cluster, args: &[&str]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_cluster_grows_and_shrinks_and_replaces_disks_under_load() {
     let spec = ClusterSpec::new(5).founded_by(3);
     let mut stage = Stage::open(&spec).await.unwrap();
@@ -127,6 +128,7 @@ async fn a_cluster_grows_and_shrinks_and_replaces_disks_under_load() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_lost_disk_is_replaced_by_the_two_commands_that_the_node_names() {
     let mut stage = Stage::three().await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();

@@ -73,6 +73,7 @@ async fn reconnect_until_all_move(stage: &Stage) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn sessions_move_with_their_upgrade_and_miss_nothing() {
     let stage = upgrading_stage().await;
     for round in 1..=8_u32 {
@@ -92,6 +93,7 @@ async fn sessions_move_with_their_upgrade_and_miss_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_moved_session_does_not_need_its_old_owner() {
     let mut stage = upgrading_stage().await;
     reconnect_until_all_move(&stage).await;

@@ -33,6 +33,7 @@ fn publish_from(stage: &mut Stage, seat: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn msgpack_clients_lose_nothing_when_nodes_are_killed() {
     let spec = ClusterSpec::new(3).flag("--parser", "msgpack");
     let mut stage = Stage::open(&spec).await.unwrap();
@@ -64,6 +65,7 @@ async fn msgpack_clients_lose_nothing_when_nodes_are_killed() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_room_is_shared_by_nodes_of_either_parser() {
     let spec = ClusterSpec::new(3).node_flag(1, "--parser", "msgpack");
     let mut stage = Stage::open(&spec).await.unwrap();

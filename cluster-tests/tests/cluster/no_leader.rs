@@ -55,16 +55,19 @@ async fn connected_clients_survive(away: Away, title: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn connected_stock_clients_survive_two_killed_nodes() {
     connected_clients_survive(Away::Killed, "two killed").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn connected_stock_clients_survive_two_paused_nodes() {
     connected_clients_survive(Away::Paused, "two paused").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_stock_client_that_connects_without_a_leader_gets_in_later() {
     let mut stage = Stage::three().await.unwrap();
     stage.publish_everywhere(&PublishSpec::new("lobby"));

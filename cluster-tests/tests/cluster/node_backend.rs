@@ -62,31 +62,37 @@ async fn pass(file: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn random_applications_behave_as_on_socket_io() {
     pass_on(&spec().gateways(1), &["differential.test.mjs"]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn channels_survive_broken_streams_and_dead_nodes() {
     succeed(&mut node(None, "channels.test.mjs")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn socket_io_2_clients_behave_as_on_socket_io() {
     succeed(&mut node(None, "socketio2.test.mjs")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn python_socketio_4_works_on_every_transport() {
     succeed(&mut node(None, "socketio2_python.test.mjs")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn websockets_are_compressed_on_every_path() {
     succeed(&mut node(None, "compression.test.mjs")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages and an earlier release"]
 async fn released_nodes_never_get_a_wire_format_that_they_lack() {
     let released = ClusterSpec {
         binary: Some(oldest_released_binary().unwrap()),
@@ -103,26 +109,31 @@ async fn released_nodes_never_get_a_wire_format_that_they_lack() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn deploys_and_crashes_lose_no_client_event() {
     pass_on(&spec(), &["deploys.test.mjs", "closing.test.mjs"]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn no_limit_and_no_option_is_silent() {
     pass("limits.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn the_adapter_keeps_program_order_and_reaches_the_other_parts() {
     pass_on(&spec(), &["adapter.test.mjs", "bridge.test.mjs"]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn the_adapter_survives_failures_and_a_restore() {
     succeed(&mut node(None, "adapter_faults.test.mjs")).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages and an earlier release"]
 async fn the_package_works_on_released_nodes() {
     let files = [
         "application.test.mjs",
@@ -136,11 +147,13 @@ async fn the_package_works_on_released_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn an_application_gets_no_client_before_it_listens() {
     pass("startup.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn an_application_gets_no_client_before_it_listens_below_feature_level_5() {
     let spec = spec().flag("--feature-level-max", "4");
     let cluster = Cluster::start(&spec).await.unwrap();
@@ -148,41 +161,49 @@ async fn an_application_gets_no_client_before_it_listens_below_feature_level_5()
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn an_application_works_as_on_one_server() {
     pass("application.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_join_with_a_starting_point_replays_broadcasts() {
     pass("join_after.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn processes_are_deployed_anew_and_killed_and_nothing_is_lost() {
     pass("restarts.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn servers_that_keep_their_sockets_share_one_order_and_their_sessions() {
     pass("cluster.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn guards_hold_and_no_client_gets_what_belongs_to_another() {
     pass("security.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn an_emitter_publishes_once_and_in_order() {
     pass("emitter.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn the_examples_run() {
     pass("examples.test.mjs").await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn the_application_survives_a_killed_node() {
     let mut cluster = Cluster::start(&spec()).await.unwrap();
     let mut running = node(Some(&cluster), "dying_node.test.mjs")

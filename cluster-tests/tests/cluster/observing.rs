@@ -355,6 +355,7 @@ fn traces(log: &str) -> BTreeMap<String, BTreeSet<(String, String)>> {
 }
 
 #[tokio::test]
+#[ignore = "needs Python packages"]
 async fn a_collector_gets_one_trace_of_an_event_from_all_nodes() {
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("collector.log");

@@ -178,6 +178,7 @@ impl Parted {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js packages"]
 async fn whatever_breaks_between_three_nodes_costs_moments_and_no_event() {
     let mut parted = Parted::open(3).await;
     for shape in OF_THREE {
@@ -188,6 +189,7 @@ async fn whatever_breaks_between_three_nodes_costs_moments_and_no_event() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js packages"]
 async fn two_of_five_nodes_that_are_cut_off_give_their_clients_to_the_others() {
     let mut parted = Parted::open(5).await;
     let pairs = [0, 1]

@@ -44,6 +44,7 @@ async fn polling_stage(each: usize, spec: &PublishSpec) -> Stage {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn any_node_takes_any_request_of_a_polling_session() {
     let stage = polling_stage(1, &PublishSpec::new("lobby")).await;
     stage.wait_acked(200, LATER).await;
@@ -61,6 +62,7 @@ async fn keep_cutting(clients: Vec<Client>) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn polling_sessions_outlive_their_owners_under_load() {
     let rounds = std::env::var(ROUNDS).map_or(1, |rounds| rounds.parse().unwrap());
     let spec = PublishSpec {

@@ -105,6 +105,7 @@ impl Person {
 }
 
 #[tokio::test]
+#[ignore = "needs Python packages"]
 async fn a_chat_in_python_serves_clients_of_all_nodes_and_nobody_notices_its_death() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let mut serving = backend(&cluster, 0).await;

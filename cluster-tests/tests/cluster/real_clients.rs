@@ -94,6 +94,7 @@ async fn kill_round(stage: &mut Stage) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages and Python packages"]
 async fn the_official_client_misses_nothing_on_any_transport() {
     let mut stage = seated(Package::SocketIoClient, &mixed()).await;
     kill_round(&mut stage).await;
@@ -101,6 +102,7 @@ async fn the_official_client_misses_nothing_on_any_transport() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages and Python packages"]
 async fn python_socketio_misses_nothing_while_connected_and_comes_back_anew() {
     let mut stage = seated(Package::PythonSocketio, &mixed()).await;
     kill_round(&mut stage).await;
@@ -111,6 +113,7 @@ async fn python_socketio_misses_nothing_while_connected_and_comes_back_anew() {
 /// The pace is slow, because over polling the client treats each chunk of an HTTP body as a whole
 /// payload, and long bodies arrive in several chunks.
 #[tokio::test]
+#[ignore = "needs Node.js packages, Python packages and rust_socketio"]
 async fn rust_socketio_misses_nothing_while_connected_and_comes_back_anew() {
     let spec = PublishSpec {
         pace: Some(Duration::from_millis(80)),
@@ -216,6 +219,7 @@ async fn assert_heard(heard: &Heard, expected: &[Value], who: &str) {
 
 /// The Python handler of `counted` has two parameters, so a trailing offset is a `TypeError`.
 #[tokio::test]
+#[ignore = "needs Node.js packages and Python packages"]
 async fn handlers_that_count_their_arguments_get_no_more_without_recovery() {
     let stage = Stage::three().await.unwrap();
     let driver = StockDriver::of(Package::PythonSocketio).unwrap();
@@ -234,6 +238,7 @@ async fn handlers_that_count_their_arguments_get_no_more_without_recovery() {
 /// With a trailing offset, this client would misread the event. It also ends an attachment at the
 /// byte 1e, the polling packet separator, so the test uses decimal digits.
 #[tokio::test]
+#[ignore = "needs Node.js packages and rust_socketio"]
 async fn rust_socketio_gets_binary_events_intact_without_recovery() {
     let stage = Stage::three().await.unwrap();
     let driver = StockDriver::of(Package::RustSocketio).unwrap();
@@ -275,6 +280,7 @@ async fn written(stage: &Stage, room: &str) -> BTreeMap<(u64, u64), usize> {
 /// The client's `retries` option uses a new acknowledgement id for each attempt. Retries look like
 /// new events, so only the idempotency key deduplicates them.
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn publishes_that_the_official_client_retries_are_in_the_log_once() {
     let mut stage = Stage::three().await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();

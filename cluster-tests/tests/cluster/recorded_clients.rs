@@ -5,6 +5,7 @@ use roomcast_cluster_tests::prerequisite::installed;
 use tokio::process::Command;
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn every_recorded_library_resumes_as_the_manual_describes() {
     installed("cluster-tests/interop/node_modules").unwrap();
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();

@@ -36,6 +36,7 @@ async fn goes_on(stage: Stage, title: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn sessions_resume_after_all_nodes_were_killed_at_once() {
     let mut stage = busy_stage().await;
     stage
@@ -47,6 +48,7 @@ async fn sessions_resume_after_all_nodes_were_killed_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn sessions_resume_after_all_nodes_were_drained() {
     let mut stage = busy_stage().await;
     for node in &stage.cluster.nodes {
@@ -69,6 +71,7 @@ async fn sessions_resume_after_all_nodes_were_drained() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_rolling_restart_costs_nothing_and_leaves_the_leaders_spread() {
     let mut stage = Stage::open(&ClusterSpec::new(5)).await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
@@ -88,6 +91,7 @@ async fn a_rolling_restart_costs_nothing_and_leaves_the_leaders_spread() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn sessions_of_a_single_node_resume_after_its_kill() {
     let mut stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();

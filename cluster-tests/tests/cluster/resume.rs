@@ -49,6 +49,7 @@ async fn go_round(stage: &Stage, rounds: u64, cut: impl AsyncFn(&Seat)) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_dropped_connection_resumes_on_another_node() {
     let stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
     go_round(&stage, 5, async |seat| seat.link.cut()).await;
@@ -56,6 +57,7 @@ async fn a_dropped_connection_resumes_on_another_node() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_transport_closed_by_the_client_resumes_on_another_node() {
     let stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
     go_round(&stage, 5, async |seat| seat.client.cut().await).await;
@@ -63,6 +65,7 @@ async fn a_transport_closed_by_the_client_resumes_on_another_node() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_half_open_connection_is_taken_over_at_once() {
     let stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
     go_round(&stage, 3, async |seat| seat.link.half_open()).await;
@@ -118,16 +121,19 @@ async fn kill_case(title: &str, victim_leads: bool, clients_on_victim: bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_session_outlives_its_gateway() {
     kill_case("gateway killed", false, true).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_session_outlives_its_leader() {
     kill_case("leader killed", true, false).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_session_outlives_gateway_and_leader_in_one() {
     kill_case("gateway and leader killed", true, true).await;
 }
@@ -155,6 +161,7 @@ async fn missed_while_away(stage: &Stage, spec: PublishSpec, rooms: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_client_that_has_received_nothing_yet_resumes() {
     let mut stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
     let stock = stage.stock();
@@ -173,6 +180,7 @@ async fn a_client_that_has_received_nothing_yet_resumes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_session_in_several_rooms_resumes_with_all_of_them() {
     let rooms = ["a", "b", "c"];
     let several = |names: &[&str]| {
@@ -205,6 +213,7 @@ async fn a_session_in_several_rooms_resumes_with_all_of_them() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn two_namespaces_on_one_connection_resume_both() {
     let mut stage = Stage::three().await.unwrap();
     stage.namespace = "/one".to_owned();
@@ -246,6 +255,7 @@ async fn two_namespaces_on_one_connection_resume_both() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn missed_binary_events_are_replayed_intact() {
     let bodies = vec![
         Body::Binary(0),
@@ -267,6 +277,7 @@ async fn missed_binary_events_are_replayed_intact() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_client_that_was_away_for_seconds_gets_everything_it_missed() {
     let spec = PublishSpec {
         pace: Some(Duration::from_millis(4)),
@@ -295,6 +306,7 @@ async fn a_client_that_was_away_for_seconds_gets_everything_it_missed() {
 
 /// The cuts come faster than clients can recover.
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn cuts_amid_reconnecting_lose_nothing() {
     let stage = busy_stage(PublishSpec::new("lobby"), &["lobby", "hall"]).await;
     for round in 0..8 {
@@ -309,6 +321,7 @@ async fn cuts_amid_reconnecting_lose_nothing() {
 
 /// Each cut interrupts the replay that follows the previous cut.
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_replay_that_is_cut_goes_on_where_it_was() {
     let bodies = vec![Body::Text(8_000)];
     let spec = PublishSpec {
@@ -331,6 +344,7 @@ async fn a_replay_that_is_cut_goes_on_where_it_was() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_paused_gateway_wakes_up_to_sessions_that_live_elsewhere() {
     let mut stage = Stage::three().await.unwrap();
     for _ in 0..2 {

@@ -157,6 +157,7 @@ async fn stock(cluster: &Cluster, node: usize) -> (Arc<StockDriver>, Client, Arc
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_stock_client_in_a_new_process_goes_on_under_its_name() {
     let cluster = Cluster::start(&small()).await.unwrap();
     let (driver, client, heard) = stock(&cluster, 0).await;

@@ -62,6 +62,7 @@ async fn answer(address: std::net::SocketAddr, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Node.js packages"]
 async fn stock_clients_and_nodes_speak_tls_and_strangers_get_nothing() {
     let (old, ports) = certificates();
     let (_, nodes) = certificates();
@@ -192,6 +193,7 @@ impl Files {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Node.js packages"]
 async fn a_running_cluster_changes_to_tls_and_loses_nothing() {
     let (_, certificates) = certificates();
     let files = Files(tempfile::tempdir().unwrap());

@@ -135,6 +135,7 @@ async fn until(what: &str, is: impl Fn() -> bool) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_token_that_ends_costs_a_moment_and_no_event() {
     let production = Production::start().await;
     // Start the client process before the token's lifetime begins.
@@ -162,6 +163,7 @@ async fn a_token_that_ends_costs_a_moment_and_no_event() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn each_client_may_do_what_the_policy_says() {
     let production = Production::start().await;
     let (ada, _) = production.open(0, fresh("ada", "red")).await;
@@ -190,6 +192,7 @@ async fn each_client_may_do_what_the_policy_says() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_static_token_is_told_what_to_do_when_it_has_ended() {
     let production = Production::start().await;
     // Start the client process before the token's lifetime begins.
@@ -212,6 +215,7 @@ async fn a_static_token_is_told_what_to_do_when_it_has_ended() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn who_comes_back_without_a_right_gets_nothing_more_of_its_rooms() {
     let production = Production::start().await;
     let tokens = json!({ "$each": [fresh("ada", "red"), fresh("ada", "blue")] });
@@ -242,6 +246,7 @@ async fn who_comes_back_without_a_right_gets_nothing_more_of_its_rooms() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn a_changed_policy_reaches_all_nodes_without_a_restart() {
     let production = Production::start().await;
     let policy = production.dir.path().join("policy.toml");

@@ -82,6 +82,7 @@ async fn finish_update(mut stage: Stage) {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages and an earlier release"]
 async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_back() {
     let old = released_binary().unwrap();
     let mut stage = released_stage(&old, 1).await;
@@ -95,6 +96,7 @@ async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_bac
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages and an earlier release"]
 async fn a_rolling_update_from_the_oldest_released_version_costs_nothing_and_may_go_back() {
     let old = oldest_released_binary().unwrap();
     let mut stage = released_stage(&old, 1).await;
@@ -106,6 +108,7 @@ async fn a_rolling_update_from_the_oldest_released_version_costs_nothing_and_may
 
 /// The examples of the upgrade guide do the same with the newest release.
 #[tokio::test]
+#[ignore = "needs Node.js packages and an earlier release"]
 async fn the_oldest_released_version_can_return_until_the_feature_level_is_raised() {
     let (old, new) = (
         oldest_released_binary().unwrap(),

@@ -165,6 +165,7 @@ async fn cut_at_random(stage: &Stage, index: usize, owed: usize, mut rng: StdRng
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn volatile_events_never_touch_a_replay_that_is_cut_at_random() {
     let seed = rand::random();
     println!("seed {seed}");

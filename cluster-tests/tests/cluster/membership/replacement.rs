@@ -123,6 +123,7 @@ async fn members_change_during_an_upgrade(old: PathBuf, discovery: Discovery, le
 }
 
 #[tokio::test]
+#[ignore = "needs an earlier release"]
 async fn members_change_while_a_follower_runs_the_released_version() {
     for old in [released_binary(), oldest_released_binary()] {
         members_change_during_an_upgrade(old.unwrap(), Discovery::Static, 1).await;
@@ -130,6 +131,7 @@ async fn members_change_while_a_follower_runs_the_released_version() {
 }
 
 #[tokio::test]
+#[ignore = "needs an earlier release"]
 async fn members_change_while_the_leader_runs_the_released_version() {
     for old in [released_binary(), oldest_released_binary()] {
         members_change_during_an_upgrade(old.unwrap(), Discovery::Seeds, 0).await;

@@ -283,6 +283,7 @@ async fn the_backup_of_every_release_restores() {
 }
 
 #[tokio::test]
+#[ignore = "needs an earlier release"]
 async fn the_oldest_released_version_rejects_a_restored_directory() {
     let mut cluster = unpacked("b9a3b6e");
     restore(&cluster, 0);

@@ -166,6 +166,7 @@ async fn events_arrive_exactly_once_through_cuts_restarts_and_lost_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Node.js packages"]
 async fn events_of_npm_socket_io_arrive_exactly_once_through_cuts() {
     let (_server, addr) = socket_io().await;
     search(vec![addr], false).await;

@@ -111,12 +111,14 @@ async fn the_node_learns_of_a_close_on_every_transport() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn every_transport_works_with_npm_socket_io() {
     let (_server, addr) = socket_io().await;
     exchange_on_every_transport(vec![addr]).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn npm_socket_io_can_ask_ping_reject_and_disconnect_the_client() {
     let (_server, addr) = socket_io().await;
     let patience = Duration::from_secs(60);

@@ -185,14 +185,28 @@ pub(super) struct NodeSpec {
     reserved: Arc<Mutex<Option<TcpListener>>>,
 }
 
+/// Binds an address that no other node has had. Peers keep calling a dead member, and another
+/// test's node at that address would mistake the calls for its own cluster's.
+async fn bind_unused_address() -> TcpListener {
+    static NEXT: AtomicU16 = AtomicU16::new(1);
+    for _ in 0..1_000 {
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let [high, low] = number.to_be_bytes();
+        // macOS has only one loopback address. These ports are below its ephemeral range.
+        let own = match cfg!(target_os = "linux") {
+            true => (Ipv4Addr::new(127, 1, high, low), 0),
+            false => (Ipv4Addr::LOCALHOST, 40_000 + number),
+        };
+        if let Ok(listener) = TcpListener::bind(own).await {
+            return listener;
+        }
+    }
+    panic!("no loopback address is free");
+}
+
 impl NodeSpec {
     pub(super) async fn new(id: NodeId, dir: PathBuf) -> Self {
-        // Each node gets its own loopback address. Peers keep calling a dead member, and another
-        // test's node on that port would mistake the calls for its own cluster's.
-        static NEXT_HOST: AtomicU16 = AtomicU16::new(1);
-        let [high, low] = NEXT_HOST.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-        let own = (Ipv4Addr::new(127, 1, high, low), 0);
-        let listener = TcpListener::bind(own).await.unwrap();
+        let listener = bind_unused_address().await;
         let address = listener.local_addr().unwrap().to_string();
         Self {
             id,

@@ -1,0 +1,83 @@
+// node run.mjs SUITE: runs the stages of `make test` or `make test-all`, and prints their times, counts and skips.
+// A failure does not stop the stages that do not depend on it.
+
+import console from "node:console";
+import { EventEmitter, once } from "node:events";
+import process from "node:process";
+
+import { run } from "./child.mjs";
+import { isForbidden, skipsIn } from "./results.mjs";
+import { COVERED, SUITES } from "./stages.mjs";
+
+/** @typedef {import("./stages.mjs").Stage} Stage */
+
+/** The lines of a failed stage's output that are repeated before the summary. */
+const TAIL_LINES = 60;
+/**
+ * Variables that the stages do not inherit. A filter must not shorten the run, Cargo counts the cores itself without
+ * MAKEFLAGS, and this program applies STRICT.
+ */
+const CLEARED = ["ONLY", "PAGES", "PREBUILT", "LOG", "SEEDS", "KINDS", "WRITE", "MAKEFLAGS", "MFLAGS", "STRICT"];
+
+const suite = process.argv[2];
+const stages = SUITES[suite].flat();
+const started = Date.now();
+// Incremental compilation slows down a first build.
+const inherited = Object.entries({ CARGO_INCREMENTAL: "0", ...process.env });
+const env = Object.fromEntries(inherited.filter(([name]) => !CLEARED.includes(name)));
+/** @type {Map<string, { word: "ok" | "FAILED" | "not run", output: string, seconds: number }>} */
+const results = new Map();
+const finished = new EventEmitter();
+
+/** @param {number} seconds */
+const clock = (seconds) => `${Math.floor(seconds / 60)}:${String(seconds % 60).padStart(2, "0")}`;
+const elapsed = () => clock(Math.round((Date.now() - started) / 1000));
+
+/**
+ * @param {Stage} stage
+ * @param {boolean} isFirstLane
+ */
+async function runStage({ target, about, after = [], flags = [] }, isFirstLane) {
+  for (const other of after) if (!results.has(other)) await once(finished, other);
+  if (after.every((other) => results.get(other)?.word === "ok")) {
+    if (isFirstLane) console.log(`== ${elapsed()} make ${target}: ${about}`);
+    const priority = isFirstLane ? [] : ["nice", "-n", "10"];
+    const done = [...after, ...COVERED].flatMap((other) => ["-o", other]);
+    const { ok, output, seconds } = await run([...priority, "make", ...done, ...flags, target], { env, echo: isFirstLane });
+    const word = ok && !isForbidden(skipsIn(output), process.env.STRICT) ? "ok" : "FAILED";
+    if (!ok && !isFirstLane) console.log(output);
+    console.log(`== ${elapsed()} make ${target}: ${word} after ${clock(seconds)}`);
+    results.set(target, { word, output, seconds });
+  } else {
+    results.set(target, { word: "not run", output: "", seconds: 0 });
+  }
+  finished.emit(target);
+}
+
+await Promise.all(
+  SUITES[suite].map(async (lane, index) => {
+    for (const stage of lane) await runStage(stage, index === 0);
+  }),
+);
+
+const failed = [...results].filter(([, { word }]) => word === "FAILED");
+for (const [target, { output }] of failed) {
+  console.log(`\nThe end of \`make ${target}\`:\n${output.split("\n").slice(-TAIL_LINES).join("\n")}`);
+}
+console.log(`\nStages${SUITES[suite].length > 1 ? ", of which some ran at the same time" : ""}:`);
+for (const { target, about } of stages) {
+  const { word = "", seconds = 0 } = results.get(target) ?? {};
+  console.log(`  ${word.padEnd(7)} ${clock(seconds).padStart(5)}  ${target.padEnd(17)} ${about}`);
+}
+const output = [...results.values()].map((result) => result.output).join("\n");
+const skips = skipsIn(output);
+if (skips.length) console.log(`Tests that did not run:\n  ${skips.join("\n  ")}`);
+for (const [other, lanes] of Object.entries(SUITES).filter(([name]) => name !== suite)) {
+  console.log(`Omitted here, and run by \`make ${other}\`:`);
+  for (const { about } of lanes.flat().filter((stage) => !stage.prepares)) console.log(`  - ${about}`);
+}
+const counts = [...output.matchAll(/^test result: \w+\. (\d+) passed; (\d+) failed; \d+ skipped/gm)];
+const sum = (/** @type {number} */ group) => counts.reduce((total, count) => total + Number(count[group]), 0);
+const verdict = failed.length ? "FAILED" : "passed";
+console.log(`make ${suite}: ${verdict} in ${elapsed()}; ${sum(1)} Rust tests passed, ${sum(2)} failed; ${skips.length} skipped`);
+process.exitCode = failed.length ? 1 : 0;
