@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { Emitter } from "../dist/esm/index.js";
 import { proxy, recover, RECOVERY, server, visitor } from "./adapters.mjs";
-import { ownNodes } from "./own_nodes.mjs";
+import { ownNodes, ROLLBACKS } from "./own_nodes.mjs";
 import { application, freePort, program, sleep, until } from "./world.mjs";
 
 const SHORT_RETENTION = ["--retention", "5s", "--retention-min", "5s"];
@@ -77,35 +77,37 @@ test("hung and killed nodes lose no event and fail no request", async (t) => {
   assert.deepEqual([...sockets.map(({ values }) => values), errors], [sent, sent, []]);
 });
 
-test("adapter, emitter and useRoomcast continue after a restore, and no client recovers with a gap", async (t) => {
-  const cluster = await ownNodes(1), { nodes } = cluster, emitter = new Emitter({ nodes });
-  const one = await server(t, { nodes }, RECOVERY), app = await application(t, () => undefined, { nodes }, RECOVERY);
-  const sockets = [await visitor(t, one, "/", RECONNECT), await visitor(t, cluster, "/", RECONNECT)], away = await visitor(t, one);
-  const arrived = (name) => until(() => sockets.every(({ names }) => names.includes(name)));
-  const broadcast = (name) => {
-    for (const io of [one.io, app]) io.emit(name);
-    return arrived(name);
-  };
-  await Promise.all([broadcast("before"), once(away, "before")]);
-  away.io.engine.close();
-  emitter.to("nobody").emit("opens the connection");
-  await emitter.flush();
-  await cluster.backup();
-  await broadcast("discarded");
-  const ids = sockets.map(({ id }) => id);
-  await cluster.restore();
-  await until(() => sockets.every(({ connected, id }) => connected && !ids.includes(id)));
-  assert.deepEqual([...sockets, await recover(t, one, away)].map(({ recovered }) => Boolean(recovered)), [false, false, false]);
+for (const [rollback, save, load] of ROLLBACKS) {
+  test(`adapter, emitter and useRoomcast continue after ${rollback}, and no client recovers with a gap`, async (t) => {
+    const cluster = await ownNodes(1), { nodes } = cluster, emitter = new Emitter({ nodes });
+    const one = await server(t, { nodes }, RECOVERY), app = await application(t, () => undefined, { nodes }, RECOVERY);
+    const sockets = [await visitor(t, one, "/", RECONNECT), await visitor(t, cluster, "/", RECONNECT)], away = await visitor(t, one);
+    const arrived = (name) => until(() => sockets.every(({ names }) => names.includes(name)));
+    const broadcast = (name) => {
+      for (const io of [one.io, app]) io.emit(name);
+      return arrived(name);
+    };
+    await Promise.all([broadcast("before"), once(away, "before")]);
+    away.io.engine.close();
+    emitter.to("nobody").emit("opens the connection");
+    await emitter.flush();
+    await cluster[save]();
+    await broadcast("discarded");
+    const ids = sockets.map(({ id }) => id);
+    await cluster[load]();
+    await until(() => sockets.every(({ connected, id }) => connected && !ids.includes(id)));
+    assert.deepEqual([...sockets, await recover(t, one, away)].map(({ recovered }) => Boolean(recovered)), [false, false, false]);
 
-  // The new session recovers, although its client still has an offset of the old log.
-  sockets[0].io.engine.close();
-  await broadcast("after");
-  assert.equal(sockets[0].recovered, true);
-  emitter.emit("worker");
-  await emitter.close();
-  await arrived("worker");
-  for (const { names } of sockets) assert.deepEqual(names, ["before", "discarded", "after", "worker"]);
-});
+    // The new session recovers, although its client still has an offset of the old log.
+    sockets[0].io.engine.close();
+    await broadcast("after");
+    assert.equal(sockets[0].recovered, true);
+    emitter.emit("worker");
+    await emitter.close();
+    await arrived("worker");
+    for (const { names } of sockets) assert.deepEqual(names, ["before", "discarded", "after", "worker"]);
+  });
+}
 
 test("the documented scopes suffice, and a rejected event blocks nothing", async (t) => {
   const [worker, token] = ["a", "b"].map((letter) => letter.repeat(64));

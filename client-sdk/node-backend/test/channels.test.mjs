@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { io as connect } from "socket.io-client";
 import { proxy, visitor } from "./adapters.mjs";
-import { ownNodes } from "./own_nodes.mjs";
+import { ownNodes, ROLLBACKS } from "./own_nodes.mjs";
 import { application, sleep, until } from "./world.mjs";
 
 const at = (address) => ({ port: address.split(":")[1] });
@@ -131,19 +131,21 @@ test("the data of a socket that has ended is not retried", async (t) => {
   assert.deepEqual([await backend(), await io.fetchSockets(), errors], [before, [], []]);
 });
 
-test("after a restore, a socket that cannot resume ends before its successor connects", async (t) => {
-  const { nodes, clients, backup, restore } = await ownNodes(1), seen = [];
-  const io = await application(t, (server) => server.on("connection", (socket) => {
-    seen.push("online");
-    socket.on("disconnect", () => seen.push("offline"));
-  }), { nodes }, { connectionStateRecovery: {} });
-  const user = await visitor(t, at(clients[0]), "/", { reconnection: true, reconnectionDelay: 50, reconnectionDelayMax: 100 });
-  await backup();
-  await Promise.all([once(user, "later"), io.emit("later")]);
-  await restore();
-  await until(() => seen.length === 3);
-  assert.deepEqual(seen, ["online", "offline", "online"]);
-});
+for (const [rollback, save, load] of ROLLBACKS) {
+  test(`after ${rollback}, a socket that cannot resume ends before its successor connects`, async (t) => {
+    const { nodes, clients, [save]: backup, [load]: restore } = await ownNodes(1), seen = [];
+    const io = await application(t, (server) => server.on("connection", (socket) => {
+      seen.push("online");
+      socket.on("disconnect", () => seen.push("offline"));
+    }), { nodes }, { connectionStateRecovery: {} });
+    const user = await visitor(t, at(clients[0]), "/", { reconnection: true, reconnectionDelay: 50, reconnectionDelayMax: 100 });
+    await backup();
+    await Promise.all([once(user, "later"), io.emit("later")]);
+    await restore();
+    await until(() => seen.length === 3);
+    assert.deepEqual(seen, ["online", "offline", "online"]);
+  });
+}
 
 test("a new process does not list the sockets of a node that died before its start", async (t) => {
   const { nodes, clients, kill } = await ownNodes(3), options = { nodes: [nodes[1]] };

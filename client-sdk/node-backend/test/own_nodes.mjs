@@ -2,7 +2,7 @@
 import { execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
@@ -21,6 +21,9 @@ process.on("exit", () => {
   killAll();
   rmSync(root, { recursive: true, force: true, maxRetries: 5 });
 });
+
+/** The two ways back to an earlier state, each with the cluster's methods that save and restore it. */
+export const ROLLBACKS = [["a restore", "backup", "restore"], ["a start from copies of disks", "copyDisks", "putCopiesBack"]];
 
 /** Starts a cluster, and stops the previous one. `tokens` is the content of an API token file. */
 export async function ownNodes(count, flags = [], tokens = undefined) {
@@ -53,6 +56,17 @@ export async function ownNodes(count, flags = [], tokens = undefined) {
       await each(kill);
       name = randomUUID();
       await each((i) => run("restore", "--from", backup, "--new-cluster", name, ...identity(i)));
+      await each(start);
+    },
+    /** Copies the disks of paused nodes, so that their clients stay connected. */
+    async copyDisks() {
+      await each((i) => processes[i].kill("SIGSTOP"));
+      await each((i) => cpSync(join(root, `${name}-${i}`), join(root, `${name}-copy-${i}`), { recursive: true }));
+      await each((i) => processes[i].kill("SIGCONT"));
+    },
+    async putCopiesBack() {
+      await each(kill);
+      name = `${name}-copy`;
       await each(start);
     },
   };
