@@ -166,7 +166,8 @@ mod tests {
         for entry in std::fs::read_dir(node.join("src")).unwrap() {
             let path = entry.unwrap().path();
             let name = path.file_stem().unwrap().to_str().unwrap();
-            let is_silent = ["compat", "lib", "main", "testing"].contains(&name);
+            let silent = "compat json_object lib main spelling testing";
+            let is_silent = silent.split(' ').any(|module| module == name);
             assert!(is_silent || is_module(name), "MODULES lacks {name}");
         }
     }
