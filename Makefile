@@ -69,7 +69,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests plain-tests ignored-tests portable-tests doc-tests script-tests \
-	js-client packages releases soak-program page-kill sim-check-program \
+	js-client packages releases soak-program page-kill \
 	differential bench-node release-node python python-lint
 
 include .ci/release.mk
@@ -142,7 +142,7 @@ generate: ## Rewrite the generated files: API listings, alert rules and the gene
 
 lint:
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --workspace --all-targets --keep-going -- -D warnings
 
 # Cargo builds the binary for the program `cli`.
 main-programs: SELECTION := --lib --test state --test tidy --test cli --test cluster
@@ -218,11 +218,8 @@ sim: sim-program ## Simulate a cluster with faults: SEED=7 runs one seed, SEEDS=
 sim-planted: sim-program ## Plant known bugs one at a time, and count the seeds that find each; BUG=name selects one
 	@$(SIM_BIN) planted $(SEEDS:%=--seeds %) $(BUG)
 
-sim-check: sim-check-program ## The simulation's part of `make test-all`: regression scenarios, fixed seeds and some planted bugs
-	@$(TARGET)/debug/sim check cluster-tests/sim/scenarios
-
-sim-check-program:
-	@$(CARGO) build --config cluster-tests/sim/check.toml $(SIM_PACKAGE)
+sim-check: sim-program ## The simulation's part of `make test-all`: regression scenarios, fixed seeds and some planted bugs
+	@$(SIM_BIN) check cluster-tests/sim/scenarios
 
 sim-program:
 	@$(CARGO) build --profile sim $(SIM_PACKAGE)

@@ -43,7 +43,8 @@ async function runStage({ target, about, after = [], flags = [] }, isFirstLane) 
     if (isFirstLane) console.log(`== ${elapsed()} make ${target}: ${about}`);
     const priority = isFirstLane ? [] : ["nice", "-n", "10"];
     const done = [...after, ...COVERED].flatMap((other) => ["-o", other]);
-    const { ok, output, seconds } = await run([...priority, "make", ...done, ...flags, target], { env, echo: isFirstLane });
+    const command = [...priority, "make", "--no-print-directory", ...done, ...flags, target];
+    const { ok, output, seconds } = await run(command, { env, echo: isFirstLane });
     const word = ok && !isForbidden(skipsIn(output), process.env.STRICT) ? "ok" : "FAILED";
     if (!ok && !isFirstLane) console.log(output);
     console.log(`== ${elapsed()} make ${target}: ${word} after ${clock(seconds)}`);

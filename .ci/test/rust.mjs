@@ -8,7 +8,7 @@ import process from "node:process";
 
 import { run } from "./child.mjs";
 import { isForbidden, rustResults } from "./results.mjs";
-import { SETS, startsCluster } from "./selection.mjs";
+import { MAIN_CLUSTER_TESTS, SETS, startsCluster } from "./selection.mjs";
 
 /** @typedef {import("./selection.mjs").Test & { executable: string, cwd: string }} Test */
 
@@ -90,6 +90,8 @@ async function runAll(jobs, count) {
 }
 
 const all = await listTests();
+const unknown = MAIN_CLUSTER_TESTS.filter((name) => !all.some((test) => test.name === name));
+if (unknown.length) throw new Error(`selection.mjs names tests that do not exist: ${unknown.join(", ")}`);
 const selected = all.filter((test) => SETS[set](test) && test.name.includes(filter));
 /** @type {Map<string, Test[]>} */
 const programs = new Map();

@@ -8,25 +8,42 @@
  * @property {string} [reason] Why `cargo test` ignores it.
  */
 
-/** The programs in addition to the libraries that `make test` runs whole. The Makefile's `main-programs` builds them. */
+/** The programs in addition to the libraries that `make test` runs. The Makefile's `main-programs` builds them. */
 export const MAIN_PROGRAMS = ["state", "tidy", "cli"];
+/** The tests of those programs that `make test` omits: random searches, and the Raft crate's in-process clusters. */
+const SLOW = [
+  /::fuzz_/,
+  /^state properties::/,
+  /^roomcast_raft (tests|rules::tests::(bootstrap|membership)|wal::tests::crashes)::/,
+];
 /** The cluster tests of `make test`. They may need the npm packages of cluster-tests/interop, and nothing else. */
-const MAIN_SUBJECTS = /^(broadcast|failover|polling|restart|resume)::/;
+export const MAIN_CLUSTER_TESTS = [
+  "broadcast::all_nodes_see_one_order_under_concurrent_publishers",
+  "polling::any_node_takes_any_request_of_a_polling_session",
+  "restart::sessions_resume_after_all_nodes_were_killed_at_once",
+  "resume::a_client_that_was_away_for_seconds_gets_everything_it_missed",
+  "resume::a_dropped_connection_resumes_on_another_node",
+  "resume::a_session_outlives_its_gateway",
+  "resume::a_session_outlives_its_leader",
+  "resume::missed_binary_events_are_replayed_intact",
+];
 /** The tests that reach the module `platform` of roomcast-base. */
-const PLATFORM_SUBJECTS = /^(platform|process|wal::disk|storage|dev|restart|failover)::/;
+const PLATFORM_SUBJECTS = /^(platform|process|wal::disk|storage|dev)::|^restart::sessions_/;
 
 /** @param {Test} test */
 export const startsCluster = (test) => ["cluster", "stock"].includes(test.program);
 
 /** @param {Test} test */
-const isMain = (test) =>
-  test.isUnit || MAIN_PROGRAMS.includes(test.program) || (test.program === "cluster" && MAIN_SUBJECTS.test(test.name));
+function isMain({ program, isUnit, name }) {
+  if (program === "cluster") return MAIN_CLUSTER_TESTS.includes(name);
+  return (isUnit || MAIN_PROGRAMS.includes(program)) && !SLOW.some((pattern) => pattern.test(`${program} ${name}`));
+}
 
 /** @type {Record<string, (test: Test) => boolean>} */
 export const SETS = {
   main: isMain,
   plain: (test) => !isMain(test) && test.reason === undefined,
   ignored: (test) => !isMain(test) && test.reason !== undefined,
-  portable: (test) => isMain(test) && PLATFORM_SUBJECTS.test(test.name),
+  portable: (test) => PLATFORM_SUBJECTS.test(test.name),
   cluster: startsCluster,
 };

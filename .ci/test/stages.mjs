@@ -31,31 +31,30 @@ export const SUITES = {
   "test-all": [
     [
       { target: "test-programs", about: "compile the remaining tests and the examples", prepares: true },
-      { target: "plain-tests", about: "the other Rust tests that need only Rust", after: BUILT },
+      { target: "plain-tests", about: "random searches, and the integration and cluster tests that need only Rust", after: BUILT },
       { target: "portable-tests", about: "storage and crash tests with the fallbacks for macOS", after: INSTALLED },
       { target: "script-tests", about: "unit tests in JavaScript and Python", after: INSTALLED },
       { target: "python", about: "the Python package", after: INSTALLED },
       { target: "page-kill", about: "the demo page in Chromium", after: INSTALLED },
       { target: "packaging", about: "workflows, archive and containers", after: INSTALLED },
       { target: "chart", about: "the Helm chart", after: INSTALLED },
-      { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"] },
       { target: "ignored-tests", about: "cluster tests with other programs, full disks and upgrades", after: EVERYTHING },
       { target: "examples", about: "the manual's examples", after: EVERYTHING },
+      { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"] },
     ],
     [
-      { target: "releases", about: "compile two earlier releases", after: BUILT, prepares: true },
-      { target: "sim-check-program", about: "compile the simulation", after: BUILT, prepares: true },
-      { target: "sim-check", about: "the deterministic simulation", after: ["sim-check-program"] },
+      { target: "sim-program", about: "compile the simulation", prepares: true },
+      { target: "sim-check", about: "the deterministic simulation", after: ["sim-program"] },
     ],
     [
       { target: "packages", about: "install from npm and PyPI", flags: ["-j3"], prepares: true },
       { target: "rust-client", about: "compile rust_socketio", prepares: true },
+      { target: "releases", about: "compile two earlier releases", after: BUILT, prepares: true },
+      { target: "verify", about: "formatting, lints and types", after: INSTALLED },
       { target: "docs", about: "the documentation site", after: INSTALLED, flags: ["DIST=$(TARGET)/checked"] },
       { target: "deny", about: "licences and sources of dependencies", after: INSTALLED },
       { target: "guard", about: "instruction counts of hot paths", after: BUILT },
       { target: "doc-tests", about: "the examples of the Rust documentation", after: BUILT },
-      // The releases copy from Cargo's directory, so clippy must not write to it at that time.
-      { target: "verify", about: "formatting, lints and types", after: [...INSTALLED, "releases"] },
     ],
   ],
 };
