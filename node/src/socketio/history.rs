@@ -98,29 +98,29 @@ impl HistoryQuery {
             })
         };
         let (namespace, room, limit) = (Arc::clone(&io.namespace), room.to_owned(), self.limit);
-        let (_, mut page) =
-            if let Some(before) = self.before.map(boundary::page_end).map(&mut position) {
-                io.query(HistoryBefore {
-                    namespace,
-                    room,
-                    before,
-                    limit,
-                })
-                .await?
-            } else {
-                let from = match self.from {
-                    HistoryFrom::After(after) => Start::After(position(after)),
-                    HistoryFrom::Oldest => Start::Oldest,
-                    HistoryFrom::Last(count) => Start::Last(count),
-                };
-                io.query(History {
-                    namespace,
-                    room,
-                    from,
-                    limit,
-                })
-                .await?
+        let end = self.before.map(boundary::page_end);
+        let (_, mut page) = if let Some(before) = end.map(&mut position) {
+            io.query(HistoryBefore {
+                namespace,
+                room,
+                before,
+                limit,
+            })
+            .await?
+        } else {
+            let from = match self.from {
+                HistoryFrom::After(after) => Start::After(position(after)),
+                HistoryFrom::Oldest => Start::Oldest,
+                HistoryFrom::Last(count) => Start::Last(count),
             };
+            io.query(History {
+                namespace,
+                room,
+                from,
+                limit,
+            })
+            .await?
+        };
         page.complete &= !is_discarded;
         Ok(page)
     }

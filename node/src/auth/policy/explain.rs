@@ -74,10 +74,11 @@ impl Permissions {
         };
         rules.sort_by_key(|rule| rule.line);
         let claims = &claims.cloned().unwrap_or_default();
+        let competing = all.all();
         let mut reasons = Vec::new();
         for rule in rules {
             let mut own = Grants::default();
-            if own.add(rule, &all.all(), claims).is_err()
+            if own.add(rule, &competing, claims).is_err()
                 || own.rights_in(room) == Rights::default()
             {
                 continue;
