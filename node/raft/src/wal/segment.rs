@@ -244,10 +244,13 @@ impl SegmentReader {
 
     /// Classifies the bytes after the last valid frame.
     fn end(&mut self) -> Result<End, SegmentError> {
+        // Comparing slices is much faster than testing each byte of a preallocated segment.
+        let zeros = [0; 4096];
         let mut at = self.offset;
         while at < self.len {
             let some = self.bytes(at, READ_BUFFER_BYTES)?;
-            if some.iter().any(|byte| *byte != 0) {
+            let mut pages = some.chunks(zeros.len());
+            if !pages.all(|page| zeros.starts_with(page)) {
                 return Ok(End::Torn);
             }
             at += some.len() as u64;
