@@ -19,7 +19,7 @@ use crate::raw::{RawClient, RawSpec};
 use crate::seat::{Make, Seat, SeatSpec};
 use crate::stock::StockDriver;
 
-/// The deadline for events in flight at the end of a test.
+/// At the end of a test, the missing events count as lost if none of them arrives for this long.
 const CALM_WITHIN: Duration = Duration::from_secs(25);
 /// Publishes that reveal which group's log grows. They far outnumber the ticks in that time.
 const PROBES: u64 = 30;
@@ -253,11 +253,15 @@ impl Stage {
     }
 }
 
-/// Waits until all pending events have arrived or the deadline passes, and returns the audit.
+/// Waits until all pending events have arrived or deliveries stall, and returns the audit.
 pub async fn calm(oracle: &Oracle) -> Report {
-    let deadline = Instant::now() + CALM_WITHIN;
-    while oracle.audit().lost > 0 && Instant::now() < deadline {
+    let (mut missing, mut progressed_at) = (oracle.audit().lost, Instant::now());
+    while missing > 0 && progressed_at.elapsed() < CALM_WITHIN {
         sleep(Duration::from_millis(200)).await;
+        let lost = oracle.audit().lost;
+        if lost < missing {
+            (missing, progressed_at) = (lost, Instant::now());
+        }
     }
     sleep(EXTRA_CALM).await;
     oracle.audit()

@@ -6,7 +6,7 @@ import net from "node:net";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { createAdapter } from "../dist/esm/index.js";
-import { nodes, until } from "./world.mjs";
+import { nodes, sleep, until } from "./world.mjs";
 
 export const RECOVERY = { connectionStateRecovery: {} };
 export const newChannel = () => `/adapter-${randomUUID()}`;
@@ -30,6 +30,10 @@ export async function visitor(t, { port }, namespace = "/", options = {}) {
     socket.names.push(name);
     socket.values.push(value);
   });
+  // Hundreds of polling clients would slow down the event loop, which accepts one connection per iteration.
+  await once(socket, "connect", { signal: globalThis.AbortSignal.timeout(20_000) });
+  // The server may drop the socket right after the handshake.
+  await sleep(10);
   await until(() => socket.connected);
   return socket;
 }
