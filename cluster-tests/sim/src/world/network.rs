@@ -118,7 +118,9 @@ impl std::fmt::Debug for Socket {
 pub(super) fn bind(address: SocketAddr) -> io::Result<edge::TcpListener> {
     let bound = turmoil::net::TcpListener::bind(address).now_or_never();
     let socket = Socket(bound.expect("turmoil binds immediately")?);
-    Ok(edge::TcpListener(Arc::new(Listener(address, socket))))
+    Ok(edge::TcpListener::Simulated(Arc::new(Listener(
+        address, socket,
+    ))))
 }
 
 impl Port for Listener {

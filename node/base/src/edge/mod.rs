@@ -4,9 +4,13 @@
 //! run unmodified nodes in one thread. It replaces files, clocks and randomness in libc instead.
 //!
 //! - `real`: the operating system.
-//! - `simulated`: forwards to the simulator. Only the feature `simulation` compiles it.
+//! - `simulated`: forwards to the simulator, or to `real` in a process without a simulator. Only
+//!   the feature `simulation` compiles it.
 
-#[cfg(not(feature = "simulation"))]
+#[cfg_attr(
+    feature = "simulation",
+    allow(unreachable_pub, dead_code, reason = "`simulated` wraps it")
+)]
 mod real;
 #[cfg(feature = "simulation")]
 mod simulated;
@@ -16,14 +20,14 @@ pub use real::*;
 #[cfg(feature = "simulation")]
 pub use simulated::*;
 
-/// Counts that the simulation reached a rare situation. Other builds never evaluate the condition.
+/// Counts that the simulation reached a rare situation. Real nodes never evaluate the condition.
 #[macro_export]
 macro_rules! probe {
     ($name:literal) => {
         $crate::edge::reached($name)
     };
     ($name:literal, $condition:expr) => {
-        if $crate::edge::IS_SIMULATED && $condition {
+        if $crate::edge::is_simulated() && $condition {
             $crate::edge::reached($name);
         }
     };

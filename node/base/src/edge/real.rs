@@ -18,8 +18,12 @@ pub use tokio::task::spawn_blocking;
 
 use crate::metrics::Metrics;
 
-/// Whether this build runs in the simulator.
-pub const IS_SIMULATED: bool = false;
+/// Whether this process runs the simulator.
+#[must_use]
+#[inline(always)]
+pub const fn is_simulated() -> bool {
+    false
+}
 
 /// A thread that [`spawn_thread`] started.
 pub type Thread = std::thread::JoinHandle<()>;
