@@ -317,10 +317,10 @@ bench: $(if $(GUIDED),static bench-programs,release) $(VENV)/nats $(if $(PEERS),
 		$(TARGET)/release/bench
 
 bench-programs:
-	$(CARGO) build --release -p roomcast-cluster-tests --bin bench --bin bare
+	$(CARGO) build --release -p roomcast-bench --bin bench --bin bare
 
 release:
-	$(CARGO) build --release -p roomcast -p roomcast-cluster-tests
+	$(CARGO) build --release -p roomcast -p roomcast-bench
 
 peers: $(PEER_NODE)/node_modules
 	@.ci/need "redis-server --version" redis-server
