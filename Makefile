@@ -39,11 +39,14 @@ EXAMPLE := node/examples/python
 STREAM := node/examples/stream
 CONSOLE := node/console
 SIM_PACKAGE := -p roomcast-sim --features simulate
-SIM_BIN := $(TARGET)/sim/sim
+OPTIMISED := $(TARGET)/optimised
+SIM_BIN := $(OPTIMISED)/debug/sim
+# The binary that tests start. Some stages of `make test-all` set TESTED to the optimised one.
+TESTED_BIN := $(abspath $(or $(TESTED),$(PREBUILT),$(BIN)))
 NPM_CI := npm ci --no-audit --no-fund --loglevel=error --cache "$(CURDIR)/.tools/npm-cache"
 # What Cargo reported about the test programs that it built last.
 PROGRAMS_FILE := $(TARGET)/test-programs.json
-RUST_TESTS := ROOMCAST_BIN="$(BIN)" node .ci/test/rust.mjs "$(PROGRAMS_FILE)"
+RUST_TESTS := ROOMCAST_BIN="$(TESTED_BIN)" node .ci/test/rust.mjs "$(PROGRAMS_FILE)"
 
 FUZZ := proto/fuzz
 FUZZ_TARGETS := frames payload query packet args assembler msgpack offset
@@ -68,7 +71,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 .PHONY: help run example quick build test check generate lint verify fix deny cluster interop rust-client balancers chart e2e-k8s \
 	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release \
-	test-all main-programs test-programs main-tests plain-tests ignored-tests portable-tests doc-tests script-tests \
+	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill \
 	differential bench-node release-node python python-lint
 
@@ -191,11 +194,14 @@ UNIT := $(CARGO) test --workspace --exclude roomcast-cluster-tests
 main-tests: main-programs js-client
 	@$(RUST_TESTS) main
 
-plain-tests: test-programs
-	@$(RUST_TESTS) plain
+local-tests: test-programs
+	@$(RUST_TESTS) local
 
-ignored-tests: test-programs releases interop
-	@$(RUST_TESTS) ignored
+cluster-suite: test-programs interop
+	@$(RUST_TESTS) clusters
+
+upgrade-tests: test-programs releases packages
+	@$(RUST_TESTS) upgrades
 
 portable-tests: test-programs js-client
 	@FORCE_PORTABLE=1 $(RUST_TESTS) portable
@@ -222,13 +228,14 @@ sim-check: sim-program ## The simulation's part of `make test-all`: regression s
 	@$(SIM_BIN) check cluster-tests/sim/scenarios
 
 sim-program:
-	@$(CARGO) build --profile sim $(SIM_PACKAGE)
+	@.ci/reuse "$(TARGET)" "$(OPTIMISED)"
+	@$(CARGO) build --config cluster-tests/sim/optimised.toml --target-dir "$(OPTIMISED)" $(SIM_PACKAGE) -p roomcast
 
 cluster: test-programs releases interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
-	@$(RUST_TESTS) cluster $(ONLY)
+	@$(RUST_TESTS) anyCluster $(ONLY)
 
 python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
-	ROOMCAST_BIN=$(abspath $(or $(PREBUILT),$(BIN))) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
+	ROOMCAST_BIN=$(TESTED_BIN) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
 
 $(WHEELS)/ready: $(VENV)/ready $(PYTHON_SOURCE)
 	@rm -rf $(@D)
@@ -242,8 +249,8 @@ $(VENV)/installed: $(WHEELS)/ready
 examples: test-programs releases interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
 	$(VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
-	ROOMCAST_RELEASED_BIN=$$(.ci/released) \
-		$(VENV)/bin/python -B $(MANUAL)/run.py --bin $(BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
+	ROOMCAST_RELEASED_BIN=$$(.ci/released) RUST_EXAMPLES=$(TARGET)/debug/examples \
+		$(VENV)/bin/python -B $(MANUAL)/run.py --bin $(TESTED_BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
 
 docs: $(VENV)/ready ## Build the documentation site, with search, in dist/site
 	@$(VENV)/bin/python -B $(SITE)/build.py $(DIST)/site
@@ -349,7 +356,7 @@ soak-program:
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bins
 
 soak: soak-program js-client ## Inject random faults and membership changes for MINUTES; no event may be lost, duplicated or reordered
-	ROOMCAST_BIN=$(BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
+	ROOMCAST_BIN=$(TESTED_BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
 
 fuzz: ## Fuzz every decoder, one after the other, SECONDS each (proto/fuzz/README.md)
 	@$(CARGO) fuzz --version >/dev/null 2>&1 \

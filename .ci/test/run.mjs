@@ -3,6 +3,7 @@
 
 import console from "node:console";
 import { EventEmitter, once } from "node:events";
+import { existsSync } from "node:fs";
 import process from "node:process";
 
 import { run } from "./child.mjs";
@@ -17,21 +18,31 @@ const TAIL_LINES = 60;
  * Variables that the stages do not inherit. A filter must not shorten the run, Cargo counts the cores itself without
  * MAKEFLAGS, and this program applies STRICT.
  */
-const CLEARED = ["ONLY", "PAGES", "PREBUILT", "LOG", "SEEDS", "KINDS", "WRITE", "MAKEFLAGS", "MFLAGS", "STRICT"];
+const CLEARED = ["ONLY", "PAGES", "PREBUILT", "TESTED", "LOG", "SEEDS", "KINDS", "WRITE", "MAKEFLAGS", "MFLAGS", "STRICT"];
+
+/** Runs a command, and prints the user and system time of it and of all processes that it waited for. */
+const TIMED = ["bash", "-c", 'TIMEFORMAT="CPU time: %0U + %0S s"; time "$@"', "bash"];
 
 const suite = process.argv[2];
 const stages = SUITES[suite].flat();
 const started = Date.now();
-// Incremental compilation slows down a first build.
-const inherited = Object.entries({ CARGO_INCREMENTAL: "0", ...process.env });
+// A first build is faster without incremental compilation, and with huge pages for the compiler's allocator.
+const hugePages = existsSync("/sys/kernel/mm/transparent_hugepage") ? { MALLOC_CONF: "thp:always" } : {};
+const inherited = Object.entries({ CARGO_INCREMENTAL: "0", ...hugePages, ...process.env });
 const env = Object.fromEntries(inherited.filter(([name]) => !CLEARED.includes(name)));
-/** @type {Map<string, { word: "ok" | "FAILED" | "not run", output: string, seconds: number }>} */
+/** @type {Map<string, { word: "ok" | "FAILED" | "not run", output: string, seconds: number, cpu: number }>} */
 const results = new Map();
 const finished = new EventEmitter();
 
 /** @param {number} seconds */
 const clock = (seconds) => `${Math.floor(seconds / 60)}:${String(seconds % 60).padStart(2, "0")}`;
 const elapsed = () => clock(Math.round((Date.now() - started) / 1000));
+
+/** @param {string} output */
+function cpuSecondsIn(output) {
+  const [, user = 0, system = 0] = [...output.matchAll(/CPU time: (\d+) \+ (\d+) s$/gm)].at(-1) ?? [];
+  return Number(user) + Number(system);
+}
 
 /**
  * @param {Stage} stage
@@ -44,13 +55,13 @@ async function runStage({ target, about, after = [], flags = [] }, isFirstLane) 
     const priority = isFirstLane ? [] : ["nice", "-n", "10"];
     const done = [...after, ...COVERED].flatMap((other) => ["-o", other]);
     const command = [...priority, "make", "--no-print-directory", ...done, ...flags, target];
-    const { ok, output, seconds } = await run(command, { env, echo: isFirstLane });
+    const { ok, output, seconds } = await run([...TIMED, ...command], { env, echo: isFirstLane });
     const word = ok && !isForbidden(skipsIn(output), process.env.STRICT) ? "ok" : "FAILED";
     if (!ok && !isFirstLane) console.log(output);
     console.log(`== ${elapsed()} make ${target}: ${word} after ${clock(seconds)}`);
-    results.set(target, { word, output, seconds });
+    results.set(target, { word, output, seconds, cpu: cpuSecondsIn(output) });
   } else {
-    results.set(target, { word: "not run", output: "", seconds: 0 });
+    results.set(target, { word: "not run", output: "", seconds: 0, cpu: 0 });
   }
   finished.emit(target);
 }
@@ -65,10 +76,10 @@ const failed = [...results].filter(([, { word }]) => word === "FAILED");
 for (const [target, { output }] of failed) {
   console.log(`\nThe end of \`make ${target}\`:\n${output.split("\n").slice(-TAIL_LINES).join("\n")}`);
 }
-console.log(`\nStages${SUITES[suite].length > 1 ? ", of which some ran at the same time" : ""}:`);
+console.log(`\nStages, with elapsed time and CPU time${SUITES[suite].length > 1 ? "; some ran at the same time" : ""}:`);
 for (const { target, about } of stages) {
-  const { word = "", seconds = 0 } = results.get(target) ?? {};
-  console.log(`  ${word.padEnd(7)} ${clock(seconds).padStart(5)}  ${target.padEnd(17)} ${about}`);
+  const { word = "", seconds = 0, cpu = 0 } = results.get(target) ?? {};
+  console.log(`  ${word.padEnd(7)} ${clock(seconds).padStart(5)} ${clock(cpu).padStart(6)}  ${target.padEnd(17)} ${about}`);
 }
 const output = [...results.values()].map((result) => result.output).join("\n");
 const skips = skipsIn(output);

@@ -1,4 +1,4 @@
-// The sets of Rust tests. Each test is in exactly one of `main`, `plain` and `ignored`.
+// The sets of Rust tests. Each test is in exactly one of `main`, `local`, `clusters` and `upgrades`.
 
 /**
  * @typedef {object} Test
@@ -34,6 +34,9 @@ const PLATFORM_SUBJECTS = /^(platform|process|wal::disk|storage|dev)::|^restart:
 export const startsCluster = (test) => ["cluster", "stock"].includes(test.program);
 
 /** @param {Test} test */
+const isUpgrade = ({ reason = "" }) => reason.includes("an earlier release");
+
+/** @param {Test} test */
 function isMain({ program, isUnit, name }) {
   if (program === "cluster") return MAIN_CLUSTER_TESTS.includes(name);
   return (isUnit || MAIN_PROGRAMS.includes(program)) && !SLOW.some((pattern) => pattern.test(`${program} ${name}`));
@@ -42,8 +45,9 @@ function isMain({ program, isUnit, name }) {
 /** @type {Record<string, (test: Test) => boolean>} */
 export const SETS = {
   main: isMain,
-  plain: (test) => !isMain(test) && test.reason === undefined,
-  ignored: (test) => !isMain(test) && test.reason !== undefined,
+  local: (test) => !isMain(test) && !startsCluster(test),
+  clusters: (test) => !isMain(test) && startsCluster(test) && !isUpgrade(test),
+  upgrades: (test) => startsCluster(test) && isUpgrade(test),
   portable: (test) => PLATFORM_SUBJECTS.test(test.name),
-  cluster: startsCluster,
+  anyCluster: startsCluster,
 };

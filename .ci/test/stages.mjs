@@ -14,7 +14,17 @@
 
 const BUILT = ["test-programs"];
 const INSTALLED = [...BUILT, "packages"];
-const EVERYTHING = [...INSTALLED, "releases", "rust-client"];
+
+/**
+ * Makes a stage start optimised nodes. Unoptimised ones would take most of the suite's CPU time.
+ * @param {Stage} stage
+ * @returns {Stage}
+ */
+const optimised = ({ after = [], flags = [], ...stage }) => ({
+  ...stage,
+  after: [...INSTALLED, "sim-program", ...after],
+  flags: ["TESTED=$(OPTIMISED)/debug/roomcast", ...flags],
+});
 
 /** Targets that a stage makes unnecessary. They would wait for Cargo's lock while another lane compiles. */
 export const COVERED = ["build", "soak-program"];
@@ -31,30 +41,32 @@ export const SUITES = {
   "test-all": [
     [
       { target: "test-programs", about: "compile the remaining tests and the examples", prepares: true },
-      { target: "plain-tests", about: "random searches, and the integration and cluster tests that need only Rust", after: BUILT },
+      { target: "local-tests", about: "random searches and integration tests", after: BUILT },
       { target: "portable-tests", about: "storage and crash tests with the fallbacks for macOS", after: INSTALLED },
       { target: "script-tests", about: "unit tests in JavaScript and Python", after: INSTALLED },
-      { target: "python", about: "the Python package", after: INSTALLED },
       { target: "page-kill", about: "the demo page in Chromium", after: INSTALLED },
       { target: "packaging", about: "workflows, archive and containers", after: INSTALLED },
-      { target: "chart", about: "the Helm chart", after: INSTALLED },
-      { target: "ignored-tests", about: "cluster tests with other programs, full disks and upgrades", after: EVERYTHING },
-      { target: "examples", about: "the manual's examples", after: EVERYTHING },
+      // Only unoptimised nodes check openraft's invariants.
       { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"] },
+      optimised({ target: "python", about: "the Python package" }),
+      optimised({ target: "cluster-suite", about: "the other cluster tests", after: ["rust-client"] }),
+      optimised({ target: "examples", about: "the manual's examples", after: ["rust-client", "releases"] }),
+      optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["releases"] }),
     ],
     [
-      { target: "sim-program", about: "compile the simulation", prepares: true },
-      { target: "sim-check", about: "the deterministic simulation", after: ["sim-program"] },
+      { target: "sim-program", about: "compile the simulation and an optimised node", after: BUILT, prepares: true },
+      { target: "releases", about: "compile two earlier releases", after: BUILT, prepares: true },
     ],
     [
       { target: "packages", about: "install from npm and PyPI", flags: ["-j3"], prepares: true },
       { target: "rust-client", about: "compile rust_socketio", prepares: true },
-      { target: "releases", about: "compile two earlier releases", after: BUILT, prepares: true },
-      { target: "verify", about: "formatting, lints and types", after: INSTALLED },
+      { target: "chart", about: "the Helm chart", after: INSTALLED },
       { target: "docs", about: "the documentation site", after: INSTALLED, flags: ["DIST=$(TARGET)/checked"] },
       { target: "deny", about: "licences and sources of dependencies", after: INSTALLED },
       { target: "guard", about: "instruction counts of hot paths", after: BUILT },
       { target: "doc-tests", about: "the examples of the Rust documentation", after: BUILT },
+      { target: "verify", about: "formatting, lints and types", after: INSTALLED },
+      { target: "sim-check", about: "the deterministic simulation", after: ["sim-program"] },
     ],
   ],
 };

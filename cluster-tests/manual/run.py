@@ -123,7 +123,7 @@ def run_page(page: Path, binary: Path, isolation: list[str]) -> str | None:
             "PATH": ":".join(map(str, path)),
             "HOME": str(folder / "home"),
             "REPOSITORY": str(ROOT),
-            "RUST_EXAMPLES": str(binary.parent / "examples"),
+            "RUST_EXAMPLES": os.environ.get("RUST_EXAMPLES", str(binary.parent / "examples")),
             "RELEASED_BIN": os.environ.get("ROOMCAST_RELEASED_BIN", ""),
             "LANG": "C.UTF-8",
             "PYTHONUNBUFFERED": "1",
