@@ -14,6 +14,7 @@ export const MAIN_PROGRAMS = ["state", "tidy", "cli"];
 const SLOW = [
   /::fuzz_/,
   /^state properties::/,
+  /^state thin::(a_thin_gateway_gets_exactly|a_query_gives|the_changed_rooms_include)/,
   /^roomcast_raft (tests|rules::tests::(bootstrap|membership)|wal::tests::crashes)::/,
 ];
 /** The cluster tests of `make test`. They may need the npm packages of cluster-tests/interop, and nothing else. */
