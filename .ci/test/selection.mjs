@@ -24,12 +24,12 @@ export const MAIN_CLUSTER_TESTS = [
   "restart::sessions_resume_after_all_nodes_were_killed_at_once",
   "resume::a_client_that_was_away_for_seconds_gets_everything_it_missed",
   "resume::a_dropped_connection_resumes_on_another_node",
-  "resume::a_session_outlives_its_gateway",
+  "resume::a_session_outlives_its_node",
   "resume::a_session_outlives_its_leader",
   "resume::missed_binary_events_are_replayed_intact",
 ];
-/** The tests that reach the module `platform` of roomcast-base. */
-const PLATFORM_SUBJECTS = /^(platform|process|wal::disk|storage|dev)::|^restart::sessions_/;
+/** The tests that reach the module `os` of roomcast-platform. */
+const PLATFORM_SUBJECTS = /^(os|process|wal::disk|storage|dev)::|^restart::sessions_/;
 
 /** @param {Test} test */
 export const startsCluster = (test) => ["cluster", "stock"].includes(test.program);

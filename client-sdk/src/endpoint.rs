@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_expected_for_the_host_alone() {
+    fn the_tls_server_name_is_the_host_without_the_port() {
         for (text, host) in [
             ("wss://a:1", Some("a")),
             ("https://[::1]:9", Some("::1")),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_endpoints_are_refused_with_the_reason() {
+    fn unusable_endpoints_are_rejected_with_the_reason() {
         for (text, reason) in [
             ("ftp://a", "does not begin"),
             ("a:1", "does not begin"),

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flapping_connection_does_not_grow_an_inbox_that_nobody_reads() {
+    fn a_flapping_connection_does_not_grow_an_unread_inbox() {
         let mut queue = InboxQueue::new(2);
         queue.push_event(event("first"), b"", None, false);
         for _ in 0..1000 {
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn popping_into_a_run_of_states_keeps_its_length_right() {
+    fn popping_a_state_change_decrements_the_count_of_consecutive_state_changes() {
         let mut queue = InboxQueue::new(2);
         for _ in 0..5 {
             queue.push_state(disconnected());
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_are_those_of_the_session_and_without_repetition() {
+    fn queued_offsets_are_filtered_by_session_and_deduplicated() {
         let mut queue = InboxQueue::new(9);
         for (session, offset) in [(1, "a"), (2, "b"), (2, "b"), (2, "c")] {
             queue.push_event(event("e"), b"", Some((session, offset.into())), false);

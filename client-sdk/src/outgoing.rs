@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_queue_refuses_beyond_count_and_bytes() {
+    fn the_queue_rejects_packets_over_its_count_and_byte_limits() {
         let mut queue = SendQueue::new(2, 100);
         queue.push(packet(OutgoingKind::Emit, 500)).unwrap();
         assert!(queue.push(packet(OutgoingKind::Emit, 1)).is_err());
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unsent_emit_is_taken_back() {
+    fn only_an_unsent_emit_can_be_cancelled() {
         let mut queue = SendQueue::new(9, 100);
         queue.push(packet(OutgoingKind::Request(1), 10)).unwrap();
         queue.push(packet(OutgoingKind::Request(2), 10)).unwrap();
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_do_not_survive_their_connection_and_emits_do() {
+    fn a_disconnect_drops_queued_acks_but_keeps_queued_emits() {
         let mut queue = SendQueue::new(9, 100);
         queue.push(packet(OutgoingKind::Ack, 10)).unwrap();
         queue.push(packet(OutgoingKind::Emit, 10)).unwrap();
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_settles_what_was_sent_and_leaves_the_rest() {
+    fn a_disconnect_fails_only_the_requests_that_were_sent() {
         let mut acks = PendingAcks::default();
         let (sent, mut sent_answer) = acks.register(None);
         let (unsent, mut unsent_answer) = acks.register(None);

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_session_forgets_the_offset_and_late_hand_overs_of_the_old_one() {
+    fn a_new_session_clears_the_offset_and_ignores_offsets_of_the_old_session() {
         let mut resume = connected(Acknowledgement::OnHandOver);
         resume.handed_over(1, &"e.1.0".into());
         resume.request(arcs(&["e.2.0"]));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn manual_acknowledgement_resumes_behind_what_was_acknowledged_only() {
+    fn manual_acknowledgement_resumes_after_the_last_acknowledged_event() {
         let mut resume = connected(Acknowledgement::Manual);
         resume.handed_over(1, &"e.1.0".into());
         assert_eq!(resume.request(arcs(&["e.2.0"])), (Some("p"), None));

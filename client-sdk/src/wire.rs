@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn events_and_answers_have_the_stock_clients_form() {
+    fn events_and_acks_are_encoded_as_by_the_official_client() {
         let args = Args::new().json("a").binary(&b"x"[..]);
         let request = OutgoingKind::Request(7);
         let event = event(&Namespace::new("/n").unwrap(), "e", args, request).unwrap();
@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn a_connect_without_payload_has_none() {
+    fn a_connect_without_auth_has_no_payload() {
         let connect = connect(&Namespace::new("/n").unwrap(), &Map::new(), None, None);
         assert_eq!(connect, &b"40/n,"[..]);
     }
 
     #[test]
-    fn reserved_names_are_refused() {
+    fn reserved_names_are_rejected() {
         let refused = event(
             &Namespace::ROOT,
             "disconnect",

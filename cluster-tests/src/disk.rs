@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use roomcast_base::platform;
+use roomcast_platform::os;
 use tempfile::TempDir;
 
 use crate::prerequisite::{declare, unsupported};
@@ -88,7 +88,7 @@ impl Disk {
         let mut step = i64::MAX.cast_unsigned();
         while step >= CRUMB {
             let taken = ballast.metadata()?.len();
-            let free = platform::free_bytes(&ballast)?;
+            let free = os::free_bytes(&ballast)?;
             let wanted = free.saturating_sub(left).min(step);
             if wanted == 0 {
                 break;

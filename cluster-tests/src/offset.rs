@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_are_read_canonically_and_compare_as_they_stand() {
+    fn only_canonical_offsets_parse_and_they_are_ordered_by_position() {
         let offset = Offset::parse("1z.10.a").unwrap();
         assert_eq!(
             offset,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
-use roomcast_base::platform::is_running;
+use roomcast_platform::os::is_running;
 
 use crate::prerequisite::{declare, skipped};
 
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_paused_process_stands_still_and_dies_by_kill() {
+    async fn a_paused_process_does_not_run_but_can_be_killed() {
         let folder = tempfile::tempdir().unwrap();
         let script = "trap 'exit 7' TERM; echo up; while :; do sleep 0.02; done";
         let mut process = NodeProcess::start(shell(script, folder.path())).unwrap();

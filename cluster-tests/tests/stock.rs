@@ -61,7 +61,7 @@ async fn told(client: &Client) -> (String, bool) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn both_sides_hear_why_a_socket_ends() {
+async fn client_and_server_both_get_the_disconnect_reason() {
     let node = one_node(Options::default()).await;
     let driver = StockDriver::start().unwrap();
     let (_, kicked) = open(&driver, &node, "/custom", &json!({})).await;
@@ -110,7 +110,7 @@ async fn both_sides_hear_why_a_socket_ends() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_stock_client_answers_with_text_and_bytes() {
+async fn the_official_client_acknowledges_with_text_and_binary_arguments() {
     let node = one_node(Options::default()).await;
     let driver = StockDriver::start().unwrap();
     let (_, _client) = open(&driver, &node, "/", &json!({ "name": "ann" })).await;
@@ -137,7 +137,7 @@ async fn a_stock_client_answers_with_text_and_bytes() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_namespace_too_many_is_told_to_the_client() {
+async fn the_official_client_gets_a_connect_error_over_the_namespace_limit() {
     let settings = Settings {
         namespaces_max: 1,
         ..Settings::DEFAULT
@@ -161,7 +161,7 @@ async fn a_namespace_too_many_is_told_to_the_client() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn recovery_on_request_is_recovery_with_the_stock_client() {
+async fn opt_in_recovery_works_with_the_official_client() {
     let node = one_node(Options::default()).await;
     let driver = StockDriver::start().unwrap();
     for (auth, query, recovers) in [

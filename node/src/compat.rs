@@ -3,11 +3,11 @@
 //! Programs written against those versions still compile. The paths are hidden from the
 //! documentation, and code in this crate does not use them.
 
-pub use roomcast_base::{metrics, rates, shutdown};
-pub use roomcast_core::{ids, limits};
 pub use roomcast_engine as engine;
+pub use roomcast_platform::{metrics, rates, shutdown};
 pub use roomcast_raft as raft;
 pub use roomcast_state as state;
+pub use roomcast_types::{ids, limits};
 
 pub use crate::api::{grpc, operations};
 pub use crate::app::demo;
@@ -31,8 +31,8 @@ pub mod operator {
 
 /// Signals, the open-file limit and the server log.
 pub mod process {
-    pub use roomcast_base::logging::{LOG_VARIABLE, LogError, with_causes};
-    pub use roomcast_base::process::*;
+    pub use roomcast_platform::logging::{LOG_VARIABLE, LogError, with_causes};
+    pub use roomcast_platform::process::*;
 
     pub use crate::app::logging::start_log;
 }

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_names_what_its_digits_name() {
+    fn a_numeric_name_equals_its_decimal_string() {
         for (json, expected) in [
             ("42", "42"),
             ("42.0", "42"),

@@ -53,7 +53,7 @@ pub(crate) fn fuzz_runtime() -> tokio::runtime::Runtime {
 }
 
 /// Changes fields of a message. Returns it unchanged if several attempts are not valid protobuf.
-pub(crate) fn mutated<M>(valid: &M, mutator: &mut roomcast_core::fuzz::Mutator) -> M
+pub(crate) fn mutated<M>(valid: &M, mutator: &mut roomcast_types::fuzz::Mutator) -> M
 where
     M: prost::Message + Default + Clone,
 {

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_wanted_is_kept_and_is_found_where_it_was() {
+    fn trimming_keeps_only_the_selected_operations_at_their_positions() {
         let whole = command(40);
         let trimmed = trim(&whole, &[3, 7, 39]).unwrap();
         assert!(trimmed.len() < 3 * 300, "{}", trimmed.len());
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_trimmed_is_trimmed_further_and_then_saves_nothing() {
+    fn a_trimmed_batch_is_trimmed_again_only_if_that_saves_space() {
         let trimmed = trim(&command(40), &[3, 7, 39]).unwrap();
         let further = trim(&trimmed, &[7]).unwrap();
         assert_eq!(found(&further, 50), [event_of(7)]);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_or_no_batch_is_not_trimmed() {
+    fn trimming_fails_for_missing_operations_and_invalid_batches() {
         let whole = command(10);
         for missing in [&[2][..], &[3, 11], &[3, 3]] {
             assert_eq!(trim(&whole, missing), None, "{missing:?}");

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_payloads_that_are_named_go_and_all_else_stays() {
+    fn only_the_selected_payloads_are_omitted() {
         let join = Op {
             kind: Some(Kind::Join(Join::default())),
         };
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn what_gets_no_shorter_stays_as_it_is() {
+    fn a_command_is_unchanged_if_omitting_saves_no_space() {
         let all = |_: &Publish| Some(Omitted::default());
         let (_, small) = command((0..40).map(|number| publish(number, 20)).collect());
         assert_eq!(omit(&small, 256, all), None);

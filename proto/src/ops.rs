@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn every_operation_is_found_with_and_without_those_before_it() {
+    fn every_operation_is_found_when_earlier_ones_are_skipped() {
         let batch = batch(20);
         let encoded = Bytes::from(batch.encode_to_vec());
         for step in 1..7_u32 {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_is_not_found_and_harms_nothing() {
+    fn a_truncated_operation_is_not_found_and_causes_no_panic() {
         let encoded = Bytes::from(batch(4).encode_to_vec());
         for end in 0..encoded.len() {
             assert_eq!(Ops::of(encoded.slice(..end)).advance_to(3), None, "{end}");

@@ -27,7 +27,7 @@ fn only_enabled_transports_are_known() {
 }
 
 #[test]
-fn refusals_that_the_caller_decides_have_the_reference_bodies() {
+fn unknown_sid_and_forbidden_errors_have_the_same_bodies_as_on_node_js() {
     let bodies = [
         (
             HandshakeError::UnknownSid,
@@ -51,7 +51,7 @@ fn refusals_that_the_caller_decides_have_the_reference_bodies() {
 }
 
 #[test]
-fn the_open_packet_has_the_reference_members_in_its_order() {
+fn the_open_packet_has_the_same_fields_and_order_as_on_node_js() {
     let open = OpenPacket {
         sid: "lv_VI97HAXpY6yYWAAAC".to_owned(),
         upgrades: vec!["websocket".to_owned()],
@@ -123,7 +123,7 @@ fn events_are_written_as_these_bytes() {
 }
 
 #[test]
-fn answers_and_requests_are_written_as_these_bytes() {
+fn acks_and_control_packets_encode_to_the_expected_bytes() {
     let written = [
         (encode::ack("/", 456, b"[]", 0), "43456[]"),
         (encode::ack("/ns", 0, b"[1]", 0), "43/ns,0[1]"),
@@ -205,7 +205,7 @@ fn splitting_stops_at_its_bound() {
 }
 
 #[test]
-fn event_names_are_read_and_checked_where_backends_bring_them() {
+fn event_names_from_backends_are_parsed_and_validated() {
     let name = |array: &'static str| args::event_name(&Bytes::from_static(array.as_bytes()));
     assert_eq!(name(r#"["a\u0062",1]"#), Ok("ab".to_owned()));
     assert_eq!(name("[ 17 ]"), Ok("17".to_owned()));

@@ -158,7 +158,7 @@ fn deep_nesting_neither_overflows_the_stack_nor_passes() {
 }
 
 #[test]
-fn what_grows_as_json_is_kept_only_as_far_as_events_go() {
+fn an_event_that_exceeds_the_limit_as_json_is_reported_as_too_large() {
     // 200,000 bytes that would be 1,200,000 of JSON.
     let string = [&b"\xdb\x00\x03\x0d\x40"[..], &[1; 200_000]].concat();
     let Ok(Some(Assembled::TooLarge { packet, bytes })) = decode(event_of(1, &string)) else {
@@ -182,7 +182,7 @@ fn an_attachment_is_written_once_however_often_it_is_named() {
 }
 
 #[test]
-fn what_an_attachment_stands_beside_is_kept() {
+fn values_next_to_an_attachment_are_preserved() {
     let data = r#"["e",[1,{"a":{"_placeholder":true,"x":[{},[]],"num":0},"b":[]}],2]"#;
     let bytes = encode(data.as_bytes(), None, None, &[Bytes::from_static(b"!")]);
     let expected = event_of(2, b"\x92\x01\x82\xa1a\xc4\x01!\xa1b\x90\x02");

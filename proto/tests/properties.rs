@@ -165,13 +165,13 @@ proptest! {
     }
 
     #[test]
-    fn placeholders_are_judged_as_their_values_are(value in value(), count in 0_usize..6) {
+    fn placeholder_checks_on_bytes_and_values_agree(value in value(), count in 0_usize..6) {
         let judged = binary::check_placeholders(&json_bytes(&value), count);
         prop_assert_eq!(judged.is_ok(), checks::socketio::placeholders_are_within(&value, count));
     }
 
     #[test]
-    fn attachments_come_back_in_their_order(
+    fn attachments_are_reassembled_in_order(
         sent in vec(vec(any::<u8>(), 0..20), 0..=10), namespace in namespace(),
     ) {
         let sent: Vec<Bytes> = sent.into_iter().map(Bytes::from).collect();
@@ -303,7 +303,7 @@ fn deep_nesting_neither_overflows_the_stack_nor_passes() {
 }
 
 #[test]
-fn what_the_client_limits_accept_serde_json_can_parse() {
+fn serde_json_can_parse_the_deepest_json_that_the_client_limits_accept() {
     let nested = |depth: usize| format!("[\"e\",{}{}]", "[".repeat(depth), "]".repeat(depth));
     let deepest = Limits::CLIENT.json_depth_max - 1;
     let text = nested(deepest);

@@ -269,7 +269,7 @@ fn offsets_match_their_vectors_both_ways() {
 }
 
 #[test]
-fn handshakes_are_judged_as_the_reference_does() {
+fn handshakes_are_validated_as_by_the_node_js_server() {
     for vector in vectors(include_str!("../testdata/handshake.txt")) {
         let request = std::str::from_utf8(&vector.bytes).unwrap();
         let (kind, query) = request.split_once(' ').unwrap_or((request, ""));
@@ -329,7 +329,7 @@ fn a_polling_payload_is_packets_between_separators() {
 }
 
 #[test]
-fn attachments_are_assembled_as_the_transcript_says() {
+fn attachment_assembly_matches_the_transcript() {
     for paragraph in include_str!("../testdata/assembler.txt").split("\n\n") {
         let mut assembler = Assembler::new(48);
         let mut outcome = String::new();

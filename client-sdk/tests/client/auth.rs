@@ -40,7 +40,7 @@ async fn refusal(inbox: &mut Inbox) -> Value {
 }
 
 #[tokio::test]
-async fn a_fixed_token_goes_with_the_other_members() {
+async fn a_static_token_is_merged_into_the_other_auth_fields() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let options = SocketOptions {
@@ -57,7 +57,7 @@ async fn a_fixed_token_goes_with_the_other_members() {
 }
 
 #[tokio::test]
-async fn a_provider_is_asked_at_each_connect_until_there_is_another_auth() {
+async fn a_token_provider_is_called_on_each_connect_until_the_auth_is_replaced() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let options = SocketOptions {
@@ -155,7 +155,7 @@ async fn an_expired_token_is_replaced_once_when_there_is_a_provider() {
 }
 
 #[tokio::test]
-async fn a_renewed_token_is_also_the_next_connects() {
+async fn the_next_connect_uses_the_renewed_token() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (socket, mut inbox) = client

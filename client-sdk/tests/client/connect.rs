@@ -16,7 +16,7 @@ use crate::fake::*;
 const LONG: Duration = Duration::from_secs(20);
 
 #[tokio::test]
-async fn namespaces_share_one_connection_and_bring_their_auth() {
+async fn namespaces_share_one_connection_and_each_sends_its_own_auth() {
     let server = FakeServer::start().await;
     let options = ClientOptions {
         query: vec![("recovery".to_owned(), "1".to_owned())],
@@ -61,7 +61,7 @@ async fn namespaces_share_one_connection_and_bring_their_auth() {
 }
 
 #[tokio::test]
-async fn wrong_namespaces_endpoints_and_auth_are_refused_at_once() {
+async fn invalid_namespaces_endpoints_and_auth_are_rejected_immediately() {
     let none: [&str; 0] = [];
     let refused = Client::new(none, ClientOptions::default()).unwrap_err();
     assert_eq!(refused, ClientError::NoEndpoint);
@@ -165,7 +165,7 @@ async fn acks_go_both_ways_and_an_event_with_ack_has_no_offset() {
 }
 
 #[tokio::test]
-async fn a_deadline_tells_sent_from_not_sent() {
+async fn a_timeout_error_distinguishes_sent_from_unsent_requests() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
@@ -184,7 +184,7 @@ async fn a_deadline_tells_sent_from_not_sent() {
 }
 
 #[tokio::test]
-async fn emits_that_cannot_be_sent_are_refused() {
+async fn emits_that_cannot_be_sent_are_rejected() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let options = SocketOptions {
@@ -217,7 +217,7 @@ async fn emits_that_cannot_be_sent_are_refused() {
 }
 
 #[tokio::test]
-async fn a_refused_connect_is_not_tried_again_before_the_application_asks() {
+async fn a_rejected_connect_is_retried_only_when_the_application_requests_it() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (_root, mut root_inbox) = client.socket("/", SocketOptions::default()).unwrap();
@@ -334,7 +334,7 @@ async fn close_sends_what_is_queued_leaves_and_ends_the_inboxes() {
 }
 
 #[tokio::test]
-async fn dropping_everything_sends_what_is_queued_and_leaves_the_session_alone() {
+async fn dropping_the_client_flushes_its_queue_and_sends_no_disconnect_packet() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();

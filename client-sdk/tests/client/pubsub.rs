@@ -108,7 +108,7 @@ async fn members_and_history_are_read_whole() {
 }
 
 #[tokio::test]
-async fn refusals_keep_the_code_and_unclear_ends_are_unknown_outcomes() {
+async fn errors_keep_their_code_and_a_lost_connection_is_an_unknown_outcome() {
     let (client, mut peer, pubsub) = start().await;
     for (id, (answer, code)) in [
         (

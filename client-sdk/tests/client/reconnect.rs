@@ -19,7 +19,7 @@ const IMPATIENT: &str =
     r#"0{"sid":"e","upgrades":[],"pingInterval":120,"pingTimeout":80,"maxPayload":100000}"#;
 
 #[tokio::test]
-async fn a_lost_connection_is_replaced_by_one_to_the_next_endpoint_that_answers() {
+async fn the_client_reconnects_to_the_next_reachable_endpoint() {
     let (first, second) = (FakeServer::start().await, FakeServer::start().await);
     let dead = FakeServer::start().await;
     let dead_url = dead.url();
@@ -61,7 +61,7 @@ async fn connect_next_chooses_the_endpoint_once() {
 }
 
 #[tokio::test]
-async fn pings_are_answered_and_their_absence_ends_the_connection() {
+async fn the_client_responds_to_pings_and_disconnects_on_ping_timeout() {
     steady_clock();
     let server = FakeServer::start().await;
     let client = client_of(&server);
@@ -114,7 +114,7 @@ async fn a_stalled_connection_is_silent_until_its_ping_timeout() {
 }
 
 #[tokio::test]
-async fn an_abandoned_connection_stays_open_while_the_client_is_back() {
+async fn an_abandoned_connection_stays_open_after_the_client_reconnects() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
@@ -134,7 +134,7 @@ async fn an_abandoned_connection_stays_open_while_the_client_is_back() {
 }
 
 #[tokio::test]
-async fn a_cut_reports_what_was_sent_and_keeps_what_was_not() {
+async fn a_disconnect_fails_sent_requests_and_keeps_unsent_ones_queued() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
@@ -162,7 +162,7 @@ async fn a_cut_reports_what_was_sent_and_keeps_what_was_not() {
 }
 
 #[tokio::test]
-async fn an_answer_does_not_go_to_another_connection() {
+async fn an_ack_is_never_sent_on_a_later_connection() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
@@ -201,7 +201,7 @@ async fn retry_after_is_respected_when_there_is_no_other_endpoint() {
 }
 
 #[tokio::test]
-async fn a_server_that_accepts_and_says_nothing_is_given_up() {
+async fn a_connection_attempt_to_a_silent_server_times_out() {
     let (silent, server) = (FakeServer::start().await, FakeServer::start().await);
     let options = roomcast_client::ClientOptions {
         connect_timeout: Duration::from_millis(100),
@@ -216,7 +216,7 @@ async fn a_server_that_accepts_and_says_nothing_is_given_up() {
 }
 
 #[tokio::test]
-async fn what_the_protocol_forbids_ends_the_connection() {
+async fn a_protocol_violation_by_the_server_closes_the_connection() {
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();

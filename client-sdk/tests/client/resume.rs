@@ -15,7 +15,7 @@ async fn start(options: SocketOptions) -> (FakeServer, roomcast_client::Client, 
 }
 
 #[tokio::test]
-async fn the_offset_is_that_of_the_last_event_handed_over_and_nothing_comes_twice() {
+async fn a_resume_uses_the_offset_of_the_last_consumed_event_and_yields_no_duplicates() {
     let (server, client, _socket, mut inbox) = start(SocketOptions::default()).await;
     let mut peer = server.accept_connect("40", REPLY).await;
     assert!(!connected(&mut inbox).await.recovered);
@@ -46,7 +46,7 @@ async fn the_offset_is_that_of_the_last_event_handed_over_and_nothing_comes_twic
 }
 
 #[tokio::test]
-async fn a_client_that_received_nothing_brings_its_pid_alone() {
+async fn a_client_that_received_no_events_resumes_with_only_its_pid() {
     let (server, client, _socket, mut inbox) = start(SocketOptions::default()).await;
     server.accept_connect("40", REPLY).await;
     connected(&mut inbox).await;
@@ -70,7 +70,7 @@ async fn a_client_that_received_nothing_brings_its_pid_alone() {
 }
 
 #[tokio::test]
-async fn a_refused_resume_starts_anew_without_the_old_offset() {
+async fn a_rejected_resume_starts_a_new_session_without_the_old_offset() {
     let (server, client, _socket, mut inbox) = start(SocketOptions::default()).await;
     let mut peer = server.accept_connect("40", REPLY).await;
     connected(&mut inbox).await;
@@ -120,7 +120,7 @@ async fn without_a_pid_a_trailing_string_is_an_argument() {
 }
 
 #[tokio::test]
-async fn with_manual_acknowledgement_all_behind_the_acknowledged_comes_again() {
+async fn with_manual_acknowledgement_unacknowledged_events_are_redelivered() {
     let manual = SocketOptions {
         acknowledgement: Acknowledgement::Manual,
         ..SocketOptions::default()
@@ -188,7 +188,7 @@ async fn a_dropped_inbox_counts_as_handled() {
 }
 
 #[tokio::test]
-async fn an_event_before_connect_is_refused_rather_than_lost() {
+async fn an_event_before_connect_is_rejected_rather_than_lost() {
     let (server, _client, _socket, mut inbox) = start(SocketOptions::default()).await;
     let mut peer = server.accept().await;
     peer.expect("40").await;

@@ -38,7 +38,7 @@ async fn events_go_both_ways_and_a_lost_connection_resumes() {
 }
 
 #[tokio::test]
-async fn a_host_is_known_by_its_name_too() {
+async fn a_certificate_is_also_verified_by_host_name() {
     let server = FakeServer::start_secure(LOCAL).await;
     let url = server.url().replace("wss://127.0.0.1", "https://localhost");
     let (_client, _socket, mut inbox) = start(&url, trusting());
@@ -47,7 +47,7 @@ async fn a_host_is_known_by_its_name_too() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_a_stranger_or_for_another_host_is_refused_with_the_reason() {
+async fn an_untrusted_or_mismatched_certificate_is_rejected_with_the_reason() {
     for (certificate, tls, reason) in [
         (LOCAL, Tls::new(), "UnknownIssuer"),
         (OTHER, trusting(), "not valid for name"),
@@ -64,7 +64,7 @@ async fn a_certificate_of_a_stranger_or_for_another_host_is_refused_with_the_rea
 }
 
 #[test]
-fn what_is_no_certificate_is_refused_at_once() {
+fn an_invalid_ca_certificate_is_rejected_immediately() {
     let broken = AUTHORITY.replace("MII", "AAA");
     for text in ["", "hello", &broken] {
         assert!(Tls::new().with_authorities(text).is_err(), "{text}");

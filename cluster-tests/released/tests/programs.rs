@@ -117,7 +117,7 @@ impl Client {
 }
 
 #[tokio::test]
-async fn the_chat_goes_on() -> Result<(), WireError> {
+async fn the_released_chat_example_still_works() -> Result<(), WireError> {
     let ports = PortBlock::claim()?;
     let chat = Program::start_node(env!("CARGO_BIN_EXE_released-chat"), &ports);
     let mut ann = chat.client("/chat", json!({ "name": "ann" })).await;
@@ -136,7 +136,7 @@ async fn the_chat_goes_on() -> Result<(), WireError> {
 }
 
 #[tokio::test]
-async fn the_server_of_the_official_clients_suite_goes_on() -> Result<(), WireError> {
+async fn the_released_server_for_the_official_client_suite_still_works() -> Result<(), WireError> {
     let ports = PortBlock::claim()?;
     let port = ports.addr(1).port().to_string();
     let suite = env!("CARGO_BIN_EXE_released-client");
@@ -149,7 +149,7 @@ async fn the_server_of_the_official_clients_suite_goes_on() -> Result<(), WireEr
 }
 
 #[tokio::test]
-async fn the_node_of_the_adapter_suite_goes_on() -> Result<(), WireError> {
+async fn the_released_node_for_the_adapter_suite_still_works() -> Result<(), WireError> {
     let ports = PortBlock::claim()?;
     let suite = Program::start_node(env!("CARGO_BIN_EXE_released-cluster"), &ports);
     let mut one = suite.client("/", json!({})).await;
@@ -165,7 +165,7 @@ async fn the_node_of_the_adapter_suite_goes_on() -> Result<(), WireError> {
 }
 
 #[tokio::test]
-async fn the_server_of_the_engine_suite_goes_on() {
+async fn the_released_server_for_the_engine_suite_still_works() {
     let ports = PortBlock::claim().unwrap();
     let addr = ports.addr(1);
     let suite = env!("CARGO_BIN_EXE_released-engine");
@@ -217,8 +217,8 @@ async fn talk(oxide: &Program) -> Result<(), WireError> {
 }
 
 #[tokio::test]
-async fn the_servers_on_port_3000_go_on() -> Result<(), WireError> {
-    if ran_alone("the_servers_on_port_3000_go_on") {
+async fn the_released_servers_on_port_3000_still_work() -> Result<(), WireError> {
+    if ran_alone("the_released_servers_on_port_3000_still_work") {
         return Ok(());
     }
     let java = env!("CARGO_BIN_EXE_released-java");

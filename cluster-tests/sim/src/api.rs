@@ -8,7 +8,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use roomcast::api::http::NodeReport;
-use roomcast_base::edge::TcpStream;
+use roomcast_platform::edge::TcpStream;
 use serde_json::Value;
 use tokio::time::timeout;
 

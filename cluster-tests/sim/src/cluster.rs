@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast::config::{ConfigErrors, Sources};
 use roomcast::{ServeConfig, Server};
-use roomcast_base::logging::with_causes;
+use roomcast_platform::logging::with_causes;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 

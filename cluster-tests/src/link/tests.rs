@@ -96,7 +96,7 @@ async fn a_cut_ends_both_ends() {
 }
 
 #[tokio::test]
-async fn a_half_open_connection_lives_on_the_node_side_alone() {
+async fn a_half_open_connection_stays_open_only_on_the_node_side() {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let link = Link::start(vec![listener.local_addr().unwrap()], Route::RoundRobin)
         .await

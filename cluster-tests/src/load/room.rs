@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_place_is_free_again_when_all_sockets_have_received() {
+    async fn a_permit_is_released_when_all_sockets_have_received_the_event() {
         assert_eq!(seq_of(b"42[\"m\",120,\"xx\",\"a.b.c\"]"), Some(120));
         assert_eq!(seq_of(b"430[{}]"), None);
         let tally = Tally::new(2, 1);

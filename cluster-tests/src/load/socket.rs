@@ -340,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_of_every_length_are_found_when_they_are_whole() {
+    fn frames_of_every_length_are_parsed_only_when_complete() {
         for length in [0, 1, 125, 126, 65_535, 65_536] {
             let text = vec![b'x'; length];
             let mut frame = Vec::new();

@@ -66,7 +66,7 @@ fn a_clean_run_is_clean() {
 }
 
 #[test]
-fn a_loss_is_found() {
+fn a_lost_event_is_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, [0, 1, 3, 4]);
@@ -77,7 +77,7 @@ fn a_loss_is_found() {
 }
 
 #[test]
-fn a_loss_at_the_end_is_found() {
+fn a_lost_last_event_is_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..4);
@@ -88,7 +88,7 @@ fn a_loss_at_the_end_is_found() {
 }
 
 #[test]
-fn a_duplicate_is_found() {
+fn a_duplicate_is_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, [0, 1, 2, 2, 3, 4]);
@@ -96,7 +96,7 @@ fn a_duplicate_is_found() {
 }
 
 #[test]
-fn a_publish_that_is_twice_in_the_log_is_found() {
+fn a_publish_that_is_logged_twice_is_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..5);
@@ -105,7 +105,7 @@ fn a_publish_that_is_twice_in_the_log_is_found() {
 }
 
 #[test]
-fn a_reorder_is_found() {
+fn reordered_events_are_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, [0, 2, 1, 3, 4]);
@@ -113,7 +113,7 @@ fn a_reorder_is_found() {
 }
 
 #[test]
-fn two_orders_are_found_even_if_each_looks_right() {
+fn clients_that_disagree_on_the_event_order_are_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..3);
@@ -123,7 +123,7 @@ fn two_orders_are_found_even_if_each_looks_right() {
 }
 
 #[test]
-fn another_logs_epoch_is_found() {
+fn an_offset_from_another_epoch_is_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..4);
@@ -140,7 +140,7 @@ fn another_logs_epoch_is_found() {
 }
 
 #[test]
-fn a_publish_overtaken_by_its_successor_is_found() {
+fn a_publish_overtaken_by_its_successor_is_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..5);
@@ -150,7 +150,7 @@ fn a_publish_overtaken_by_its_successor_is_found() {
 }
 
 #[test]
-fn events_before_the_join_and_after_the_leave_are_found() {
+fn events_before_the_join_and_after_the_leave_are_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..3);
@@ -186,7 +186,7 @@ fn a_join_that_was_tried_twice_may_have_worked_the_first_time() {
 }
 
 #[test]
-fn events_missed_before_an_acknowledged_leave_are_found() {
+fn events_missed_before_an_acknowledged_leave_are_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..2);
@@ -200,7 +200,7 @@ fn events_missed_before_an_acknowledged_leave_are_found() {
 }
 
 #[test]
-fn a_fresh_session_is_owed_nothing_of_the_old_one_but_nothing_twice_either() {
+fn a_new_session_may_miss_events_of_the_old_session_but_not_repeat_them() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..2);
@@ -220,7 +220,7 @@ fn a_fresh_session_is_owed_nothing_of_the_old_one_but_nothing_twice_either() {
 }
 
 #[test]
-fn a_hole_before_the_end_of_a_session_is_found() {
+fn a_gap_before_the_end_of_a_session_is_detected() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, [0, 2]);
@@ -232,7 +232,7 @@ fn a_hole_before_the_end_of_a_session_is_found() {
 }
 
 #[test]
-fn excepted_members_are_owed_nothing_and_allowed_nothing() {
+fn excluded_room_members_must_not_receive_the_event() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..5);
@@ -251,7 +251,7 @@ fn excepted_members_are_owed_nothing_and_allowed_nothing() {
 }
 
 #[test]
-fn an_unanswered_publish_reaches_all_or_none() {
+fn an_unacknowledged_publish_must_reach_all_recipients_or_none() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..5);
@@ -264,7 +264,7 @@ fn an_unanswered_publish_reaches_all_or_none() {
 }
 
 #[test]
-fn refused_and_unsent_events_are_phantoms() {
+fn rejected_and_unsent_events_are_phantoms() {
     let oracle = run();
     deliver(&oracle, 0, 0..5);
     deliver(&oracle, 1, 0..5);
@@ -287,7 +287,7 @@ fn corruption_is_counted() {
 
 /// Random memberships over a random log, delivered exactly; then one random fault.
 #[test]
-fn any_single_change_to_an_exact_delivery_is_found() {
+fn any_single_change_to_a_correct_delivery_is_detected() {
     for seed in 0..300 {
         let mut rng = StdRng::seed_from_u64(seed);
         let oracle = Oracle::new();

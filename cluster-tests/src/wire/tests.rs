@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn packets_are_read_as_the_protocol_writes_them() {
+fn valid_packets_parse_and_malformed_ones_do_not() {
     let cases = [
         ("40", ('0', "/", None, json!(null), 0)),
         (
@@ -32,7 +32,7 @@ fn packets_are_read_as_the_protocol_writes_them() {
 }
 
 #[test]
-fn binary_arguments_become_attachments_and_come_back() {
+fn binary_arguments_round_trip_as_attachments() {
     let args = [json!(1), json!({ BINARY: "00ff" })];
     let (text, attachments) = event("/a", Some(3), "e", &args);
     assert_eq!(text, r#"451-/a,3["e",1,{"_placeholder":true,"num":0}]"#);

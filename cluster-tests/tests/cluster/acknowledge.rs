@@ -80,7 +80,7 @@ async fn connect(cluster: &Cluster, node: usize) -> (Wire, String) {
 }
 
 #[tokio::test]
-async fn what_pongs_prove_is_dropped_early_and_resumes_stay_exact() {
+async fn events_acknowledged_by_pongs_are_dropped_early_and_resumes_stay_exact() {
     let spec = ClusterSpec::new(3)
         .flag("--ping-interval-ms", "300")
         .flag("--retention-min", "1s");
@@ -160,7 +160,7 @@ async fn what_pongs_prove_is_dropped_early_and_resumes_stay_exact() {
 }
 
 #[tokio::test]
-async fn what_every_client_says_that_it_has_is_dropped_before_any_ping() {
+async fn events_that_every_client_acknowledges_are_dropped_before_any_ping() {
     let spec = ClusterSpec::new(3).flag("--retention-min", "1s");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (mut ann, _) = connect(&cluster, 0).await;

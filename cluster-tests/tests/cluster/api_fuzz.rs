@@ -20,7 +20,7 @@ const WITHIN: Duration = Duration::from_secs(1_200);
 
 #[tokio::test]
 #[ignore = "needs Python packages"]
-async fn the_api_keeps_to_its_document_whatever_it_is_asked() {
+async fn responses_to_fuzzed_requests_conform_to_the_openapi_document() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let program = installed(".tools/venv/bin/schemathesis").unwrap();
     // With a token file, the node must reject requests that have no token.

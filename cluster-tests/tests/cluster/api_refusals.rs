@@ -280,7 +280,7 @@ fn in_the_query() -> Vec<Row> {
 }
 
 #[tokio::test]
-async fn whatever_is_wrong_is_refused_by_its_status_and_code_in_words() {
+async fn each_invalid_request_is_rejected_with_its_status_code_and_message() {
     let folder = tempfile::tempdir().unwrap();
     let tokens = folder.path().join("tokens");
     std::fs::write(&tokens, format!("{TOKEN}\n")).unwrap();

@@ -119,7 +119,7 @@ async fn start(folder: &Path) -> (Cluster, PathBuf) {
 }
 
 #[tokio::test]
-async fn a_token_that_is_taken_out_of_the_file_opens_nothing_and_its_streams_end() {
+async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
     let folder = tempfile::tempdir().unwrap();
     let (cluster, tokens) = start(folder.path()).await;
     let api = cluster.addrs[0].api;

@@ -58,7 +58,7 @@ async fn fill(client: Client, stopped: Arc<AtomicBool>) {
 }
 
 #[tokio::test]
-async fn what_is_kept_of_mixed_batches_is_read_exactly_from_archives() {
+async fn retained_events_of_mixed_batches_are_read_exactly_from_archives() {
     let spec = ClusterSpec::new(1)
         .flag("--groups", "1")
         .flag("--snapshot-every-entries", "100")

@@ -246,7 +246,7 @@ async fn kill_the_backends_node(mut cluster: Cluster, node: usize, others: &[usi
 }
 
 #[tokio::test]
-async fn the_sockets_of_the_others_go_on_when_the_backends_node_is_killed() {
+async fn sockets_on_other_nodes_keep_working_when_the_backends_node_is_killed() {
     kill_the_backends_node(cluster().await, 0, &[1, 2]).await;
 }
 
@@ -262,7 +262,7 @@ async fn a_backend_works_through_a_thin_gateway_and_for_its_sockets() {
 }
 
 #[tokio::test]
-async fn nothing_is_in_doubt_when_the_backends_node_is_drained() {
+async fn no_outcome_is_unknown_when_the_backends_node_is_drained() {
     let cluster = cluster().await;
     let backend = TestBackend::start(apis(&cluster, 0));
     let senders = senders(&cluster, &[1, 2]);
@@ -282,7 +282,7 @@ async fn nothing_is_in_doubt_when_the_backends_node_is_drained() {
 }
 
 #[tokio::test]
-async fn a_call_from_another_node_that_is_given_up_frees_its_place() {
+async fn a_timed_out_call_from_another_node_frees_its_window_slot() {
     let spec = spec().flag("--backend-call-timeout", "1s");
     let cluster = Cluster::start(&spec).await.unwrap();
     let backend = TestBackend::with_window(apis(&cluster, 0), 1);

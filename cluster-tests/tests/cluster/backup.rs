@@ -138,7 +138,7 @@ async fn comes_back(cluster: &Cluster, node: usize, auth: &Value, all: &[String]
 }
 
 #[tokio::test]
-async fn a_backup_under_load_and_a_last_disk_become_clusters_with_everything() {
+async fn a_backup_under_load_and_a_single_remaining_disk_each_restore_all_data() {
     let spec = ClusterSpec::new(3);
     let mut old = Cluster::start(&spec).await.unwrap();
     let stopped = Arc::new(AtomicBool::new(false));

@@ -39,7 +39,7 @@ async fn seat(stage: &mut Stage, name: String, make: Make, balancer: &Balancer) 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Node.js packages and a load balancer"]
-async fn clients_behind_balancers_miss_nothing_while_nodes_restart_and_die() {
+async fn clients_behind_load_balancers_miss_nothing_while_nodes_restart_and_die() {
     let mut stage = Stage::three().await.unwrap();
     let (nodes, mut balancers) = (stage.cluster.clients(), Vec::new());
     for program in PROGRAMS {

@@ -120,7 +120,7 @@ async fn events_reach_exactly_the_members_at_their_position() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn namespaces_do_not_hear_each_other() {
+async fn events_do_not_cross_namespaces() {
     let mut stage = Stage::three().await.unwrap();
     stage.namespace = "/one".to_owned();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
@@ -161,7 +161,7 @@ async fn two_in_the_lobby(stage: &Stage) -> (Client, Client) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn refusals_carry_the_codes_of_the_contract() {
+async fn rejections_carry_the_documented_error_codes() {
     let stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
     let (ann, bob) = two_in_the_lobby(&stage).await;
     let keyed = json!({ "rooms": ["lobby"], "key": "k" });
@@ -187,7 +187,7 @@ async fn refusals_carry_the_codes_of_the_contract() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn the_handler_answers_as_the_contract_says_on_one_node() {
+async fn the_built_in_handler_responds_as_documented_on_one_node() {
     let stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
     let (ann, _bob) = two_in_the_lobby(&stage).await;
     let ask = async |event: &str, args: Value| {

@@ -90,7 +90,7 @@ fn assert_counted(events: &[Value], count: u64) {
 }
 
 #[tokio::test]
-async fn who_declines_recovery_gets_no_pid_and_no_offset() {
+async fn a_client_that_declines_recovery_gets_no_pid_and_no_offset() {
     let cluster = three().await;
     let declined = [
         ("&recovery=0", json!({})),
@@ -201,7 +201,7 @@ async fn the_same_order_holds_on_polling() {
 }
 
 #[tokio::test]
-async fn id_and_pid_stay_over_three_resumes_and_connect_tells_the_verdict() {
+async fn id_and_pid_survive_three_resumes_and_connect_reports_the_result() {
     let cluster = three().await;
     let mut writer = open(&cluster, 0, &json!({})).await;
     let mut seat = open(&cluster, 0, &json!({})).await;

@@ -66,7 +66,7 @@ async fn publish(writer: &mut Session, count: u64) {
 }
 
 #[tokio::test]
-async fn on_polling_a_session_is_gone_behind_the_last_events() {
+async fn a_fenced_polling_connection_closes_after_its_queued_events() {
     let cluster = three().await;
     for node in 0..3 {
         let mut writer = open(&cluster, (node + 1) % 3).await;
@@ -82,7 +82,7 @@ async fn on_polling_a_session_is_gone_behind_the_last_events() {
 }
 
 #[tokio::test]
-async fn a_drain_closes_transports_and_says_so() {
+async fn a_drain_closes_transports_with_the_reason_draining() {
     let mut cluster = three().await;
     let mut writer = open(&cluster, 1).await;
     let mut sockets = Vec::new();
@@ -116,7 +116,7 @@ async fn a_drain_closes_transports_and_says_so() {
 /// The Java and .NET clients ignore a close frame, and the Python client never reconnects after the
 /// packet `1`.
 #[tokio::test]
-async fn a_drain_is_a_broken_connection_to_clients_that_ask_for_no_codes() {
+async fn a_drain_sends_no_close_code_unless_the_client_has_opted_in() {
     let cluster = three().await;
     let addr = cluster.addrs[0].client;
     let mut wire = Wire::connect_as(addr, "EIO=4&transport=websocket")
@@ -138,7 +138,7 @@ async fn a_drain_is_a_broken_connection_to_clients_that_ask_for_no_codes() {
 }
 
 #[tokio::test]
-async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
+async fn without_a_quorum_transports_are_closed_and_new_clients_get_503() {
     let mut cluster = three().await;
     let mut old = open(&cluster, 0).await;
     old.join("lobby").await.unwrap();
@@ -173,7 +173,7 @@ async fn without_a_quorum_transports_are_closed_and_newcomers_get_503() {
 
 /// The sid names the owner, so a node needs no lookup to find that the session is gone.
 #[tokio::test]
-async fn a_dead_owners_session_is_unknown_at_once() {
+async fn a_polling_session_is_unknown_as_soon_as_its_owner_node_dies() {
     // The lease outlasts `SOON`, so a node that waited for its expiry would fail the test.
     let spec = ClusterSpec::new(3).flag("--lease", "60s");
     let mut cluster = Cluster::start(&spec).await.unwrap();

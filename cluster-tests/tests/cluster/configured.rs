@@ -113,7 +113,7 @@ async fn a_restart_with_an_old_file_changes_nothing() {
 }
 
 #[tokio::test]
-async fn an_event_that_the_cluster_takes_is_taken_through_every_node() {
+async fn every_node_accepts_events_up_to_the_cluster_wide_size_limit() {
     let (cluster, files) = start("").await;
     files.write(0, "event_bytes_max = \"2MB\"");
     cluster.nodes[0].hang_up().unwrap();
@@ -133,7 +133,7 @@ async fn an_event_that_the_cluster_takes_is_taken_through_every_node() {
 }
 
 #[tokio::test]
-async fn clients_that_nobody_serves_leave_a_trace() {
+async fn connects_to_an_unserved_namespace_are_counted_and_logged() {
     let mut spec = ClusterSpec::new(1);
     spec.flags = vec!["--mode".to_owned(), "production".to_owned()];
     let cluster = Cluster::start(&spec).await.unwrap();

@@ -106,7 +106,7 @@ fn names(output: &str, key: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_wrong_configuration_is_refused_by_the_name_of_its_key_before_anything_is_opened() {
+async fn an_invalid_setting_is_rejected_by_name_before_any_file_is_created() {
     for (changes, variable, file, key) in WRONG {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("data");
@@ -206,7 +206,7 @@ async fn ask(cluster: &Cluster, node: usize, name: &str, args: &[Value]) -> Valu
 }
 
 #[tokio::test]
-async fn a_data_directory_is_used_again_and_a_lost_one_is_refused() {
+async fn a_node_reuses_its_data_directory_and_does_not_start_after_losing_it() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let said = ask(
         &cluster,
@@ -237,7 +237,7 @@ async fn a_data_directory_is_used_again_and_a_lost_one_is_refused() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_founded_only_when_all_of_its_nodes_are_there() {
+async fn a_cluster_bootstraps_only_when_all_initial_nodes_are_running() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     for node in 0..3 {
         cluster.nodes[node].kill9().unwrap();
@@ -262,7 +262,7 @@ async fn a_cluster_is_founded_only_when_all_of_its_nodes_are_there() {
 }
 
 #[tokio::test]
-async fn ports_answer_what_the_contract_says() {
+async fn status_metrics_and_health_endpoints_respond_as_documented() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     ask(
         &cluster,

@@ -121,7 +121,7 @@ async fn each_start_from_copies_of_all_disks_has_its_own_offsets() {
 }
 
 #[tokio::test]
-async fn a_majority_of_copies_starts_an_epoch_beside_a_disk_that_has_missed_events() {
+async fn a_majority_of_copies_starts_an_epoch_although_one_disk_has_missed_events() {
     let mut cluster = Cluster::start(&spec(3)).await.unwrap();
     let within = reader_of(&cluster, "kept").await;
     take_copies(&mut cluster, 0..3);

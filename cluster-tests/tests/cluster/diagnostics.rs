@@ -101,7 +101,7 @@ async fn delayed(upstream: SocketAddr, delay: Duration) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn two_voters_are_a_warning_and_a_dead_one_is_the_cause_of_the_rest() {
+async fn status_warns_about_two_voters_and_reports_a_dead_one_as_the_root_cause() {
     let mut cluster = Cluster::start(&ClusterSpec::new(2)).await.unwrap();
     let apis = cluster.apis();
     for api in &apis {

@@ -125,7 +125,7 @@ async fn let_first_lead(cluster: &Cluster, group: u32) {
 /// Another file fills the disk and is then deleted.
 #[tokio::test]
 #[ignore = "needs Node.js packages and root"]
-async fn a_full_disk_refuses_publishes_until_there_is_space() {
+async fn a_full_disk_rejects_publishes_until_there_is_space() {
     let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).flag("--disk-reserve-bytes", RESERVE);
     spec.within = Some(disk.path());
@@ -169,7 +169,7 @@ async fn a_full_disk_refuses_publishes_until_there_is_space() {
 /// and new clients are sent elsewhere.
 #[tokio::test]
 #[ignore = "needs Node.js packages and root"]
-async fn a_node_that_is_low_on_space_does_not_lead_and_its_clients_go_on() {
+async fn a_node_that_is_low_on_space_does_not_lead_but_keeps_its_clients() {
     let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", RESERVE);
     spec.node_within.insert(0, disk.path());
@@ -219,7 +219,7 @@ async fn a_small_disk_that_fills_is_survived() {
 /// The disk has no space left for anything, including the node's own output.
 #[tokio::test]
 #[ignore = "needs root"]
-async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
+async fn a_node_keeps_running_and_can_restart_on_a_full_disk() {
     let disk = Disk::in_memory("150m").unwrap();
     let mut spec = ClusterSpec::new(1).flag("--disk-reserve-bytes", "30MiB");
     spec.within = Some(disk.path());
@@ -262,7 +262,7 @@ async fn a_full_disk_ends_no_node_and_it_starts_again_there() {
 /// The follower receives heartbeats but no entries, so its state is stale.
 #[tokio::test]
 #[ignore = "needs Node.js packages and root"]
-async fn a_follower_with_a_full_disk_sends_its_clients_away() {
+async fn a_follower_with_a_full_disk_disconnects_its_clients() {
     let disk = Disk::in_memory("260m").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(2, "--disk-reserve-bytes", "60MiB");
     spec.node_within.insert(2, disk.path());
@@ -363,7 +363,7 @@ async fn wait_backed_up(cluster: &Cluster, node: usize, file: &Path) {
 /// The leader must not buffer in memory what its disk does not accept.
 #[tokio::test]
 #[ignore = "needs Node.js packages and root"]
-async fn a_leader_whose_disk_hangs_is_relieved() {
+async fn a_leader_whose_disk_hangs_loses_leadership() {
     let mut disk = Disk::that_freezes(GIB / 2).unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", "16MiB");
     spec.node_within.insert(0, disk.path());
@@ -406,7 +406,7 @@ async fn knock(client: SocketAddr) -> (Option<TcpStream>, String) {
 
 /// The log's next segment also needs a file descriptor.
 #[tokio::test]
-async fn clients_do_not_take_the_files_that_the_log_needs() {
+async fn clients_cannot_exhaust_the_file_descriptors_that_the_raft_log_needs() {
     let mut spec = ClusterSpec::new(1);
     spec.open_files = Some(300);
     let cluster = Cluster::start(&spec).await.unwrap();

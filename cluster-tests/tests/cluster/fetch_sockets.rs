@@ -36,7 +36,7 @@ async fn listed(cluster: &Cluster, node: usize) -> (usize, usize) {
 }
 
 #[tokio::test]
-async fn a_dead_node_costs_no_answer_and_leaves_no_ghosts() {
+async fn member_lists_stay_available_and_show_a_dead_nodes_sockets_as_away() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let mut members = Vec::new();
     for number in 0..3 * SOCKETS_PER_NODE {

@@ -58,7 +58,7 @@ async fn open_until_refused(cluster: &Cluster, reason: &str) -> Vec<Wire> {
 }
 
 #[tokio::test]
-async fn an_address_has_so_many_sessions_and_one_more_comes_later() {
+async fn sessions_per_address_are_limited_and_a_close_frees_a_slot() {
     let limits = [
         ("--counted-addresses", "all"),
         ("--sessions-per-address", "3"),
@@ -81,7 +81,7 @@ async fn an_address_has_so_many_sessions_and_one_more_comes_later() {
 }
 
 #[tokio::test]
-async fn an_address_opens_so_many_sessions_in_a_second_and_others_a_little_later() {
+async fn handshakes_per_address_are_rate_limited() {
     let limits = [
         ("--counted-addresses", "all"),
         ("--handshakes-per-address", "1"),
@@ -145,7 +145,7 @@ async fn publish(wire: &mut Wire, room: &str) -> Value {
 }
 
 #[tokio::test]
-async fn who_publishes_too_much_is_told_when_to_try_again_and_others_are_not_held_up() {
+async fn a_rate_limited_publisher_gets_a_retry_delay_and_others_are_unaffected() {
     let cluster = node(&[("--publishes-per-identity", "1")]).await;
     let mut tab = joined(&cluster, json!({"identity": "ada"})).await;
     let mut other_tab = joined(&cluster, json!({"identity": "ada"})).await;
@@ -176,7 +176,7 @@ async fn who_publishes_too_much_is_told_when_to_try_again_and_others_are_not_hel
 }
 
 #[tokio::test]
-async fn a_namespace_has_so_many_publishes_and_rooms() {
+async fn publishes_and_rooms_per_namespace_are_limited() {
     let limits = [
         ("--publishes-per-namespace", "1"),
         ("--rooms-per-namespace", "2"),

@@ -34,7 +34,7 @@ async fn sent(cluster: &Cluster, group: u32) -> Vec<f64> {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn clients_of_gateways_miss_nothing_whoever_dies() {
+async fn clients_of_gateways_miss_nothing_when_any_node_is_killed() {
     let mut stage = Stage::open(&spec()).await.unwrap();
     let group = stage.group_of_namespace().await.unwrap();
     for gateway in GATEWAYS {
@@ -72,7 +72,7 @@ async fn clients_of_gateways_miss_nothing_whoever_dies() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_gateway_that_was_cut_off_gives_its_clients_up() {
+async fn clients_of_an_unreachable_gateway_resume_on_another_gateway() {
     let spec = spec().node_flag(0, "--role", "core");
     let mut stage = Stage::open(&spec).await.unwrap();
     let handshake = "/socket.io/?EIO=4&transport=polling";

@@ -51,7 +51,7 @@ async fn listed(cluster: &Cluster, words: &str, count: usize) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn who_is_revoked_leaves_every_node() {
+async fn a_revoked_identity_is_disconnected_on_every_node() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let driver = StockDriver::start().unwrap();
     let ann = open(&driver, &cluster, 0, "ann").await;
@@ -85,7 +85,7 @@ async fn who_is_revoked_leaves_every_node() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn one_tab_too_many_ends_the_oldest_or_is_refused() {
+async fn a_session_over_the_identity_limit_evicts_the_oldest_or_is_rejected() {
     for policy in ["oldest-out", "refuse"] {
         let spec = ClusterSpec::new(3)
             .flag("--sessions-per-identity-max", "2")

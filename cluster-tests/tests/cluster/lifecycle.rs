@@ -66,7 +66,7 @@ async fn assert_resumable(stage: &Stage, story: &[(Offset, Told)]) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn what_becomes_of_sockets_is_told_exactly_though_nodes_are_killed() {
+async fn lifecycle_records_stay_exact_when_nodes_are_killed() {
     let spec = ClusterSpec::new(3).flag("--resume-window", RESUME_WINDOW);
     let mut stage = Stage::open(&spec).await.unwrap();
     let lifecycle = stage.oracle.lifecycle.clone();

@@ -86,7 +86,7 @@ async fn expect(listener: &Listener, expected: &[Value]) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn the_largest_event_passes_everywhere_and_one_byte_more_nowhere() {
+async fn every_node_accepts_the_largest_event_and_rejects_one_byte_more() {
     let driver = StockDriver::start().unwrap();
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let mut listeners = Vec::new();

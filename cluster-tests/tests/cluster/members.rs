@@ -154,7 +154,7 @@ async fn a_lost_disk_is_replaced_by_the_two_commands_that_the_node_names() {
 
 /// A node that lost its disk may have an outdated configuration file.
 #[tokio::test]
-async fn the_first_seeds_found_the_cluster_and_who_comes_later_leaves_its_settings() {
+async fn the_first_seeds_bootstrap_and_a_later_node_does_not_change_the_settings() {
     let spec = ClusterSpec::new(3)
         .founded_by(3)
         .flag("--bootstrap-expect", "2")

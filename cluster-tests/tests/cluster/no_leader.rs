@@ -56,19 +56,19 @@ async fn connected_clients_survive(away: Away, title: &str) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn connected_stock_clients_survive_two_killed_nodes() {
+async fn connected_official_clients_survive_two_killed_nodes() {
     connected_clients_survive(Away::Killed, "two killed").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn connected_stock_clients_survive_two_paused_nodes() {
+async fn connected_official_clients_survive_two_paused_nodes() {
     connected_clients_survive(Away::Paused, "two paused").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_stock_client_that_connects_without_a_leader_gets_in_later() {
+async fn an_official_client_retries_its_connect_until_there_is_a_leader() {
     let mut stage = Stage::three().await.unwrap();
     stage.publish_everywhere(&PublishSpec::new("lobby"));
     stage.wait_acked(10, Duration::from_secs(30)).await;

@@ -116,7 +116,7 @@ async fn deploys_and_crashes_lose_no_client_event() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn no_limit_and_no_option_is_silent() {
+async fn no_limit_or_option_is_ignored_silently() {
     pass("limits.test.mjs").await;
 }
 
@@ -174,7 +174,7 @@ async fn a_join_with_a_starting_point_replays_broadcasts() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn processes_are_deployed_anew_and_killed_and_nothing_is_lost() {
+async fn no_event_is_lost_when_backend_processes_are_redeployed_or_killed() {
     pass("restarts.test.mjs").await;
 }
 

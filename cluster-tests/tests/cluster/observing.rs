@@ -118,7 +118,7 @@ impl Person {
 }
 
 #[tokio::test]
-async fn any_node_tells_of_any_other_and_names_one_that_died() {
+async fn any_node_reports_the_status_of_its_peers_and_names_a_dead_one() {
     let mut cluster = cluster().await;
     let apis = cluster.apis();
     for node in 1..=3 {
@@ -162,7 +162,7 @@ async fn any_node_tells_of_any_other_and_names_one_that_died() {
 }
 
 #[tokio::test]
-async fn whoever_asks_why_it_did_not_arrive_is_told() {
+async fn explain_reports_why_an_event_did_not_arrive() {
     let cluster = cluster().await;
     let apis = cluster.apis();
     let ada = Person::come(&cluster, 0, "/chat", "ada").await;

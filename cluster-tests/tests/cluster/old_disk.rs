@@ -43,7 +43,7 @@ async fn history(cluster: &Cluster, node: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn no_acknowledged_event_goes_with_an_old_disk() {
+async fn no_acknowledged_event_is_lost_when_a_node_starts_from_an_old_disk() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     publish(&cluster, 0, "before").await;
     let (data, backup) = (cluster.data_dir(1), cluster.folder().join("backup"));

@@ -141,7 +141,7 @@ async fn check_event(cluster: &Cluster, node: usize, index: usize) {
 }
 
 #[tokio::test]
-async fn replays_and_pages_meet_exactly_at_every_offset() {
+async fn replays_and_history_pages_have_no_gap_or_overlap_at_any_offset() {
     let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
     let cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_thin(GATEWAY).await.unwrap();

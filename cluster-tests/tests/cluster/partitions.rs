@@ -179,7 +179,7 @@ impl Parted {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Node.js packages"]
-async fn whatever_breaks_between_three_nodes_costs_moments_and_no_event() {
+async fn three_nodes_recover_quickly_from_every_partition_and_lose_no_event() {
     let mut parted = Parted::open(3).await;
     for shape in OF_THREE {
         parted.survive(shape).await;
@@ -190,7 +190,7 @@ async fn whatever_breaks_between_three_nodes_costs_moments_and_no_event() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Node.js packages"]
-async fn two_of_five_nodes_that_are_cut_off_give_their_clients_to_the_others() {
+async fn clients_move_to_the_majority_when_two_of_five_nodes_are_partitioned() {
     let mut parted = Parted::open(5).await;
     let pairs = [0, 1]
         .into_iter()

@@ -39,7 +39,7 @@ async fn half_connected(cluster: &Cluster, turn: u64) -> Wire {
 }
 
 #[tokio::test]
-async fn a_transport_that_closes_during_connect_leaves_no_ghost() {
+async fn a_transport_that_closes_during_connect_leaves_no_stale_session() {
     let cluster = Cluster::start(&ClusterSpec::new(1)).await.unwrap();
     for turn in 0..ATTEMPTS {
         let mut wire = half_connected(&cluster, turn % 30).await;
@@ -55,7 +55,7 @@ async fn a_transport_that_closes_during_connect_leaves_no_ghost() {
 }
 
 #[tokio::test]
-async fn a_socket_that_disconnects_during_connect_leaves_no_ghost() {
+async fn a_socket_that_disconnects_during_connect_leaves_no_stale_session() {
     let cluster = Cluster::start(&ClusterSpec::new(1)).await.unwrap();
     let mut wires = Vec::new();
     for turn in 0..ATTEMPTS {

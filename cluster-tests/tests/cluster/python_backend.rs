@@ -106,7 +106,7 @@ impl Person {
 
 #[tokio::test]
 #[ignore = "needs Python packages"]
-async fn a_chat_in_python_serves_clients_of_all_nodes_and_nobody_notices_its_death() {
+async fn a_python_chat_backend_serves_all_nodes_and_is_replaced_without_loss() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let mut serving = backend(&cluster, 0).await;
     // In development mode, the built-in handler admits clients until the node learns of the backend

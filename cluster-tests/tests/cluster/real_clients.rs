@@ -103,7 +103,7 @@ async fn the_official_client_misses_nothing_on_any_transport() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages and Python packages"]
-async fn python_socketio_misses_nothing_while_connected_and_comes_back_anew() {
+async fn python_socketio_misses_nothing_while_connected_and_reconnects_as_a_new_session() {
     let mut stage = seated(Package::PythonSocketio, &mixed()).await;
     kill_round(&mut stage).await;
     stage.finish("python-socketio").await;
@@ -114,7 +114,7 @@ async fn python_socketio_misses_nothing_while_connected_and_comes_back_anew() {
 /// payload, and long bodies arrive in several chunks.
 #[tokio::test]
 #[ignore = "needs Node.js packages, Python packages and rust_socketio"]
-async fn rust_socketio_misses_nothing_while_connected_and_comes_back_anew() {
+async fn rust_socketio_misses_nothing_while_connected_and_reconnects_as_a_new_session() {
     let spec = PublishSpec {
         pace: Some(Duration::from_millis(80)),
         ..PublishSpec::new("lobby")
@@ -220,7 +220,7 @@ async fn assert_heard(heard: &Heard, expected: &[Value], who: &str) {
 /// The Python handler of `counted` has two parameters, so a trailing offset is a `TypeError`.
 #[tokio::test]
 #[ignore = "needs Node.js packages and Python packages"]
-async fn handlers_that_count_their_arguments_get_no_more_without_recovery() {
+async fn fixed_arity_handlers_get_no_offset_argument_without_recovery() {
     let stage = Stage::three().await.unwrap();
     let driver = StockDriver::of(Package::PythonSocketio).unwrap();
     let mut clients = Vec::new();

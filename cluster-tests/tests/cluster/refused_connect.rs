@@ -144,7 +144,7 @@ async fn welcome(backend: &TestBackend) {
 }
 
 #[tokio::test]
-async fn a_refused_client_is_told_the_same_at_every_door_and_node() {
+async fn a_connect_error_is_the_same_for_every_handler_type_and_node() {
     let cluster = cluster().await;
     let dir = tempfile::tempdir().unwrap();
     let server = in_process(dir.path()).await;
@@ -174,7 +174,7 @@ async fn a_refused_client_is_told_the_same_at_every_door_and_node() {
 }
 
 #[tokio::test]
-async fn what_the_node_itself_refuses_has_the_same_shape_and_what_is_undecided_has_none() {
+async fn a_node_rejects_with_a_connect_error_but_closes_an_undecided_connect() {
     let spec = ClusterSpec::new(3)
         .flag("--backend-policies", "/app=wait,/refuse=refuse")
         .flag("--backend-wait", "300ms");

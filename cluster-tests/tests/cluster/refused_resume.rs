@@ -92,7 +92,7 @@ async fn counted(cluster: &Cluster, reason: &str, before: f64) -> f64 {
 }
 
 #[tokio::test]
-async fn resumes_that_cannot_be_exact_are_refused_with_their_reason() {
+async fn resumes_that_cannot_be_exact_are_rejected_with_their_reason() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let later = |offset: &str| {
         let offset = Offset::parse(offset).unwrap();
@@ -144,7 +144,7 @@ async fn resumes_that_cannot_be_exact_are_refused_with_their_reason() {
 }
 
 #[tokio::test]
-async fn a_stolen_pid_under_another_identity_is_refused() {
+async fn a_stolen_pid_under_another_identity_is_rejected() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let (_old_wire, old) = session(&cluster, 0, &json!({ IDENTITY: "ann" })).await;
     let auth = json!({ IDENTITY: "eve", "pid": old.pid, "offset": old.offset });
@@ -199,7 +199,7 @@ async fn wait_ended(cluster: &Cluster, old: &Known) {
 }
 
 #[tokio::test]
-async fn dropped_events_and_expired_sessions_are_refused() {
+async fn a_resume_is_rejected_after_dropped_events_or_session_expiry() {
     let spec = ClusterSpec::new(3)
         .flag("--retention", "2s")
         .flag("--resume-window", "12s");
@@ -232,7 +232,7 @@ async fn dropped_events_and_expired_sessions_are_refused() {
 }
 
 #[tokio::test]
-async fn a_session_that_said_goodbye_cannot_be_resumed() {
+async fn a_session_cannot_be_resumed_after_a_disconnect_packet() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let (mut old_wire, old) = session(&cluster, 0, &json!({})).await;
     assert!(old_wire.send("41".to_owned()).await);
@@ -245,7 +245,7 @@ async fn a_session_that_said_goodbye_cannot_be_resumed() {
 
 /// The older of two live sockets of one session is fenced and closed with a reason.
 #[tokio::test]
-async fn the_older_owner_of_a_session_is_closed() {
+async fn a_resume_closes_the_previous_connection_of_the_session() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let (mut old_wire, old) = session(&cluster, 0, &json!({})).await;
     let auth = json!({ "pid": old.pid, "offset": old.offset });

@@ -72,7 +72,7 @@ async fn sessions_resume_after_all_nodes_were_drained() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_rolling_restart_costs_nothing_and_leaves_the_leaders_spread() {
+async fn a_rolling_restart_loses_no_event_and_leaves_the_leaders_balanced() {
     let mut stage = Stage::open(&ClusterSpec::new(5)).await.unwrap();
     stage.seat_everywhere(&["lobby"]).await.unwrap();
     for seat in &stage.seats {

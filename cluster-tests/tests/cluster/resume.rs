@@ -122,7 +122,7 @@ async fn kill_case(title: &str, victim_leads: bool, clients_on_victim: bool) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_session_outlives_its_gateway() {
+async fn a_session_outlives_its_node() {
     kill_case("gateway killed", false, true).await;
 }
 
@@ -134,7 +134,7 @@ async fn a_session_outlives_its_leader() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_session_outlives_gateway_and_leader_in_one() {
+async fn a_session_outlives_its_node_when_that_node_is_the_leader() {
     kill_case("gateway and leader killed", true, true).await;
 }
 
@@ -307,7 +307,7 @@ async fn a_client_that_was_away_for_seconds_gets_everything_it_missed() {
 /// The cuts come faster than clients can recover.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn cuts_amid_reconnecting_lose_nothing() {
+async fn disconnects_during_recovery_lose_no_event() {
     let stage = busy_stage(PublishSpec::new("lobby"), &["lobby", "hall"]).await;
     for round in 0..8 {
         for (index, seat) in stage.seats.iter().enumerate() {
@@ -322,7 +322,7 @@ async fn cuts_amid_reconnecting_lose_nothing() {
 /// Each cut interrupts the replay that follows the previous cut.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_replay_that_is_cut_goes_on_where_it_was() {
+async fn an_interrupted_replay_continues_from_the_last_offset() {
     let bodies = vec![Body::Text(8_000)];
     let spec = PublishSpec {
         bodies,
@@ -345,7 +345,7 @@ async fn a_replay_that_is_cut_goes_on_where_it_was() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_paused_gateway_wakes_up_to_sessions_that_live_elsewhere() {
+async fn sessions_of_a_paused_node_resume_elsewhere_and_survive_its_return() {
     let mut stage = Stage::three().await.unwrap();
     for _ in 0..2 {
         let stock = stage.stock();

@@ -204,7 +204,7 @@ async fn wait_heard(heard: &Heard, expected: &[String]) {
 }
 
 #[tokio::test]
-async fn clients_that_stop_reading_miss_nothing_and_harm_nobody() {
+async fn clients_that_stop_reading_miss_nothing_and_do_not_affect_other_clients() {
     let cluster = Cluster::start(&spec()).await.unwrap();
     let fasts = join_all((0..SLOW).map(|_| fast(&cluster))).await;
     let mut slows = join_all((0..SLOW).map(|_| slow(&cluster))).await;
@@ -251,7 +251,7 @@ async fn clients_that_stop_reading_miss_nothing_and_harm_nobody() {
 }
 
 #[tokio::test]
-async fn a_slow_client_is_closed_when_what_it_is_owed_is_dropped() {
+async fn a_slow_client_is_closed_when_its_undelivered_events_are_dropped() {
     let spec = spec().flag("--retention-count", "20");
     let cluster = Cluster::start(&spec).await.unwrap();
     let mut wire = slow(&cluster).await;

@@ -52,7 +52,7 @@ async fn publish(session: &mut Session, number: u64) {
 }
 
 #[tokio::test]
-async fn a_node_behind_a_snapshot_replays_exactly_and_soon_by_itself() {
+async fn a_node_that_installed_a_snapshot_replays_exactly_and_backfills_its_log() {
     let spec = ClusterSpec::new(3)
         .flag("--groups", "1")
         .flag("--snapshot-every-entries", "100");

@@ -57,7 +57,7 @@ async fn read(wire: &mut Wire, numbers: std::ops::RangeInclusive<u64>) -> Vec<St
 }
 
 #[tokio::test]
-async fn a_subscriber_that_lost_everything_but_its_name_gets_all_it_is_owed() {
+async fn a_subscriber_that_resumes_by_name_gets_all_unacknowledged_events() {
     let mut cluster = Cluster::start(&small()).await.unwrap();
     let mail = json!({ "subscriber": "mail", "ack": "manual" });
     let (mut wire, first) = connect(&cluster, 0, &mail).await;
@@ -109,7 +109,7 @@ async fn a_subscriber_that_lost_everything_but_its_name_gets_all_it_is_owed() {
 }
 
 #[tokio::test]
-async fn a_subscriber_past_a_limit_is_told_so_by_any_node() {
+async fn any_node_reports_that_a_subscriber_has_exceeded_a_limit() {
     // One cluster per limit, because the machine's speed would decide which limit comes first.
     let limits = [
         ("--subscriber-events", "10", 30, "\"events\""),
@@ -158,7 +158,7 @@ async fn stock(cluster: &Cluster, node: usize) -> (Arc<StockDriver>, Client, Arc
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_stock_client_in_a_new_process_goes_on_under_its_name() {
+async fn an_official_client_in_a_new_process_resumes_by_subscriber_name() {
     let cluster = Cluster::start(&small()).await.unwrap();
     let (driver, client, heard) = stock(&cluster, 0).await;
     client.join("lobby", SOON).await.unwrap();

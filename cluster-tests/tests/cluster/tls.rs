@@ -63,7 +63,7 @@ async fn answer(address: std::net::SocketAddr, bytes: &[u8]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Node.js packages"]
-async fn stock_clients_and_nodes_speak_tls_and_strangers_get_nothing() {
+async fn official_clients_and_nodes_use_tls_and_untrusted_connections_fail() {
     let (old, ports) = certificates();
     let (_, nodes) = certificates();
     let spec = with_certificate(ClusterSpec::new(3), "client", ports.path());

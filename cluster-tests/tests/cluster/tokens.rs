@@ -136,7 +136,7 @@ async fn until(what: &str, is: impl Fn() -> bool) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_token_that_ends_costs_a_moment_and_no_event() {
+async fn token_expiry_causes_a_reconnect_and_loses_no_event() {
     let production = Production::start().await;
     // Start the client process before the token's lifetime begins.
     let (bob, _) = production.open(1, fresh("bob", "red")).await;
@@ -164,7 +164,7 @@ async fn a_token_that_ends_costs_a_moment_and_no_event() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn each_client_may_do_what_the_policy_says() {
+async fn the_policy_determines_the_permissions_of_each_client() {
     let production = Production::start().await;
     let (ada, _) = production.open(0, fresh("ada", "red")).await;
     let (bob, heard) = production.open(1, fresh("bob", "blue")).await;
@@ -193,7 +193,7 @@ async fn each_client_may_do_what_the_policy_says() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn a_static_token_is_told_what_to_do_when_it_has_ended() {
+async fn the_error_for_an_expired_static_token_explains_the_fix() {
     let production = Production::start().await;
     // Start the client process before the token's lifetime begins.
     let (guest, _) = production.open(0, json!({})).await;
@@ -216,7 +216,7 @@ async fn a_static_token_is_told_what_to_do_when_it_has_ended() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn who_comes_back_without_a_right_gets_nothing_more_of_its_rooms() {
+async fn a_resumed_client_gets_no_events_from_rooms_that_it_may_no_longer_join() {
     let production = Production::start().await;
     let tokens = json!({ "$each": [fresh("ada", "red"), fresh("ada", "blue")] });
     let nodes = production.cluster.clients();

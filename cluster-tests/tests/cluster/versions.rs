@@ -83,7 +83,7 @@ async fn finish_update(mut stage: Stage) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages and an earlier release"]
-async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_back() {
+async fn a_rolling_update_from_the_last_release_is_lossless_and_reversible() {
     let old = released_binary().unwrap();
     let mut stage = released_stage(&old, 1).await;
     // Thin gateways of both versions follow members of both versions.
@@ -97,7 +97,7 @@ async fn a_rolling_update_from_the_released_version_costs_nothing_and_may_go_bac
 
 #[tokio::test]
 #[ignore = "needs Node.js packages and an earlier release"]
-async fn a_rolling_update_from_the_oldest_released_version_costs_nothing_and_may_go_back() {
+async fn a_rolling_update_from_the_oldest_release_is_lossless_and_reversible() {
     let old = oldest_released_binary().unwrap();
     let mut stage = released_stage(&old, 1).await;
     update_members(&mut stage, old).await;

@@ -42,7 +42,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn a_check_hears_itself_on_both_transports_and_loses_nothing_with_a_node() {
+async fn check_passes_on_both_transports_and_loses_nothing_when_a_node_is_killed() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     cluster.wait_all_ready().await.unwrap();
     let node = cluster.clients()[0];
@@ -63,7 +63,7 @@ async fn a_check_hears_itself_on_both_transports_and_loses_nothing_with_a_node()
 }
 
 #[tokio::test]
-async fn a_check_says_who_lets_nobody_in() {
+async fn check_distinguishes_a_rejected_connect_from_an_unreachable_cluster() {
     let spec = ClusterSpec {
         flags: Vec::new(),
         ..ClusterSpec::new(1)

@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_words_and_indexes_are_the_documented_ones() {
+    fn close_codes_reasons_and_indexes_match_the_documentation() {
         for (i, reason) in CloseReason::ALL.iter().enumerate() {
             assert_eq!(reason.index(), i);
             assert!(

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use roomcast_base::metrics;
-use roomcast_core::ids::{Entropy, NodeId};
+use roomcast_platform::metrics;
 use roomcast_proto::engineio::{OpenPacket, Transport};
+use roomcast_types::ids::{Entropy, NodeId};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tracing::debug;

@@ -10,8 +10,8 @@ use http::header::{
     SEC_WEBSOCKET_EXTENSIONS, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, TE, TRAILER,
     TRANSFER_ENCODING, UPGRADE, USER_AGENT,
 };
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
+use roomcast_types::limits;
 
 /// Headers that have priority when a handshake's headers exceed the size limit.
 pub const HEADERS_KEPT: [HeaderName; 10] = [
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_a_client_or_proxy_adds_is_kept_but_not_what_is_of_the_connection() {
+    fn custom_headers_are_kept_and_hop_by_hop_headers_are_dropped() {
         let came = handshake(&[
             ("host", b"a"),
             ("connection", b"Upgrade, x-forwarded-user"),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_bound_the_most_useful_headers_stay() {
+    fn the_most_useful_headers_are_kept_when_the_size_limit_is_exceeded() {
         let large = vec![b'x'; limits::HANDSHAKE_HEADER_BYTES_MAX - 100];
         let came = handshake(&[("x-large", &large), ("x-small", b"1"), ("cookie", b"a=b")]);
         assert_eq!(came.header("cookie"), Some("a=b"));

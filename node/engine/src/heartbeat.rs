@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 use tokio::time::Instant;
 
 use super::close::CloseReason;
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pong_without_a_ping_moves_nothing() {
+    fn an_unsolicited_pong_does_not_change_the_ping_schedule() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
         assert_eq!(beat.on_pong(start + 20 * S), None);
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_handler_postpones_the_verdict_but_does_not_cancel_it() {
+    fn a_busy_handler_postpones_the_ping_timeout_but_does_not_cancel_it() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
         assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_without_a_namespace_unless_it_has_had_one() {
+    fn the_connect_timeout_applies_only_until_the_first_namespace_is_connected() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
         assert_eq!(beat.next(start + 25 * S, false), Action::Ping);
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_heartbeat_goes_on_where_it_stood() {
+    fn a_heartbeat_keeps_its_deadline_when_the_session_moves() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
         assert_eq!(beat.due(start + 20 * S), Due::Ping(5 * S));

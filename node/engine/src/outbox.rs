@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
-use roomcast_core::limits;
+use roomcast_types::limits;
 use tokio::sync::Notify;
 
 use super::frames::Frames;

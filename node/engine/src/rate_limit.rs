@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use roomcast_base::metrics;
-use roomcast_base::rates::{Bucket, Rate};
-use roomcast_core::limits;
+use roomcast_platform::metrics;
+use roomcast_platform::rates::{Bucket, Rate};
+use roomcast_types::limits;
 use tokio::time::Instant;
 
 /// Rate limits for each session. `None` means unlimited.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
-use roomcast_core::limits;
+use roomcast_types::limits;
 use tokio::time::Instant;
 
 use super::close::CloseReason;

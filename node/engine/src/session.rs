@@ -12,7 +12,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_core::limits;
+use roomcast_types::limits;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 

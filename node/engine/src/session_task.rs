@@ -11,9 +11,9 @@ use std::sync::{Arc, LazyLock};
 use std::task::Poll;
 
 use parking_lot::Mutex;
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_proto::engineio::Packet;
+use roomcast_types::limits;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
@@ -139,7 +139,7 @@ struct DeregisterGuard {
 impl Drop for DeregisterGuard {
     fn drop(&mut self) {
         self.registry.remove(&self.handle.sid());
-        if roomcast_base::edge::is_planted("closed-connection-not-freed") {
+        if roomcast_platform::edge::is_planted("closed-connection-not-freed") {
             std::mem::forget(self.handle.clone());
         }
         let reason = self.handle.finish_close(CloseReason::TransportError);

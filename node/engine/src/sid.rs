@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use roomcast_core::ids::{Entropy, NodeId, SocketId};
 use roomcast_proto::base36::Base36;
+use roomcast_types::ids::{Entropy, NodeId, SocketId};
 
 /// Ends the ID of an Engine.IO 3 session. Every node thereby knows the session's protocol. A node
 /// of version 0.1.0 cannot parse such an ID, so it never takes over a session that it cannot serve.

@@ -8,9 +8,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_core::limits;
 use roomcast_proto::engineio::Packet;
 use roomcast_proto::websocket::FrameError;
+use roomcast_types::limits;
 
 use super::client::ClientKind;
 use super::close::CloseReason;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roomcast_core::ids::{Entropy, GroupId, NodeId};
-use roomcast_core::limits::REGIONAL_ROUND_TRIP;
+use roomcast_types::ids::{Entropy, GroupId, NodeId};
+use roomcast_types::limits::REGIONAL_ROUND_TRIP;
 
 use crate::peers::PeerAddress;
 
@@ -166,7 +166,7 @@ pub type FatalHook = Arc<dyn Fn(&str) + Send + Sync>;
 pub fn exit_process() -> FatalHook {
     Arc::new(|message: &str| {
         tracing::error!(reason = message, "consensus failed; exiting");
-        roomcast_base::edge::exit(70);
+        roomcast_platform::edge::exit(70);
     })
 }
 

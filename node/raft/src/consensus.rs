@@ -10,11 +10,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_base::edge::{self, TcpListener};
-use roomcast_base::opaque::Opaque;
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_platform::edge::{self, TcpListener};
+use roomcast_platform::opaque::Opaque;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
+use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
@@ -22,7 +22,7 @@ use crate::api::{
     Config, Following, GroupStatus, ProposeError, ReadError, SnapshotError, StartError,
     StateMachine,
 };
-use crate::following::Gateway;
+use crate::gateways::Gateway;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::members;

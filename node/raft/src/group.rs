@@ -13,8 +13,8 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::{Instant as _, Raft, ServerState};
-use roomcast_base::edge;
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_platform::edge;
+use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 

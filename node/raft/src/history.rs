@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
-use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::{GroupId, NodeId};
 
 use crate::api::ReadError;
 use crate::consensus::{Consensus, Role};

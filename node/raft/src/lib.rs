@@ -16,7 +16,7 @@
 //! - `members`: membership changes.
 //! - `safety`: protection against old disks, a second cluster, and diverged states.
 //! - `rules`: the pure decisions behind `startup`, `members` and `safety`.
-//! - `following`: replication to gateways.
+//! - `gateways`: replication to gateways.
 //! - `offline`: access to the data directory of a stopped node.
 //! - `wal`: the write-ahead log that all groups share.
 //! - `peers`: addresses of and connections to the other nodes.
@@ -32,7 +32,7 @@
 
 mod api;
 mod consensus;
-mod following;
+mod gateways;
 mod group;
 mod history;
 mod local;
@@ -60,10 +60,10 @@ pub use api::{
     exit_process,
 };
 pub use consensus::Consensus;
-pub use following::{StatusReports, gateway_id};
+pub use gateways::{StatusReports, gateway_id};
 pub use history::Backfilled;
 #[doc(hidden)]
-pub use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;
+pub use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;
 pub use settings::ENTRY_BYTES_MAX;
 pub use storage::identity::stored_groups;
 

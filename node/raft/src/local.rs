@@ -8,9 +8,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_types::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;

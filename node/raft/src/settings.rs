@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::SnapshotPolicy;
-use roomcast_core::limits::PEER_MESSAGE_BYTES_MAX;
+use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX;
 
 use crate::api::{StartError, Timings};
 
@@ -50,7 +50,7 @@ pub(crate) const BACKFILL_STORE_BYTES: usize = 8 * 1024 * 1024;
 
 const _: () = assert!(
     ENTRY_BYTES_MAX as u64
-        <= BACKFILL_TIMEOUT.as_secs() / 2 * roomcast_core::limits::TRANSFER_BYTES_PER_SECOND_MIN,
+        <= BACKFILL_TIMEOUT.as_secs() / 2 * roomcast_types::limits::TRANSFER_BYTES_PER_SECOND_MIN,
     "the largest entry must be transferred before its receiver times out"
 );
 
@@ -118,12 +118,12 @@ fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_core::limits::{PEER_ROUND_TRIP_MAX, REGIONAL_ROUND_TRIP};
+    use roomcast_types::limits::{PEER_ROUND_TRIP_MAX, REGIONAL_ROUND_TRIP};
 
     use super::*;
 
     #[test]
-    fn the_regional_timings_are_valid_and_wrong_ones_are_refused() {
+    fn the_regional_timings_are_valid_and_invalid_timings_are_rejected() {
         assert!(raft_config(&Timings::regional()).is_ok());
         let slow = Timings {
             heartbeat: Duration::from_secs(1),

@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, ServerState};
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -11,7 +11,7 @@ use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::impls::leader_id_std;
 use openraft::type_config::alias;
 use parking_lot::Mutex;
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 use tokio::sync::oneshot;
 
 openraft::declare_raft_types!(

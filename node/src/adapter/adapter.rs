@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use roomcast_base::edge::TcpListener;
-use roomcast_base::late::Late;
-use roomcast_base::opaque::Opaque;
-use roomcast_base::shares::User;
-use roomcast_core::ids::{Entropy, GroupId, NodeId, SocketId};
-use roomcast_core::limits;
 use roomcast_engine::Engine;
+use roomcast_platform::edge::TcpListener;
+use roomcast_platform::late::Late;
+use roomcast_platform::opaque::Opaque;
+use roomcast_platform::shares::User;
 use roomcast_proto::command::Settings;
 use roomcast_proto::peer;
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{Outside, PeerAddress, PeerHandler};
 use roomcast_raft::{Config, Consensus, ProposeError, StartError, StateMachine};
 use roomcast_state::{Event, LEVEL_OF_THIN_GATEWAYS, bucket_of};
+use roomcast_types::ids::{Entropy, GroupId, NodeId, SocketId};
+use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::delivery::replica::{Applied, Holding, Replica};

@@ -5,16 +5,16 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use roomcast_base::opaque::Opaque;
-use roomcast_base::shares::{Shares, User};
-use roomcast_core::ids::{Entropy, GroupId, NodeId, Position, SocketId};
-use roomcast_core::limits;
+use roomcast_platform::opaque::Opaque;
+use roomcast_platform::shares::{Shares, User};
 use roomcast_proto::command::{Settings, op::Kind};
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::Consensus;
 use roomcast_state::queries::Query;
 use roomcast_state::thin::LocalState;
 use roomcast_state::{Event, GroupState, RecentRequests};
+use roomcast_types::ids::{Entropy, GroupId, NodeId, Position, SocketId};
+use roomcast_types::limits;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::delivery::catch_up::CatchUp;
@@ -160,8 +160,8 @@ impl Group {
             sockets: starter,
             index: Index::default(),
             arriving: Vec::new(),
-            deliveries: roomcast_base::metrics::deliveries(),
-            live: roomcast_base::metrics::sockets(),
+            deliveries: roomcast_platform::metrics::deliveries(),
+            live: roomcast_platform::metrics::sockets(),
             latency: FanoutLatency::new(),
         };
         tokio::spawn(fanout.run(applied, inbox_receiver));

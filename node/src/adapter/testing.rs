@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_core::ids::{Entropy, Pid, Position, SocketId};
 use roomcast_engine::outbox::{Batch, Written};
 use roomcast_engine::{Counters, Frames, OutboxLimits, SessionHandle, Sid};
 use roomcast_proto::socketio::Parser;
 use roomcast_state::Event;
+use roomcast_types::ids::{Entropy, Pid, Position, SocketId};
 
 use super::delivery::socket::{CatchUps, LocalSocket, SocketInfo};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use roomcast_base::shares::Shares;
-use roomcast_core::limits::{CALLS_PER_USER_MAX, HISTORY_READS_PER_USER_MAX};
+use roomcast_platform::shares::Shares;
+use roomcast_types::limits::{CALLS_PER_USER_MAX, HISTORY_READS_PER_USER_MAX};
 
 #[derive(Debug)]
 pub(crate) struct UserShares {

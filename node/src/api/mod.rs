@@ -20,7 +20,7 @@ pub use self::http::{
 /// The HTTP client, under its released path and names.
 #[doc(hidden)]
 pub mod client {
-    pub use roomcast_base::request::{
+    pub use roomcast_platform::request::{
         ApiRequest as Asked, RequestError, request, request_trusting,
     };
 }

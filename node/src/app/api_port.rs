@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use roomcast_base::shutdown::Tasks;
+use roomcast_platform::shutdown::Tasks;
 
 use super::{Node, NodeHandle, ServeError, secrets};
 use crate::api::grpc;

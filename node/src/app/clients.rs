@@ -4,8 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::files::Watched;
-use roomcast_base::shutdown::Tasks;
+use roomcast_platform::files::Watched;
+use roomcast_platform::shutdown::Tasks;
 
 use crate::auth::Authenticator;
 use crate::auth::tokens::{KeyStore, TokenVerifier};

@@ -1,7 +1,7 @@
 //! The handler for the demo page in development mode.
 
 use async_trait::async_trait;
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 use serde_json::json;
 
 use crate::pubsub::Pubsub;

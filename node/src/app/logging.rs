@@ -1,6 +1,6 @@
 //! Starts the server log, and warns about `ROOMCAST_` variables that have no effect.
 
-use roomcast_base::logging::{self, LogError};
+use roomcast_platform::logging::{self, LogError};
 
 use crate::config::{UnknownVariable, unknown_variables};
 

@@ -30,14 +30,14 @@ use std::time::Duration;
 
 use clients::ClientAccess;
 pub(crate) use page::chat as chat_page;
-use roomcast_base::edge::{self, TcpListener};
-use roomcast_base::metrics::Metrics;
-use roomcast_base::process;
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::ids::Entropy;
-use roomcast_core::limits;
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
+use roomcast_platform::edge::{self, TcpListener};
+use roomcast_platform::metrics::Metrics;
+use roomcast_platform::process;
+use roomcast_platform::shutdown::Tasks;
 use roomcast_raft::{Outside, PeerAddress, Timings};
+use roomcast_types::ids::Entropy;
+use roomcast_types::limits;
 pub use server::{Server, ServerBuilder};
 use tls::PortTls;
 
@@ -94,7 +94,7 @@ pub enum ServeError {
     Webhooks(#[source] std::io::Error),
     /// Metrics cannot be recorded.
     #[error(transparent)]
-    Metrics(#[from] roomcast_base::metrics::InstallError),
+    Metrics(#[from] roomcast_platform::metrics::InstallError),
     /// Signal handlers cannot be installed, or the API port failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
@@ -263,7 +263,7 @@ impl Node {
 }
 
 fn listen(key: &'static str, address: std::net::SocketAddr) -> Result<TcpListener, ServeError> {
-    roomcast_base::listener::bind(address).map_err(|source| ServeError::Listen {
+    roomcast_platform::listener::bind(address).map_err(|source| ServeError::Listen {
         key,
         address,
         source,
@@ -424,7 +424,7 @@ async fn shut_down(
         backends.drain().await;
     }
     tokio::join!(adapter.settle(), diagnostics::announce_shutdown(adapter));
-    roomcast_base::logging::hush_consensus();
+    roomcast_platform::logging::hush_consensus();
     adapter.consensus().shutdown().await;
     tracing::info!("node stopped");
 }

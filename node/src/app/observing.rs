@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use roomcast_base::shutdown::Tasks;
-use roomcast_base::traces;
+use roomcast_platform::shutdown::Tasks;
+use roomcast_platform::traces;
 
 use super::Node;
 use crate::api::http::ApiAuth;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use roomcast_base::edge;
-use roomcast_base::files::replace_json;
-use roomcast_core::limits::ASK_ALL_TIMEOUT;
+use roomcast_platform::edge;
+use roomcast_platform::files::replace_json;
 use roomcast_proto::peer::AskResponse;
+use roomcast_types::limits::ASK_ALL_TIMEOUT;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 

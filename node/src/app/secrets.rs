@@ -4,8 +4,8 @@
 use std::io;
 use std::sync::Arc;
 
-use roomcast_base::files::Watched;
-use roomcast_base::shutdown::Tasks;
+use roomcast_platform::files::Watched;
+use roomcast_platform::shutdown::Tasks;
 use tokio::sync::watch;
 
 use crate::config::{self, ApiTokens, ServeConfig, WebhookSecret};

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Extensions, HeaderMap};
-use roomcast_base::edge::{Signal, TcpListener};
-use roomcast_base::process::{self, EndSignals};
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::ids::Entropy;
-use roomcast_core::limits;
 use roomcast_engine::{Forbidden, Handshake};
+use roomcast_platform::edge::{Signal, TcpListener};
+use roomcast_platform::process::{self, EndSignals};
+use roomcast_platform::shutdown::Tasks;
+use roomcast_types::ids::Entropy;
+use roomcast_types::limits;
 
 use super::clients::ClientAccess;
 use super::provider_keys::DiskAndPeers;
@@ -210,7 +210,7 @@ impl ServerBuilder {
         let mut config = with_node_id(self.config, &entropy);
         let (opened, state) = (self.namespaces, self.state);
         let clients = ClientAccess::open(&config)?;
-        let metrics = roomcast_base::metrics::install()?;
+        let metrics = roomcast_platform::metrics::install()?;
         let tls = PortTls::open(&config)?;
         raise_file_limit(config.engine.sessions_max);
         let client = listen("client-addr", config.client_addr)?;
@@ -358,9 +358,9 @@ fn open_webhooks(
 /// Raises the open file limit as far as possible, because each connection needs a descriptor. Warns
 /// if the limit is still too low for `sessions_max`.
 fn raise_file_limit(sessions_max: usize) {
-    roomcast_base::metrics::sessions_max().set(sessions_max as f64);
+    roomcast_platform::metrics::sessions_max().set(sessions_max as f64);
     let files = process::raise_open_files();
-    roomcast_base::metrics::open_files_max().set(files as f64);
+    roomcast_platform::metrics::open_files_max().set(files as f64);
     let clients = process::client_files_max();
     if usize::try_from(clients).is_ok_and(|clients| clients < sessions_max) {
         tracing::warn!(

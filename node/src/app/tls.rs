@@ -2,8 +2,8 @@
 
 use std::io;
 
-use roomcast_base::shutdown::Tasks;
-use roomcast_base::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plaintext, TlsPort};
+use roomcast_platform::shutdown::Tasks;
+use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plaintext, TlsPort};
 
 use crate::config::ServeConfig;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_base::clock::unix_time;
 use roomcast_engine::Handshake;
+use roomcast_platform::clock::unix_time;
 use roomcast_proto::command;
 use serde_json::Value;
 use tokio::time::Instant;

@@ -7,8 +7,8 @@
 //! node, a backend or a webhook sees `auth`.
 
 use bytes::Bytes;
-use roomcast_base::clock::unix_time;
 use roomcast_engine::Handshake;
+use roomcast_platform::clock::unix_time;
 use serde_json::{Map, Value};
 
 use super::Authenticator;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use roomcast_base::clock::unix_time;
-use roomcast_core::limits;
+use roomcast_platform::clock::unix_time;
 use roomcast_proto::command::Revoke;
 use roomcast_proto::command::revoke::Whose;
+use roomcast_types::limits;
 use serde_json::{Map, Value};
 
 use super::jwt::{UnverifiedToken, id};

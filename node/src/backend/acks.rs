@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_proto::api::{self, done};
 use roomcast_proto::offset::Offset;
+use roomcast_types::limits;
 use serde_json::json;
 use tokio::task::AbortHandle;
 

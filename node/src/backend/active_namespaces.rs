@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use roomcast_core::limits;
 use roomcast_state::MembersQuery;
 use roomcast_state::queries::Inhabited;
 use roomcast_state::thin::LocalState;
+use roomcast_types::limits;
 use tokio::time::sleep;
 
 use super::hub::Hub;

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 use roomcast_proto::peer::{AnnouncedBackend, BackendsList, BackendsSeen};
 use roomcast_raft::peers::BackendsStream;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_list_is_known_when_every_follower_said_so_or_its_time_is_over() {
+    async fn an_announcement_waits_until_every_subscriber_acknowledges_or_it_times_out() {
         let announcement = Arc::new(Announcement::new());
         let version = announcement.replace(Vec::new);
         // There are no subscribers.

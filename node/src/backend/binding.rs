@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use parking_lot::Mutex;
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
 use roomcast_proto::api::{Connected, done, from_backend, to_backend};
+use roomcast_types::limits;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::acks::DeferredAcks;

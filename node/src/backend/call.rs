@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_proto::api::{done, from_backend, to_backend};
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 

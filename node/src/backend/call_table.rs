@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
-use roomcast_core::limits;
 use roomcast_proto::api::{Done, done, from_backend, to_backend};
+use roomcast_types::limits;
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_was_open_at_the_end_is_lost_once_and_says_whether_it_was_written() {
+    async fn each_open_call_fails_once_at_the_end_and_reports_whether_it_was_sent() {
         let calls = CallTable::default();
         let (replies, mut received) = mpsc::channel(4);
         let numbers: Vec<u64> = (10..13)

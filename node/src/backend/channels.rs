@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use prost::Message as _;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_engine::WriteScope;
 use roomcast_proto::api::{Channel, Packet, Report, Reports, to_backend};
 use roomcast_proto::offset::Offset;
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 
 use super::hub::Hub;

@@ -1,10 +1,10 @@
 //! Converts between the server's types and the messages of the backend stream.
 
-use roomcast_core::limits;
 use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::api::{self, EmitWithAckResponse, PublishResponse, handshake::Pair, result};
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{args, plain};
+use roomcast_types::limits;
 use serde_json::Value;
 use serde_json::value::RawValue;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use roomcast_core::limits;
 use roomcast_proto::api::{Hello, Registration};
+use roomcast_types::limits;
 
 use super::pattern_map::PatternMap;
 use crate::config::{Fit, NamespacePattern};
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hello_that_is_wrong_is_told_why() {
+    fn an_invalid_hello_is_rejected_with_the_reason() {
         let hello = |namespaces: &[&str]| Hello {
             name: "n".to_owned(),
             namespaces: namespaces

@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use prost::Message as _;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 use roomcast_proto::api::Hello;
 use roomcast_proto::peer::BackendsList;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tonic::Status;

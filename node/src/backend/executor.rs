@@ -9,11 +9,11 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
-use roomcast_core::limits;
 use roomcast_proto::api::operation::{Ask, Emit, What};
 use roomcast_proto::api::{
     self, PublishResponse, Result as Outcome, Target, from_backend, result, to_backend,
 };
+use roomcast_types::limits;
 use serde_json::value::RawValue;
 use tokio::sync::Semaphore;
 

@@ -3,9 +3,9 @@
 //! A packet is repeated until the process has handled it, because the process recognises a
 //! duplicate. Another process gets the packet only if the first one cannot have read it.
 
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_proto::api::{self, SocketEvent, to_backend};
+use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 
 use super::binding::{LockedSocket, wait_until_gone};

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use futures_util::future::OptionFuture;
-use roomcast_base::logging::LogThrottle;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_engine::{CloseReason, SessionHandle};
+use roomcast_platform::logging::LogThrottle;
 use roomcast_proto::api::{self, Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 

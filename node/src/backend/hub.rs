@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use roomcast_base::late::Late;
-use roomcast_base::metrics;
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
+use roomcast_platform::late::Late;
+use roomcast_platform::metrics;
+use roomcast_platform::shutdown::Tasks;
 use roomcast_proto::api::Route;
 use roomcast_proto::api::backend_server::BackendServer;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tokio::time::{Instant, timeout};
 
 use super::active_namespaces::{self, ActiveNamespaces};

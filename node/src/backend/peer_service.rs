@@ -11,13 +11,13 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use prost::Message as _;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 use roomcast_proto::api::{FromBackend, Route, ToBackend, to_backend};
 use roomcast_proto::peer::{
     BackendLost, BackendRequest, BackendResponse, BackendsSeen, backend_request, backend_response,
 };
 use roomcast_raft::peers;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;

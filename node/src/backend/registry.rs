@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use roomcast_core::ids::{NodeId, SocketId};
-use roomcast_core::limits;
 use roomcast_proto::api::to_backend;
+use roomcast_types::ids::{NodeId, SocketId};
+use roomcast_types::limits;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

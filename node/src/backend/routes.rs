@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_proto::api::{Packets, from_backend};
+use roomcast_types::limits;
 
 use super::call_table::{Replies, Reply, ReplyKind};
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use roomcast_core::limits;
 use roomcast_proto::api::backend_server::Backend as BackendService;
 use roomcast_proto::api::{
     FromBackend, Hello, Limits, Operation, ToBackend, Welcome, from_backend, operation, to_backend,
 };
 use roomcast_state::{LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS};
+use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
 

@@ -4,8 +4,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::stream::{BoxStream, StreamExt};
-use roomcast_core::limits;
 use roomcast_proto::api::{ToBackend, from_backend, to_backend};
+use roomcast_types::limits;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

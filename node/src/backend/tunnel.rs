@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use prost::Message as _;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 use roomcast_proto::api::{FromBackend, ToBackend, from_backend, to_backend};
 use roomcast_proto::peer::{BackendRequest, BackendResponse, backend_request, backend_response};
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

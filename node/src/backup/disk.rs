@@ -9,13 +9,13 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::ids::{Entropy, GroupId, NodeId};
-use roomcast_core::limits;
 use roomcast_proto::backup as pb;
 use roomcast_proto::command::Command;
 use roomcast_raft::offline::{LogEnd, Reserved, StoppedNode};
 use roomcast_raft::peers::PeerAddress;
 use roomcast_state::GroupState;
+use roomcast_types::ids::{Entropy, GroupId, NodeId};
+use roomcast_types::limits;
 
 use super::BackupError;
 use super::events;

@@ -4,11 +4,11 @@
 //! client secrets.
 
 use bytes::Bytes;
-use roomcast_core::limits;
 use roomcast_proto::backup as pb;
 use roomcast_proto::kept;
 use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_state::GroupState;
+use roomcast_types::limits;
 
 /// The state refers to an event that its log entry does not contain.
 #[derive(Debug, thiserror::Error)]

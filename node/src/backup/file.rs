@@ -7,10 +7,10 @@ use std::io::{self, ErrorKind, Read};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
-use roomcast_base::clock::unix_time;
-use roomcast_core::ids::{Entropy, NodeId};
-use roomcast_core::limits;
+use roomcast_platform::clock::unix_time;
 use roomcast_proto::backup as pb;
+use roomcast_types::ids::{Entropy, NodeId};
+use roomcast_types::limits;
 use xxhash_rust::xxh3::Xxh3;
 
 const MAGIC: &[u8; 8] = b"RCBACKUP";
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_or_damaged_anywhere_is_refused() {
+    fn a_backup_that_is_truncated_or_damaged_anywhere_is_rejected() {
         let whole = encode(&parts());
         for end in 0..whole.len() {
             let error = decode(&whole[..end]).unwrap_err();
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_format_and_a_node_that_gave_up_say_so() {
+    fn a_newer_format_and_an_aborted_backup_have_specific_errors() {
         let mut later = parts();
         if let Part::Header(header) = &mut later[0] {
             header.version = 2;

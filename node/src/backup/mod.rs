@@ -28,9 +28,9 @@ pub(crate) use disk::Disk;
 pub(crate) use file::FileError;
 pub(crate) use node::stream;
 pub(crate) use restore::{NewCluster, Restored, restore};
-use roomcast_core::ids::GroupId;
 use roomcast_proto::backup::{Group, Header};
 use roomcast_raft::offline::OfflineError;
+use roomcast_types::ids::GroupId;
 
 /// The end of the year 9999.
 pub(crate) const LAST_DATE_MS: u64 = 253_402_300_799_000;
@@ -84,7 +84,7 @@ pub(crate) fn describe(header: &Header) -> String {
 /// Tells operators which revocations and deletions a restore may have undone.
 pub(crate) fn describe_undone(header: &Header) -> String {
     // The header is written after the node has caught up with every group.
-    let catch_up_ms = roomcast_core::limits::BACKUP_CATCH_UP_DEADLINE.as_millis() as u64;
+    let catch_up_ms = roomcast_types::limits::BACKUP_CATCH_UP_DEADLINE.as_millis() as u64;
     let since = match header.of_a_disk {
         true => format!("node {} last heard from its cluster", header.node_id),
         false => date(header.taken_ms.saturating_sub(catch_up_ms)),

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
-use roomcast_base::edge;
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits;
+use roomcast_platform::edge;
 use roomcast_proto::backup as pb;
 use roomcast_state::GroupState;
+use roomcast_types::ids::GroupId;
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
@@ -135,7 +135,7 @@ impl Sender {
         let sent = timeout(limits::BACKUP_STALL_TIMEOUT, self.parts.send(bytes));
         match sent.await {
             Ok(Ok(())) => {
-                roomcast_base::metrics::transfer_sent_bytes("backup").increment(len as u64);
+                roomcast_platform::metrics::transfer_sent_bytes("backup").increment(len as u64);
                 Ok(())
             }
             Ok(Err(_)) | Err(_) => Err(Aborted::Reader),

@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 use std::io::Read;
 
 use bytes::{Bytes, BytesMut};
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits;
 use roomcast_proto::backup as pb;
 use roomcast_raft::offline::{InitialCluster, NewDirectory, Reserved, canonical};
 use roomcast_raft::peers::PeerAddress;
 use roomcast_state::GroupState;
+use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_types::limits;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::BackupError;

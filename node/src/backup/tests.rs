@@ -5,12 +5,12 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::fuzz::{self, Mutator};
 use roomcast_proto::backup as pb;
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 use roomcast_raft::offline::Reserved;
 use roomcast_raft::peers::PeerAddress;
 use roomcast_state::{COMMAND_VERSION, FEATURE_LEVEL, GroupState};
+use roomcast_types::fuzz::{self, Mutator};
 
 use super::file::{Encoder, Part};
 use super::*;

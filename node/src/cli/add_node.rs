@@ -1,6 +1,6 @@
 //! `roomcast add-node`: adds a member to the cluster.
 
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 use crate::config::host_port;
 

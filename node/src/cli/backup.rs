@@ -7,13 +7,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
-use roomcast_base::clock::unix_time;
-use roomcast_base::request::RequestError;
-use roomcast_core::limits;
+use roomcast_platform::clock::unix_time;
+use roomcast_platform::request::RequestError;
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 
-use super::client::ApiClient;
-use super::client::download::Download;
+use super::api_client::ApiClient;
+use super::api_client::download::Download;
 use super::error::OperatorError;
 use crate::backup::{self, FileError};
 

@@ -1,6 +1,6 @@
 //! `roomcast drain`: stops a node gracefully.
 
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 
 /// Stop a node gracefully. Its clients recover their sessions on other nodes. A supervisor may

@@ -1,6 +1,6 @@
 //! The error of the commands that call a node's API port.
 
-use roomcast_base::request::RequestError;
+use roomcast_platform::request::RequestError;
 
 use crate::config::parse;
 use crate::kubernetes::pod::PodError;

@@ -2,11 +2,11 @@
 //! sockets.
 
 use clap::ArgGroup;
-use roomcast_base::denials::Denial;
+use roomcast_platform::denials::Denial;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 use super::text::{age, push};
 use crate::api::http::NodeReport;

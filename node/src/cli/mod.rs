@@ -5,7 +5,7 @@
 //!
 //! - `serve`, `dev`: run a node, or a development cluster.
 //! - `status`, `explain`, `check`, `alerts`: diagnose a cluster.
-//! - `terminal`: `roomcast client`, which prints and publishes events.
+//! - `client`: print and publish events.
 //! - `add_node`, `remove_node`: change the membership.
 //! - `drain`, `pre_stop`, `transfer_leader`, `snapshot`: maintain a node.
 //! - `backup`, `restore`, `recover`: save data, and bootstrap a cluster from it.
@@ -14,7 +14,7 @@
 //!
 //! The commands share these modules:
 //!
-//! - `client`: the HTTP client for the API port.
+//! - `api_client`: the HTTP client for the API port.
 //! - `error`: the error of the commands that call the API port.
 //! - `settings`: the flags that are generated from the configuration keys.
 //! - `text`: formatting helpers.
@@ -27,9 +27,10 @@
 
 mod add_node;
 mod alerts;
+pub(crate) mod api_client;
 mod backup;
 pub(crate) mod check;
-pub(crate) mod client;
+mod client;
 pub(crate) mod compat;
 mod completions;
 pub(crate) mod dev;
@@ -45,7 +46,6 @@ mod serve;
 mod settings;
 mod snapshot;
 mod status;
-mod terminal;
 mod text;
 mod token;
 mod transfer_leader;
@@ -54,8 +54,8 @@ use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
 use clap::{FromArgMatches, Subcommand};
-use roomcast_base::logging::{LogError, with_causes};
-use roomcast_base::printable;
+use roomcast_platform::logging::{LogError, with_causes};
+use roomcast_platform::printable;
 pub use serve::serve_config;
 pub use settings::sources;
 use tokio::runtime::Runtime;
@@ -87,7 +87,7 @@ enum Command {
     Snapshot(snapshot::Args),
     PreStop(pre_stop::Args),
     Check(check::Args),
-    Client(terminal::Args),
+    Client(client::Args),
     Backup(backup::Args),
     Restore(restore::Args),
     Recover(recover::Args),
@@ -115,7 +115,7 @@ impl Command {
             Self::Snapshot(args) => print(&block_on(snapshot::run(&args))?)?,
             Self::PreStop(args) => print(&block_on(pre_stop::run(&args))?)?,
             Self::Check(args) => print(&block_on(check::run(&args))?)?,
-            Self::Client(args) => return run_service(terminal::run(&args)),
+            Self::Client(args) => return run_service(client::run(&args)),
             Self::Backup(args) => {
                 if let Some(report) = block_on(backup::run(&args))? {
                     print(&report)?;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use clap::builder::{StringValueParser, TypedValueParser};
-use roomcast_base::clock::unix_time;
+use roomcast_platform::clock::unix_time;
 
 use crate::auth::jwt::{Claims, UnverifiedToken};
 use crate::auth::policy::{Action, EventFacts, Permissions, Right, Rights, Room};
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn it_names_the_lines_that_allow_or_deny_an_action() {
+    fn the_command_names_the_lines_that_allow_or_deny_an_action() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let rules = r#"["/"]
 durable_subscribers = { when = { role = "worker" } }
@@ -302,7 +302,7 @@ durable_subscribers = { when = { role = "worker" } }
     }
 
     #[test]
-    fn it_explains_a_forbidden_except() {
+    fn the_command_explains_a_forbidden_except() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(
             file.path(),
@@ -317,7 +317,7 @@ durable_subscribers = { when = { role = "worker" } }
     }
 
     #[test]
-    fn it_prints_what_a_client_may_do_where() {
+    fn the_command_prints_the_permissions_of_a_client_for_each_room() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let rules = r#"["/"]
 "lobby" = "join publish"

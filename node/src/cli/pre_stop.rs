@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use roomcast_base::request::RequestError;
+use roomcast_platform::request::RequestError;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 use crate::config::parse;
 use crate::kubernetes::pod::Pod;

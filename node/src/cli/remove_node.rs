@@ -1,6 +1,6 @@
 //! `roomcast remove-node`: removes a member from the cluster.
 
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 
 /// Remove a node from the cluster. Its ID is never reused

@@ -1,7 +1,7 @@
 //! `roomcast serve`: runs one node.
 
 use clap::{Arg, Args as _};
-use roomcast_base::process;
+use roomcast_platform::process;
 
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};

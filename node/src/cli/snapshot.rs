@@ -1,6 +1,6 @@
 //! `roomcast snapshot`: makes a node take snapshots.
 
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 
 /// Take a snapshot of the Raft groups on a node

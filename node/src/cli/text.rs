@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use roomcast_base::clock::unix_time;
-use roomcast_base::printable;
+use roomcast_platform::clock::unix_time;
+use roomcast_platform::printable;
 use serde_json::Value;
 
 /// Escapes every string of a response, so that a name cannot add a line to a listing.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use roomcast_base::clock::unix_time;
+use roomcast_platform::clock::unix_time;
 use serde_json::{Map, Value, json};
 
 use crate::auth::jwt;
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_says_what_was_asked_for_and_the_first_line_signs() {
+    fn a_token_has_the_requested_claims_and_is_signed_with_the_first_secret() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let (first, second) = ("1".repeat(64), "2".repeat(64));
         std::fs::write(file.path(), format!("{first}\n{second}\n")).unwrap();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_flag_says_what_would_be_right() {
+    fn the_error_for_an_invalid_flag_states_the_expected_value() {
         let flags = ["--secret-file", "nowhere", "--sub", "u42"];
         let refused = run(&flags).unwrap_err();
         assert!(

@@ -1,6 +1,6 @@
 //! `roomcast transfer-leader`: moves the leadership of a Raft group.
 
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 
 /// Transfer leadership of a Raft group to another node

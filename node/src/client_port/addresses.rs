@@ -3,11 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_base::rates::{Buckets, Place, Places};
-use roomcast_core::limits;
 use roomcast_engine::Refused;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
+use roomcast_platform::rates::{Buckets, Place, Places};
+use roomcast_types::limits;
 use tokio::time::Instant;
 
 use crate::config::{CountedAddresses, RatesConfig};
@@ -134,7 +134,7 @@ pub(crate) fn is_public(address: IpAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_base::rates::Rate;
+    use roomcast_platform::rates::Rate;
 
     use super::*;
 
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn private_addresses_may_be_balancers_and_are_not_counted_unless_told() {
+    fn private_addresses_are_exempt_from_limits_unless_all_addresses_are_counted() {
         for (address, is_counted) in [
             ("127.0.0.1", false),
             ("10.1.2.3", false),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_can_choose_among_many_addresses_has_the_places_of_one() {
+    async fn addresses_in_one_ipv6_prefix_share_their_limits() {
         let addresses = addresses(false);
         let session = |text: &str| addresses.session(text.parse().unwrap());
         let first = session("2001:db8::1").unwrap();

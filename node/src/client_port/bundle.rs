@@ -13,7 +13,7 @@ use http::header::{
     CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH, ORIGIN, VARY,
 };
 use http::{HeaderMap, Request, Response, StatusCode};
-use roomcast_core::limits;
+use roomcast_types::limits;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::compression::{Coding, Encoder};

@@ -10,7 +10,7 @@ use flate2::Compression as Level;
 use flate2::write::{GzEncoder, ZlibEncoder};
 use http::HeaderMap;
 use http::header::ACCEPT_ENCODING;
-use roomcast_core::limits;
+use roomcast_types::limits;
 
 /// Which polling responses are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,7 +169,7 @@ mod tests {
 
     /// The expected values were recorded from the Node.js server (4.8.4).
     #[test]
-    fn the_coding_is_what_the_client_wants_most() {
+    fn the_encoding_follows_the_preference_in_accept_encoding() {
         for (accept, coding) in [
             ("gzip", Some(Coding::Gzip)),
             ("gzip, deflate, br", Some(Coding::Gzip)),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_body_gives_way_and_comes_back_whole() {
+    async fn compressing_a_large_body_yields_to_other_tasks_and_round_trips() {
         let body: Bytes = (0..200_000).map(|n: u32| (n % 251) as u8).collect();
         for coding in [Coding::Gzip, Coding::Deflate] {
             let mut compressing = Box::pin(compress(coding, &body));

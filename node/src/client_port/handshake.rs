@@ -17,16 +17,16 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use roomcast_base::edge::TcpStream;
-use roomcast_base::write_timeout::WriteTimeout;
-use roomcast_core::limits;
 use roomcast_engine::WebSocketConnection;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::wire::{Deflate, Negotiated};
 use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
+use roomcast_platform::edge::TcpStream;
+use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_proto::engineio::{
     HandshakeError, Query, RequestKind, Target, Transport, handshake, v3,
 };
+use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::sleep;
 use tokio_rustls::TlsStream;

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
-use roomcast_base::edge::{TcpListener, TcpStream};
-use roomcast_base::listener::accept;
-pub use roomcast_base::listener::bind;
-use roomcast_base::process;
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::limits;
+use roomcast_platform::edge::{TcpListener, TcpStream};
+use roomcast_platform::listener::accept;
+pub use roomcast_platform::listener::bind;
+use roomcast_platform::process;
+use roomcast_platform::shutdown::Tasks;
+use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::debug;

@@ -54,5 +54,5 @@ pub use cors::Cors;
 #[doc(hidden)]
 pub use port as client_port;
 pub use port::{ClientPort, ClientPortParts, ENGINE_PATH, Readiness};
-pub use roomcast_base::tls::TlsPort;
+pub use roomcast_platform::tls::TlsPort;
 pub use settings::HttpSettings;

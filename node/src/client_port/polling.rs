@@ -12,10 +12,10 @@ use http::header::{
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
-use roomcast_base::metrics;
-use roomcast_core::limits;
 use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
+use roomcast_platform::metrics;
 use roomcast_proto::engineio::{HandshakeError, v3};
+use roomcast_types::limits;
 use tokio::time::timeout;
 
 use super::compression::{Coding, compress};

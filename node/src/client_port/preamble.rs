@@ -4,9 +4,9 @@
 use std::io;
 use std::net::SocketAddr;
 
-use roomcast_base::edge::TcpStream;
-use roomcast_base::tls::MaybeTlsStream;
-use roomcast_core::limits;
+use roomcast_platform::edge::TcpStream;
+use roomcast_platform::tls::MaybeTlsStream;
+use roomcast_types::limits;
 use tokio::time::timeout;
 
 use super::proxy_header::{self, Sender};

@@ -5,9 +5,9 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use roomcast_base::edge::TcpStream;
-use roomcast_base::logging::LogThrottle;
-use roomcast_core::limits;
+use roomcast_platform::edge::TcpStream;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_types::limits;
 use tokio::io::AsyncReadExt;
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -177,7 +177,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_header_tells_the_client_or_nothing_or_is_refused() {
+    fn a_proxy_header_yields_a_client_address_or_none_or_an_error() {
         let ipv4 = Reported::Client("1.2.3.4:4660".parse().unwrap());
         let ipv6 = Reported::Client("[2001:db8::7]:4660".parse().unwrap());
         // Further fields may follow the addresses.
@@ -245,7 +245,7 @@ mod tests {
         let listener = runtime
             .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
             .unwrap();
-        roomcast_core::fuzz::run(500, |mutator| {
+        roomcast_types::fuzz::run(500, |mutator| {
             let (family, addresses) = *mutator.pick(&[(0x11, IPV4), (0x21, IPV6)]);
             let block = mutator.bytes(addresses);
             let mut length = block.len() as u64;

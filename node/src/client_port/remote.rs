@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use http::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue};
-use roomcast_base::logging::LogThrottle;
+use roomcast_platform::logging::LogThrottle;
 
 use crate::config::{ForwardedHeader, TrustedProxies};
 
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_address_that_is_no_proxys_is_the_client() {
+    fn the_client_is_the_nearest_address_that_is_not_a_trusted_proxy() {
         let balancer = "10.0.0.1:9";
         for (list, client) in [
             ("1.2.3.4", "1.2.3.4:0"),
@@ -156,13 +156,13 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_not_trusted_is_the_client_whatever_it_says() {
+    fn forwarding_headers_from_an_untrusted_address_are_ignored() {
         let headers = [("x-forwarded-for", "1.2.3.4"), ("forwarded", "for=1.2.3.4")];
         assert_eq!(found("9.9.9.9:9", &headers), "9.9.9.9:9");
     }
 
     #[test]
-    fn forwarded_counts_where_the_older_header_is_not() {
+    fn the_forwarded_header_is_used_if_x_forwarded_for_is_absent() {
         let balancer = "[fd00::1]:9";
         for (list, client) in [
             ("for=192.0.2.60;proto=http;by=203.0.113.43", "192.0.2.60:0"),

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::{HeaderValue, Request, Response};
-use roomcast_base::tls::TlsPort;
-use roomcast_core::limits;
 use roomcast_engine::Sid;
+use roomcast_platform::tls::TlsPort;
+use roomcast_types::limits;
 
 use super::addresses::Addresses;
 use super::bundle::{BundleError, ClientBundle};

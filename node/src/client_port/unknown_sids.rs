@@ -12,8 +12,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{Method, Request, Response};
 use parking_lot::Mutex;
-use roomcast_core::limits;
 use roomcast_engine::Sid;
+use roomcast_types::limits;
 
 /// Whether a request looks like a poll of the .NET client, which gives each GET an empty text body.
 pub(super) fn ignores_status<B>(request: &Request<B>) -> bool {

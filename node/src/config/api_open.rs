@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_open_is_named_or_nothing_is() {
+    fn api_open_is_a_list_of_routes_or_none() {
         let metrics = ApiOpen {
             metrics: true,
             ..ApiOpen::NONE

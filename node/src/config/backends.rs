@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 
 use super::pairs;
 use super::reader::{Invalid, Reader};

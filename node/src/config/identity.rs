@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 
 use super::node_id::node_id;
 use super::pairs;

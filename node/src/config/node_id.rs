@@ -1,7 +1,7 @@
 //! Parses `--node-id`: a number, or the name of a StatefulSet pod, so that the pod needs no shell.
 
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 
 use super::reader::{Invalid, number};
 
@@ -21,7 +21,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_has_the_id_behind_its_ordinal() {
+    fn the_node_id_of_a_pod_is_its_ordinal_plus_one() {
         assert_eq!(node_id("7"), Ok(7));
         assert_eq!(node_id("chat-roomcast-0"), Ok(1));
         assert_eq!(node_id("chat-12"), Ok(13));

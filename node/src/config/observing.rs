@@ -3,8 +3,8 @@
 use std::fmt;
 
 use http::Uri;
-use roomcast_base::https::redacted;
-use roomcast_core::limits;
+use roomcast_platform::https::redacted;
+use roomcast_types::limits;
 
 use super::providers::is_http;
 use super::reader::{Invalid, Reader};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use roomcast_core::limits;
 use roomcast_proto::command;
 use roomcast_state::is_namespace_pattern;
+use roomcast_types::limits;
 
 use super::pairs;
 use super::parse;

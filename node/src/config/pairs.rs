@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blanks_and_empty_places_mean_nothing() {
+    fn whitespace_and_empty_items_are_ignored() {
         let pairs = split(" /a = 5m ,/b=7d/7d,, ", "a duration", "").unwrap();
         assert_eq!(pairs, [("/a", "5m"), ("/b", "7d/7d")]);
         let named = split("/room=7*=5m", "a duration", "").unwrap();
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn several_pairs_are_never_taken_for_one() {
+    fn pairs_without_a_separating_comma_are_rejected() {
         for (text, problem) in [
             ("/a=5m;/b=7d", "has `/b=7d` without a comma before it"),
             ("/a=5m; /b=7d", "has `/b=7d` without a comma before it"),

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_tell_thousands_from_1024s() {
+    fn sizes_distinguish_decimal_from_binary_units() {
         for (text, count) in [
             ("4096", 4096),
             ("1MB", 1_000_000),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_reads_back() {
+    fn formatted_durations_and_sizes_round_trip() {
         for ms in [0, 1, 999, 1_000, 60_000, 90_000, 3_600_000, 86_400_000] {
             let value = Duration::from_millis(ms);
             assert_eq!(duration(&show_duration(value)), Some(value));

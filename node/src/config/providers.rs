@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use http::Uri;
-use roomcast_base::https::{is_loopback, redacted, uses_tls};
+use roomcast_platform::https::{is_loopback, redacted, uses_tls};
 
 use super::pairs;
 use super::reader::{Invalid, Reader};
@@ -145,7 +145,7 @@ pub(crate) fn identity_claim(text: &str) -> Result<String, Invalid> {
 
 fn ca_file(path: &str) -> Result<PathBuf, Invalid> {
     let expected = "a PEM file with CA certificates";
-    match roomcast_base::tls::roots(Path::new(path)) {
+    match roomcast_platform::tls::roots(Path::new(path)) {
         Ok(_) => Ok(path.into()),
         Err(problem) => Err((format!("`{path}` {problem}"), expected.to_owned())),
     }

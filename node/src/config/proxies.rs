@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_trusted_when_a_network_has_it() {
+    fn an_address_is_trusted_if_a_listed_network_contains_it() {
         let list = "10.0.0.7, 192.168.0.0/16,fd00::/8,2001:db8::1,";
         let trusted = TrustedProxies::parse(list).unwrap();
         for (address, expected) in [

@@ -1,7 +1,7 @@
 //! Rate limits on this node, per connection, address, identity and namespace.
 
-use roomcast_base::rates::Rate;
-use roomcast_core::limits;
+use roomcast_platform::rates::Rate;
+use roomcast_types::limits;
 
 use super::reader;
 use super::reader::{Invalid, Reader, number};

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use roomcast_base::https::redacted;
+use roomcast_platform::https::redacted;
 
 use super::error::{ConfigError, ConfigErrors, Origin};
 use super::keys::{KEYS, Key, Section};

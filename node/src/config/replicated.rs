@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_of_the_cluster_is_one_and_shows_its_default() {
+    fn every_cluster_key_is_a_replicated_setting_with_the_same_default() {
         let keys = KEYS.iter().filter(|key| key.section == Section::Cluster);
         let defaults = settings(&[]);
         let shown: Vec<_> = SETTINGS
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_taken_over_and_the_others_stay_unsaid() {
+    fn copying_one_setting_leaves_the_others_unset() {
         let list = "/chat*=5m,/audit=7d/1d";
         let own = settings(&[("retention-by-namespace", list), ("lifecycle-records", "0")]);
         let find = |flag| {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use roomcast_core::limits;
 use roomcast_proto::command::RoomRetention;
 use roomcast_state::is_namespace_pattern;
+use roomcast_types::limits;
 
 use super::overrides::duration;
 use super::reader::Invalid;

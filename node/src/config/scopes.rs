@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scopes_are_the_words_of_their_list_and_no_others() {
+    fn a_scope_list_grants_exactly_the_named_scopes() {
         let some = Scopes::parse("read,publish").unwrap();
         let has = Scope::ALL.map(|scope| some.has(scope));
         assert_eq!(has, [true, true, false, false, false]);

@@ -3,9 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use roomcast_core::limits;
 use roomcast_proto::command;
 use roomcast_proto::socketio::Parser;
+use roomcast_types::limits;
 
 use super::overrides::RetentionByNamespace;
 use super::reader::{Invalid, Reader, bytes};

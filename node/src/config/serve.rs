@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 use roomcast_engine::wire::WireOptions;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 
 use super::api_open::ApiOpen;
 use super::backends::BackendConfig;

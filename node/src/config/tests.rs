@@ -97,7 +97,7 @@ fn flags_win_over_variables_over_the_file_over_defaults() {
 }
 
 #[test]
-fn defaults_are_the_designs() {
+fn the_defaults_match_the_design() {
     let config = check(&with(&[]), &[], "").unwrap();
     assert_eq!(config.mode, Mode::Production);
     assert_eq!(config.groups, 4);
@@ -204,7 +204,7 @@ fn every_key_can_come_from_each_source() {
 }
 
 #[test]
-fn every_refusal_names_key_origin_fault_and_cure() {
+fn every_error_names_the_key_source_problem_and_expected_value() {
     let table = INVALID_VALUES.lines().map(|line| {
         let cells: Vec<&str> = line.splitn(3, " | ").collect();
         let (problem, expected) = cells[2].split_once(" =>").unwrap();
@@ -234,7 +234,7 @@ fn every_refusal_names_key_origin_fault_and_cure() {
 }
 
 #[test]
-fn origins_are_named() {
+fn errors_name_the_variable_or_file_that_set_the_value() {
     let message = only_error(&[], &[("ROOMCAST_LEASE", "5")], "");
     assert!(
         message.starts_with("cluster.lease (variable ROOMCAST_LEASE) `5` is"),
@@ -248,7 +248,7 @@ fn origins_are_named() {
 }
 
 #[test]
-fn missing_keys_say_how_to_give_them() {
+fn the_error_for_a_missing_key_explains_how_to_set_it() {
     let ConfigErrors(errors) = check(&[], &[], "").unwrap_err();
     let words: Vec<_> = errors.iter().map(ToString::to_string).collect();
     assert_eq!(
@@ -265,7 +265,7 @@ fn missing_keys_say_how_to_give_them() {
 }
 
 #[test]
-fn all_errors_are_told_at_once() {
+fn all_errors_are_reported_together() {
     let flags = with(&[("lease", "x"), ("mode", "y"), ("client-addr", "z")]);
     let errors = check(&flags, &[("ROOMCAST_ZONE", " ")], "foo = 1\n").unwrap_err();
     let text = errors.to_string();
@@ -280,7 +280,7 @@ fn all_errors_are_told_at_once() {
 }
 
 #[test]
-fn equal_ports_are_refused_but_not_two_free_ones() {
+fn duplicate_ports_are_rejected_except_for_port_zero() {
     let message = only_error(&[("api-addr", "127.0.0.1:3000")], &[], "");
     assert!(
         message.contains("`127.0.0.1:3000` is already used by client_addr; expected"),
@@ -291,7 +291,7 @@ fn equal_ports_are_refused_but_not_two_free_ones() {
 }
 
 #[test]
-fn files_with_unknown_keys_or_broken_syntax_are_refused() {
+fn files_with_unknown_keys_or_broken_syntax_are_rejected() {
     for (file, words) in [
         (
             "retension = 1",
@@ -371,7 +371,7 @@ fn retention_by_namespace_is_a_list_or_a_table() {
 }
 
 #[test]
-fn a_wrong_retention_of_a_namespace_is_refused_in_words() {
+fn an_invalid_namespace_retention_is_rejected_with_the_reason() {
     let form = "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";
     let many: Vec<String> = (0..65).map(|number| format!("/{number}=1m")).collect();
     for (text, problem, expected) in [

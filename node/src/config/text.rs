@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use roomcast_base::files::read_limited;
+use roomcast_platform::files::read_limited;
 
 /// Reads a file, removes its byte-order mark and normalizes its line endings to `\n`.
 ///
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_reads_the_same_whatever_saved_it() {
+    fn a_file_decodes_the_same_in_every_supported_encoding_and_line_ending() {
         let text = "zone = \"é\"\ngroups = 2\n";
         let units = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit);
         let marked = |mark: &[u8], rest: Vec<u8>| [mark, &rest].concat();
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_said_with_its_place() {
+    fn a_file_that_cannot_be_read_as_text_is_rejected_with_the_reason() {
         let latin = decode(b"a = 1\nzone = \"\xe9\"\n").unwrap_err();
         assert_eq!(latin, "is not UTF-8 in line 2: save it as UTF-8");
         let cut = decode(b"\xff\xfea\0b").unwrap_err();

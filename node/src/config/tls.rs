@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-pub use roomcast_base::tls::{CertificateFiles, MemberFiles};
-use roomcast_base::tls::{chain, pair, private_key, roots};
+pub use roomcast_platform::tls::{CertificateFiles, MemberFiles};
+use roomcast_platform::tls::{chain, pair, private_key, roots};
 
 use super::reader::{Invalid, Reader};
 

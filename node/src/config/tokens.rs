@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 
-use roomcast_base::files::{credential_lines, credential_warnings, wrapped_credential};
+use roomcast_platform::files::{credential_lines, credential_warnings, wrapped_credential};
 
 use super::reader::Invalid;
 use super::scopes::{Scope, Scopes};
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_token_of_the_file_is_known_and_nothing_else() {
+    fn exactly_the_tokens_in_the_file_are_accepted() {
         let (old, new) = ("0123456789abcdef", "fedcba9876543210f");
         let tokens = ApiTokens::parse(&format!("\n{old}\r\n  {new}\n\n{old}")).unwrap();
         for token in [old, new] {
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_token_has_its_scopes_alone() {
+    fn a_named_token_has_only_its_listed_scopes() {
         let text = "billing publish,read 0123456789abcdef\n\
             ops all fedcba9876543210\n\
             billing publish,read new-0123456789abcdef\n";
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_good_tokens_says_what_is_wrong() {
+    fn an_invalid_token_file_is_rejected_with_the_reason() {
         for (text, fields) in [
             ("", "has no token"),
             (" \n\n", "has no token"),
@@ -304,7 +304,7 @@ mod tests {
     fn fuzz_api_token_files() {
         const TOKEN: &str = "a123456789abcdef";
         let valid = format!("# tokens\nb123456789abcdef\nbilling publish,read {TOKEN}\n");
-        roomcast_core::fuzz::run(3000, |mutator| {
+        roomcast_types::fuzz::run(3000, |mutator| {
             let tokens = ApiTokens::parse(&mutator.text(&valid));
             match &tokens {
                 Ok(tokens) => assert!(tokens.principal(tokens.token_for(Scope::Read)).is_some()),

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_effect_is_named_with_what_was_meant() {
+    fn unknown_variables_are_reported_with_a_suggestion() {
         let names = [
             "PATH",
             "ROOMCAST_RETENTION",

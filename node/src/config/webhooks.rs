@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Uri;
-use roomcast_base::files::{credential_lines, wrapped_credential};
-use roomcast_base::https::redacted;
+use roomcast_platform::files::{credential_lines, wrapped_credential};
+use roomcast_platform::https::redacted;
 use roomcast_proto::engineio::base64;
 
 use super::backends::NamespacePattern;
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_webhook_is_said() {
+    fn an_invalid_webhook_is_rejected_with_the_reason() {
         for (text, problem) in [
             ("/orders", "has `/orders` without a URL"),
             (

@@ -51,7 +51,7 @@ fn cause(candidates: &[Problem], problem: &Problem) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_core::ids::NodeId;
+    use roomcast_types::ids::NodeId;
 
     use super::super::rules::Level;
     use super::*;

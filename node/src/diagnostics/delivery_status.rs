@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
 use roomcast_state::{Event, Fate, GroupState, Presence, Session};
+use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::explain::{Line, Severity};

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use roomcast_base::clock::unix_ms;
-use roomcast_base::late::Late;
-use roomcast_base::metrics::Metrics;
-use roomcast_core::ids::{NodeId, SocketId};
-use roomcast_core::limits;
+use roomcast_platform::clock::unix_ms;
+use roomcast_platform::late::Late;
+use roomcast_platform::metrics::Metrics;
+use roomcast_types::ids::{NodeId, SocketId};
+use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::causes;

@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roomcast_base::clock::unix_ms;
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
+use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
 use roomcast_state::{Event, Fate, GroupState, Session};
+use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::limits;
 use serde::{Deserialize, Serialize};
 
 use super::delivery_status::{DeliveryStatus, Finding, ProgressReports};

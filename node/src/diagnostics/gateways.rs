@@ -12,10 +12,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 use roomcast_proto::peer::AskResponse;
 use roomcast_raft::peers::PeerAddress;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 
 use crate::adapter::{Adapter, ApiRequestHandler, NodeRequestError};
 
@@ -110,7 +110,7 @@ impl GatewayWatch {
             gateways.watch(&registered);
         }
         gateways.update(&registered, Instant::now());
-        roomcast_base::metrics::gateways_lost().set(gateways.lost().count() as f64);
+        roomcast_platform::metrics::gateways_lost().set(gateways.lost().count() as f64);
     }
 
     /// One sentence for each lost gateway.

@@ -1,8 +1,8 @@
 //! The delivery progress of this node's sockets, which only this node knows.
 
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
+use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::limits;
 use serde::{Deserialize, Serialize};
 
 use crate::adapter::{Adapter, Group, LocalSocket, offset};

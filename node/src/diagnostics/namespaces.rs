@@ -1,7 +1,7 @@
 //! Counts the sessions, rooms and events of each namespace in the cluster.
 
-use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_state::queries::NamespaceSizes;
+use roomcast_types::ids::{GroupId, NodeId};
 use serde::Serialize;
 
 use crate::adapter::{Adapter, NoReplica};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::reading::{Reading, Sample};
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_node_has_none() {
+    fn a_healthy_node_has_no_problems() {
         let healthy = "roomcast_peer_up{node=\"2\"} 1\n\
             roomcast_lease_held{group=\"0\"} 1\n\
             roomcast_memory_bytes 10\nroomcast_memory_max_bytes 100\n\
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_rule_names_what_it_is_about() {
+    fn each_kind_of_rule_reports_its_problem_with_details() {
         let ill = "roomcast_peer_up{node=\"2\"} 1\nroomcast_peer_up{node=\"3\"} 0\n\
             roomcast_memory_bytes 95\nroomcast_memory_max_bytes 100\n\
             roomcast_log_space_low 2\n\
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_nodes_see_is_one_problem() {
+    fn the_same_problem_on_two_nodes_is_reported_once() {
         let at = |node| {
             let now = Reading::of("roomcast_peer_up{node=\"3\"} 0\n", Instant::now());
             detect(node, &VecDeque::new(), &now)

@@ -2,7 +2,7 @@
 //!
 //! The tests also generate the manual's tables of alerts and metrics.
 
-use roomcast_base::metrics::METRICS;
+use roomcast_platform::metrics::METRICS;
 
 use super::rules::{Condition, Level, RULES, Rule};
 

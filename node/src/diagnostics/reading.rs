@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_read_whatever_is_in_them() {
+    fn labels_with_special_characters_are_parsed() {
         let text = "# HELP a b\n\
             plain_total 3\n\
             odd{who=\"a \\\"b\\\", {c}\\\\\",kind=\"\"} 1.5\n\

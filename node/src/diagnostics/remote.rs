@@ -1,8 +1,8 @@
 //! Sends an API request to other nodes and decodes their JSON responses.
 
 use futures_util::future::join_all;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use serde::de::DeserializeOwned;
 
 use super::problems::Unreached;

@@ -1,6 +1,6 @@
 //! The round trips from a node to the members, read from its metrics.
 
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::reading::{Reading, Sample};

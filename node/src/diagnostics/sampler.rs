@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::metrics::{self, Metrics};
-use roomcast_base::process;
-use roomcast_core::ids::NodeId;
 use roomcast_engine::{CloseReason, CounterValues, Engine};
+use roomcast_platform::metrics::{self, Metrics};
+use roomcast_platform::process;
+use roomcast_types::ids::NodeId;
 
 use crate::adapter::Adapter;
 

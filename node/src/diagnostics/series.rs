@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use roomcast_base::clock::unix_ms;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
+use roomcast_platform::clock::unix_ms;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use serde::Serialize;
 
 use super::reading::Reading;
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_is_kept() {
+    fn a_series_keeps_one_hour_of_samples() {
         let (before, now) = readings("", "roomcast_sockets 4\n");
         let mut series = Series::default();
         for at in 0..limits::SAMPLES_MAX as u64 + 5 {

@@ -1,8 +1,8 @@
 //! The lifecycle records and rejections of the sessions in a query, including ended sessions.
 
-use roomcast_base::denials::{self, Denial};
-use roomcast_core::limits;
+use roomcast_platform::denials::{self, Denial};
 use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
+use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::delivery_status::describe_socket;

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use roomcast_base::request::{self, ApiRequest, RequestError};
-use roomcast_base::tls::Trust;
+use roomcast_platform::request::{self, ApiRequest, RequestError};
+use roomcast_platform::tls::Trust;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pod_is_scaled_down_when_its_set_ends_below_it() {
+    async fn a_pod_is_scaled_down_if_its_ordinal_is_beyond_the_stateful_set() {
         for (spec, ordinal, expected) in [
             (json!({ "replicas": 3 }), 2, false),
             (json!({ "replicas": 3 }), 3, true),
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_set_that_is_gone_keeps_its_nodes() {
+    async fn a_deleted_stateful_set_is_not_a_scale_down() {
         let gone = kubernetes(StatusCode::NOT_FOUND, json!(null)).await;
         assert!(!pod(gone, 7).size().await.unwrap().excludes(7));
     }
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_outside_of_kubernetes_hears_what_is_missing() {
+    fn outside_kubernetes_the_error_names_the_missing_pod_information() {
         let outside = Pod::own(&|_| None, Path::new("nowhere")).unwrap_err();
         assert!(outside.to_string().starts_with("HOSTNAME is not set"));
         let named = |name: &str| (name == "POD_NAME").then(|| "chat".into());

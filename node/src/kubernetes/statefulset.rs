@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use roomcast_base::logging::with_causes;
-use roomcast_core::ids::NodeId;
+use roomcast_platform::logging::with_causes;
 use roomcast_raft::peers::PeerAddress;
+use roomcast_types::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use crate::adapter::Adapter;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_base::files::Watched;
-use roomcast_base::logging::LogThrottle;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
+use roomcast_platform::files::Watched;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_base::rates::Buckets;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
+use roomcast_platform::rates::Buckets;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -119,7 +119,7 @@ fn rate_limited(who: &str, buckets: &Buckets, wait: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_base::rates::Rate;
+    use roomcast_platform::rates::Rate;
 
     use super::*;
     use crate::config::CountedAddresses;
@@ -128,7 +128,7 @@ mod tests {
     use crate::socketio::testing::Node;
 
     #[tokio::test]
-    async fn one_user_leaves_rooms_and_publishes_for_the_others() {
+    async fn one_user_cannot_exhaust_the_room_and_publish_limits_of_a_namespace() {
         let floods = Floods::from(&RatesConfig {
             rooms_per_namespace: Some(64),
             publishes_per_namespace: Some(Rate::per_second(8)),

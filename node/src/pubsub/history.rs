@@ -1,8 +1,8 @@
 //! The `history` event, which returns a room's events in pages, oldest first.
 
 use bytes::Bytes;
-use roomcast_core::limits;
 use roomcast_proto::socketio::{Parser, args, binary};
+use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::reply::{Code, Refusal, reply};

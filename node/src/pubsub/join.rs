@@ -11,7 +11,8 @@ use super::authorizer::Authorizer;
 use super::reply::{Code, Refusal, error_ack, ok_offset, reply};
 use super::{Pubsub, checks, request, with};
 use crate::auth::policy::{Grants, Right, Rights};
-use crate::socketio::{Ack, AckTiming, Event, Joined, Operation, Socket, boundary, replay_request};
+use crate::socketio::rooms::boundary;
+use crate::socketio::{Ack, AckTiming, Event, Joined, Operation, Socket, replay_request};
 use crate::spelling;
 
 #[derive(Deserialize, Default)]

@@ -1,10 +1,10 @@
 //! The `members` event, which lists a room's members.
 
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
 use roomcast_state::queries::RosterMember;
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

@@ -51,8 +51,8 @@ pub use presence::Presence;
 use reply::{Code, Refusal, error_ack, ok_offset, reply};
 use request::Publish;
 pub(crate) use request::rooms_named;
-use roomcast_base::edge::is_planted;
-use roomcast_core::limits;
+use roomcast_platform::edge::is_planted;
+use roomcast_types::limits;
 
 use crate::auth::policy::{Grants, Right};
 use crate::socketio::{

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use roomcast_base::metrics;
-use roomcast_base::shares::{Charge, Shares, User};
-use roomcast_core::limits;
+use roomcast_platform::metrics;
+use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_state::queries::ExistingRooms;
+use roomcast_types::limits;
 use tokio::time::Instant;
 
 use super::floods::SHARE_DIVISOR;

@@ -1,8 +1,8 @@
 //! The `status` event, with which a client sets its own unverified entry in member lists.
 
 use bytes::Bytes;
-use roomcast_core::limits::{STATUS_BYTES_MAX, STATUS_DEPTH_MAX};
 use roomcast_proto::socketio::{args, plain};
+use roomcast_types::limits::{STATUS_BYTES_MAX, STATUS_DEPTH_MAX};
 
 use super::reply::{Code, Refusal};
 use crate::socketio::{Event, Operation, Socket};

@@ -11,8 +11,8 @@ mod tokens;
 
 use std::sync::Arc;
 
-use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
+use roomcast_types::limits;
 use serde_json::{Value, json};
 
 use super::Pubsub;
@@ -163,7 +163,7 @@ const REFUSALS: &[(&str, &str, &str)] = &[
 ];
 
 #[tokio::test]
-async fn each_wrong_request_is_refused_with_its_code_and_a_reason() {
+async fn each_invalid_request_is_rejected_with_its_code_and_a_reason() {
     let node = node().await;
     let mut wire = node.joined().await;
     for (request, code, word) in REFUSALS {
@@ -177,7 +177,7 @@ async fn each_wrong_request_is_refused_with_its_code_and_a_reason() {
 }
 
 #[tokio::test]
-async fn a_room_of_a_socket_belongs_to_it() {
+async fn a_socket_id_room_receives_events_but_cannot_be_joined_or_left() {
     let node = node().await;
     let mut wire = node.client().await;
     wire.send("40").await;
@@ -210,7 +210,7 @@ async fn an_event_over_the_limit_is_too_large_and_the_largest_is_not() {
 }
 
 #[tokio::test]
-async fn a_key_makes_a_retry_one_event_and_another_body_is_refused() {
+async fn an_idempotency_key_deduplicates_retries_and_rejects_another_body() {
     let node = node().await;
     let mut wire = node.joined().await;
     let publish = |n: u32| format!(r#"["publish",{{"rooms":["r"],"key":"k"}},"e",{n}]"#);
@@ -225,7 +225,7 @@ async fn a_key_makes_a_retry_one_event_and_another_body_is_refused() {
 }
 
 #[tokio::test]
-async fn joins_and_leaves_of_the_obvious_are_ok() {
+async fn repeated_joins_and_leaves_succeed() {
     let node = node().await;
     let mut wire = node.joined().await;
     for request in [
@@ -302,7 +302,7 @@ async fn members_are_paged_counted_and_away_ones_shown_when_asked_for() {
 }
 
 #[tokio::test]
-async fn history_comes_oldest_first_with_placeholders_numbered_through() {
+async fn history_is_oldest_first_with_consecutively_numbered_placeholders() {
     let node = node().await;
     let mut wire = node.joined().await;
     wire.ask(r#"["publish","r","plain",1]"#).await;
@@ -365,7 +365,7 @@ async fn history_comes_oldest_first_with_placeholders_numbered_through() {
 }
 
 #[tokio::test]
-async fn history_has_no_more_attachments_in_a_page_than_its_client_takes() {
+async fn a_history_page_respects_the_attachment_limit_of_its_client() {
     let node = node().await;
     let mut stock = handshake();
     stock.query.clear();
@@ -399,7 +399,7 @@ async fn history_has_no_more_attachments_in_a_page_than_its_client_takes() {
 
 /// One such event must not hide the others of its room.
 #[tokio::test]
-async fn history_tells_of_whatever_a_program_has_emitted() {
+async fn history_lists_server_events_even_if_they_are_malformed_or_have_many_arguments() {
     let node = node().await;
     let mut wire = node.joined().await;
     let io = Io::new(Arc::clone(&node.adapter), "/".into());
@@ -442,7 +442,7 @@ async fn numbers_name_rooms_and_events_as_their_digits_do() {
 }
 
 #[tokio::test]
-async fn half_an_emoji_is_read_alike_everywhere() {
+async fn an_unpaired_surrogate_is_handled_consistently() {
     let node = node().await;
     let mut wire = node.client().await;
     let cut = r#""Ada \ud83c""#;
@@ -473,7 +473,7 @@ async fn half_an_emoji_is_read_alike_everywhere() {
 
 /// The reader has seen that position on another node, which is ahead of this one.
 #[tokio::test]
-async fn history_waits_for_what_its_reader_has_seen_and_refuses_what_does_not_come() {
+async fn history_waits_for_a_future_offset_and_fails_if_it_is_not_reached() {
     let node = node().await;
     let mut wire = node.joined().await;
     let mut other = node.joined().await;
@@ -506,7 +506,7 @@ async fn history_waits_for_what_its_reader_has_seen_and_refuses_what_does_not_co
 }
 
 #[tokio::test]
-async fn auth_that_is_too_long_is_refused_by_name() {
+async fn an_oversized_auth_field_is_rejected_by_name() {
     let node = node().await;
     for (key, bytes) in [
         ("identity", limits::IDENTITY_BYTES_MAX),

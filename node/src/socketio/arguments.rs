@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn binary_goes_beside_the_json_and_comes_back_from_there() {
+    fn binary_values_round_trip_as_attachments() {
         type Args = (Binary, BTreeMap<String, Vec<Binary>>, Option<Binary>);
         let (first, second) = (Binary::from(vec![b'a']), Binary::from(vec![0, 255]));
         assert_eq!(super::answer(&first).unwrap().attachments, ["a"]);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_binary_is_refused_in_words() {
+    fn a_non_binary_argument_is_rejected_where_binary_is_expected() {
         let read = |text: &'static str| {
             let args = [Bytes::from_static(text.as_bytes())];
             let attachments = [Bytes::from_static(b"!")];
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_is_an_error() {
+    fn a_value_that_cannot_be_serialized_as_json_is_an_error() {
         let keys = std::collections::BTreeMap::from([((1, 2), 3)]);
         assert!(answer(&keys).is_err());
         assert!(event("e", &("fine", keys)).is_err());

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::SocketId;
 use roomcast_proto::command::SetData;
 use roomcast_proto::command::op::Kind;
+use roomcast_types::ids::SocketId;
 use serde::Serialize;
 
-use super::broadcast::{Broadcast, Unlogged};
-use super::extensions;
+use super::emit::broadcast::{Broadcast, Unlogged};
+use super::emit::target::{Origin, Rooms, Target};
 use super::handler::Event;
 use super::operation::{Operation, OperationError};
-use super::target::{Origin, Rooms, Target};
+use super::socket::extensions;
 use crate::adapter::{Adapter, Group};
 use crate::spelling;
 

@@ -6,19 +6,19 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use roomcast_base::traces::{self, Attribute};
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 use roomcast_engine::CloseReason;
+use roomcast_platform::traces::{self, Attribute};
 use roomcast_proto::command::ReplayRequest;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 use tokio::sync::oneshot;
 
-use super::ack::Ack;
-use super::event_context;
-use super::join_replay::Joined;
 use super::refusal::{Code, Refusal};
+use super::rooms::join_replay::Joined;
+use super::socket::ack::Ack;
+use super::socket::event_context;
 use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
 
 /// The error for an operation that failed or whose outcome is unknown.

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use roomcast_base::denials::{self, Caller, DenialKind};
-use roomcast_base::metrics;
+use roomcast_platform::denials::{self, Caller, DenialKind};
+use roomcast_platform::metrics;
 use serde_json::json;
 
-use super::event_context;
 use super::operation::OperationError;
+use super::socket::event_context;
 use crate::adapter::Answer;
 
 /// The code for a request without a known token.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_base::clock::unix_ms;
+use roomcast_platform::clock::unix_ms;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::revoke::Whose;
 use roomcast_proto::command::{LiftRevocation, lift_revocation};
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_part_of_the_cluster_has_done_is_never_surely_not_written() {
+    fn a_partially_applied_revocation_has_an_unknown_outcome() {
         let done = || {
             let offset = Offset {
                 epoch: 1,

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
-use roomcast_core::ids::Entropy;
 use roomcast_engine::WebSocketConnection;
 use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::Timings;
+use roomcast_types::ids::Entropy;
 use tempfile::TempDir;
 use tokio::io::DuplexStream;
 use tokio::time::{sleep, timeout};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use roomcast_core::limits;
+use roomcast_types::limits;
 use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -156,7 +156,7 @@ async fn events_run_in_order_and_a_slow_one_delays_the_rest() {
 }
 
 #[tokio::test]
-async fn an_event_in_the_same_breath_as_connect_waits_for_the_handler() {
+async fn an_event_sent_directly_after_connect_waits_for_the_connect_handler() {
     let script = Script {
         slow_connect: true,
         ..Script::new()
@@ -218,7 +218,7 @@ async fn expect_violation(node: &Node, texts: &[&str]) {
 }
 
 #[tokio::test]
-async fn what_the_protocol_forbids_closes_the_connection() {
+async fn a_protocol_violation_by_the_client_closes_the_connection() {
     let node = Script::new().node().await;
     let long = format!("40/{},", "n".repeat(5000));
     for texts in [
@@ -243,7 +243,7 @@ async fn what_the_protocol_forbids_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn an_unknown_namespace_is_refused_and_the_connection_goes_on() {
+async fn an_unknown_namespace_is_rejected_and_the_connection_stays_open() {
     let node = Script::new().node().await;
     let mut wire = node.client().await;
     wire.send("40/unknown,").await;
@@ -261,7 +261,7 @@ async fn an_unknown_namespace_is_refused_and_the_connection_goes_on() {
 }
 
 #[tokio::test]
-async fn a_refused_client_may_ask_again_on_the_same_connection() {
+async fn a_rejected_client_may_retry_on_the_same_connection() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire = node.client().await;
@@ -280,7 +280,7 @@ async fn a_refused_client_may_ask_again_on_the_same_connection() {
 }
 
 #[tokio::test]
-async fn attachments_belong_to_their_event_and_its_answer() {
+async fn attachments_are_delivered_with_their_event_and_its_ack() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire = node.joined().await;
@@ -293,7 +293,7 @@ async fn attachments_belong_to_their_event_and_its_answer() {
 }
 
 #[tokio::test]
-async fn a_nan_of_python_is_null_and_cuts_nobody_off() {
+async fn a_python_nan_is_read_as_null_and_the_connection_stays_open() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire = node.joined().await;
@@ -305,7 +305,7 @@ async fn a_nan_of_python_is_null_and_cuts_nobody_off() {
 }
 
 #[tokio::test]
-async fn an_event_over_the_limit_is_refused_to_who_asks_and_the_session_goes_on() {
+async fn an_oversized_event_gets_an_error_ack_and_the_session_continues() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire = node.joined().await;
@@ -324,7 +324,7 @@ async fn an_event_over_the_limit_is_refused_to_who_asks_and_the_session_goes_on(
 }
 
 #[tokio::test]
-async fn a_clients_goodbye_ends_its_session_and_it_may_come_back() {
+async fn a_disconnect_packet_ends_the_session_and_the_client_may_reconnect() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire = node.joined().await;
@@ -343,7 +343,7 @@ async fn a_clients_goodbye_ends_its_session_and_it_may_come_back() {
 }
 
 #[tokio::test]
-async fn a_kicked_socket_hears_it_once_and_may_come_back() {
+async fn a_kicked_socket_gets_one_disconnect_packet_and_may_reconnect() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire = node.joined().await;
@@ -389,7 +389,7 @@ async fn a_kick_with_the_whole_connection_closes_it() {
 }
 
 #[tokio::test]
-async fn a_lost_transport_puts_the_session_away() {
+async fn a_lost_transport_marks_the_session_as_away() {
     let script = Script::new();
     let node = script.node().await;
     let wire = node.joined().await;
@@ -402,7 +402,7 @@ async fn a_lost_transport_puts_the_session_away() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_while_it_connects_leaves_no_ghost() {
+async fn a_client_that_disconnects_during_connect_leaves_no_stale_session() {
     let script = Script::new();
     let node = script.node().await;
     // Vary the pause, to hit the gaps between all stages of the connect.
@@ -418,7 +418,7 @@ async fn a_client_that_leaves_while_it_connects_leaves_no_ghost() {
 }
 
 #[tokio::test]
-async fn a_goodbye_before_the_socket_is_in_place_ends_it() {
+async fn a_disconnect_packet_during_connect_ends_the_socket() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire: Wire = node.client().await;
@@ -436,7 +436,7 @@ async fn a_goodbye_before_the_socket_is_in_place_ends_it() {
 }
 
 #[tokio::test]
-async fn answers_go_to_the_broadcast_that_asked() {
+async fn acks_are_routed_to_the_broadcast_that_requested_them() {
     let script = Script::new();
     let node = script.node().await;
     let mut wires = [node.joined().await, node.joined().await];

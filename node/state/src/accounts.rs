@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 use crate::fair_queue::Item;
 

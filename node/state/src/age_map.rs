@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 
 use imbl::{OrdMap, OrdSet};
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 /// Maps keys to positions, with a second index by position.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rooms_are_allowed_by_name_and_by_how_they_begin() {
+    fn rooms_are_allowed_by_exact_name_or_by_prefix() {
         let texts = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect();
         let allowed = command::Allowed {
             rooms: texts(&["lobby", "team"]),

@@ -2,7 +2,7 @@
 //! (docs/internals/design.md, "Bounded work").
 
 use imbl::{OrdMap, OrdSet};
-use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::encoding::{read_producer, write_producer};

@@ -1,7 +1,7 @@
 //! Maps namespaces to buckets by hash, and buckets to groups by a table in the state
 //! (docs/internals/design.md, "Groups").
 
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The number of buckets. Part of the format; it must never change.

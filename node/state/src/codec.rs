@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::Position;
-use roomcast_core::limits::COUNTER_MAX;
+use roomcast_types::ids::Position;
+use roomcast_types::limits::COUNTER_MAX;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::group::SnapshotError;
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_is_that_of_the_bytes_that_would_have_been_kept() {
+    fn a_streaming_digest_equals_the_hash_of_the_encoded_bytes() {
         for count in [0_u64, 1, 150, 300, 200_000] {
             let write = |mut out: Writer| {
                 (0..count).for_each(|value| out.int(value));

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::costs::{OPERATIONS, counted};
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
+use roomcast_types::costs::{OPERATIONS, counted};
 
 use super::{COMMAND_VERSION, FEATURE_LEVEL, GroupState};
 

@@ -27,7 +27,7 @@
 //! effective cursor. Cursors only move forward, and never past the operation that moves them.
 
 use imbl::OrdMap;
-use roomcast_core::ids::{Incarnation, Position};
+use roomcast_types::ids::{Incarnation, Position};
 
 /// Counts a namespace's sessions by the incarnation that they follow and by their own cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

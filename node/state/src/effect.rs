@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command::Publish;
+use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
 use crate::group::thin::Journal;
 use crate::recipients::Recipients;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Pid, SocketId};
+use roomcast_types::ids::{Pid, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};

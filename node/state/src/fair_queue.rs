@@ -13,7 +13,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 use crate::accounts::Accounts;
 

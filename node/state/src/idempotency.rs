@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::Publish;
+use roomcast_types::ids::{Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::backlog::Budget;

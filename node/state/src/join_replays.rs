@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 use crate::codec::{Reader, Writer};
 use crate::group::SnapshotError;

@@ -4,7 +4,7 @@
 use std::ops::Bound;
 
 use imbl::OrdSet;
-use roomcast_core::ids::SocketId;
+use roomcast_types::ids::SocketId;
 
 /// A set of sockets, ordered by id. Equal sets have the same representation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -67,7 +67,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn members_are_a_set_however_they_came(
+        fn members_behave_as_a_set_for_any_sequence_of_operations(
             steps in prop::collection::vec((any::<bool>(), 0..4_u8), 0..40),
         ) {
             let (mut members, mut model) = (Members::default(), BTreeSet::new());

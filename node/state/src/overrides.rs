@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use roomcast_core::limits;
 use roomcast_proto::command;
+use roomcast_types::limits;
 
 use crate::room_rules::RoomRules;
 use crate::settings::RETENTION_MS;
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_goes_before_a_beginning_and_the_longest_beginning_before_others() {
+    fn an_exact_name_wins_over_prefixes_and_a_longer_prefix_over_a_shorter_one() {
         let all = proposed(&[("/chat*", 3), ("/*", 1), ("/chat", 4), ("/ch*", 2)]);
         let overrides = RetentionOverrides::of_command(&all).unwrap();
         for (namespace, ms) in [
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn their_command_means_the_same_in_any_order() {
+    fn overrides_have_a_canonical_order_in_their_command() {
         let all = proposed(&[("/b*", 2), ("/a", 1)]);
         let overrides = RetentionOverrides::of_command(&all).unwrap();
         assert_eq!(overrides.to_command(), proposed(&[("/a", 1), ("/b*", 2)]));
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_ones_are_not_taken() {
+    fn invalid_overrides_are_rejected() {
         let long = format!("/{}", "a".repeat(limits::NAMESPACE_NAME_BYTES_MAX));
         for absurd in [
             &[("/a", 0)][..],

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use imbl::Vector;
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 /// The most positions of a chunk.
 const CHUNK_MAX: usize = 1_024;

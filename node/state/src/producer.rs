@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use imbl::{OrdSet, Vector};
-use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
+use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 use crate::effect::OpResult;
 

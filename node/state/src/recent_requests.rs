@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
+use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::limits;
 
 use crate::effect::Event;
 use crate::recipients::Recipients;
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_finds_what_it_alone_was_asked_and_the_oldest_is_forgotten() {
+    fn a_socket_finds_only_its_own_ack_requests_and_the_oldest_are_evicted() {
         let mut recent_requests = RecentRequests::default();
         (2..5).for_each(|index| ask(&mut recent_requests, index, 0));
         assert_eq!(kept(&recent_requests, 2, 1), [3, 4]);

@@ -1,7 +1,7 @@
 //! The connected recipients of an event, captured without visiting them.
 
 use imbl::OrdSet;
-use roomcast_core::ids::SocketId;
+use roomcast_types::ids::SocketId;
 
 use crate::members::Members;
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::Vector;
-use roomcast_core::ids::{Position, SocketId};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::group::SnapshotError;

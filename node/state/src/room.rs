@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use roomcast_core::ids::{Position, SocketId};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::members::Members;
 use crate::positions::Positions;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_proto::command;
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 
 use crate::codec::{Reader, Writer};
 use crate::group::SnapshotError;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 
 use crate::session::Session;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 
 use crate::allowed_rooms::AllowedRooms;
 use crate::cursors::CursorKey;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::room_grant::RoomGrant;
 use crate::session::{Session, truncate};

@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zero_and_absurd_values_keep_the_present_ones() {
+    fn zero_and_out_of_range_values_keep_the_current_settings() {
         let proposed = command::Settings {
             retention_ms: 5,
             event_bytes_max: u32::MAX,

@@ -20,7 +20,7 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use roomcast_core::ids::{Position, SocketId};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::age_map::AgeMap;
 use crate::codec::{Reader, Writer};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use roomcast_core::ids::SocketId;
+use roomcast_types::ids::SocketId;
 
 /// What a timer is for. Timers with equal times fire in variant order, which is part of the format.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 use crate::age_map::AgeMap;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Pid, Position, SocketId};
+use roomcast_types::ids::{Pid, Position, SocketId};
 
 use crate::codec::{Reader, Writer};
 use crate::effect::{AckRequest, Event, ExpiredSession, JoinOutcome, OpResult};

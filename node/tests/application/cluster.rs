@@ -200,7 +200,7 @@ async fn sockets_of_all_nodes_join_and_leave_at_one_position() {
 }
 
 #[tokio::test]
-async fn the_kicked_are_told_wherever_they_are_and_nobody_else() {
+async fn disconnect_sockets_reaches_exactly_the_targeted_sockets_on_all_nodes() {
     let mut cluster = Cluster::start().await;
     let io = cluster.io();
     let asking = io
@@ -268,7 +268,7 @@ async fn the_kicked_are_told_wherever_they_are_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn the_away_are_meant_too_and_data_is_everywhere() {
+async fn operations_include_away_sessions_and_socket_data_is_replicated() {
     let mut cluster = Cluster::start().await;
     let io = cluster.io();
     let eve = io.to("quiet").fetch_sockets().remove(0);
@@ -304,7 +304,7 @@ async fn the_away_are_meant_too_and_data_is_everywhere() {
 }
 
 #[tokio::test]
-async fn the_application_on_other_nodes_hears_and_answers() {
+async fn server_side_emits_reach_other_nodes_and_are_acknowledged() {
     let mut cluster = Cluster::start().await;
     let io = cluster.io();
     let wait = Duration::from_secs(20);

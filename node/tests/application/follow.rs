@@ -261,7 +261,7 @@ async fn rooms_are_told_what_concerns_them(nodes: &Nodes, start: Offset) {
 }
 
 #[tokio::test]
-async fn every_node_tells_its_followers_the_same_once_and_goes_on_from_any_offset() {
+async fn every_node_streams_the_same_records_once_and_resumes_from_any_offset() {
     let nodes = Nodes::start(&[]).await;
     let everything = FollowOptions::default();
     let mut follow = nodes.follow(0, &everything);
@@ -359,7 +359,7 @@ fn records(all: &[Followed]) -> impl Iterator<Item = &LifecycleRecord> {
 }
 
 #[tokio::test]
-async fn nothing_is_missed_and_nothing_told_twice_while_nodes_come_and_go() {
+async fn the_event_stream_has_no_gaps_or_duplicates_while_nodes_restart() {
     // The window outlasts the lease. Otherwise a stopped node would be chosen to run the handlers.
     let mut nodes = Nodes::start(&[("resume-window", "6s"), ("lease", "2s")]).await;
     let everything = FollowOptions::default();
@@ -419,7 +419,7 @@ async fn nothing_is_missed_and_nothing_told_twice_while_nodes_come_and_go() {
 }
 
 #[tokio::test]
-async fn what_is_not_kept_any_more_is_a_gap_and_places_are_bounded() {
+async fn dropped_records_are_reported_as_a_gap_and_stream_consumers_are_limited() {
     let nodes = Nodes::start(&[("lifecycle-records", "8")]).await;
     let everything = FollowOptions::default();
     let start = mark(&mut nodes.follow(0, &everything)).await;

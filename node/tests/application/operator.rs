@@ -41,7 +41,7 @@ async fn a_status_hashes_only_when_asked_and_remembers_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_say_what_is_wrong_and_no_more() {
+async fn commands_report_errors_but_ignore_a_closed_stdout() {
     let node = Node::serve(Namespace::new()).await;
     let refused = roomcast(&node, "snapshot --group 9", Stdio::piped()).await;
     let said = String::from_utf8_lossy(&refused.stderr);

@@ -18,7 +18,7 @@ fn nothing() -> Namespace {
 }
 
 #[tokio::test]
-async fn a_wrong_namespace_is_refused_before_anything_is_opened() {
+async fn an_invalid_namespace_is_rejected_before_any_file_is_created() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     let builder = || Server::builder(ServeConfig::single_node(&data));
@@ -93,7 +93,7 @@ struct Greeting(&'static str);
 struct Clicks(Arc<Mutex<u32>>);
 
 #[tokio::test]
-async fn a_connection_has_its_auth_and_values_of_its_own() {
+async fn each_connection_has_its_own_auth_and_extensions() {
     let namespace = Namespace::new()
         .on_connect(|socket: Socket| async move {
             socket.extensions().insert(Clicks::default());
@@ -160,7 +160,7 @@ async fn the_application_decides_before_a_client_has_a_session() {
 }
 
 #[tokio::test]
-async fn a_shutdown_says_goodbye_and_keeps_what_was_accepted() {
+async fn a_shutdown_runs_disconnect_handlers_and_rejects_later_emits() {
     let seen: Arc<Mutex<Vec<String>>> = Arc::default();
     let noted = Arc::clone(&seen);
     let namespace = Namespace::new()

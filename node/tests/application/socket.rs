@@ -93,7 +93,7 @@ async fn a_client_acknowledges_where_the_application_has_no_ack_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_socket_reaches_whom_it_names_in_the_order_of_its_emits() {
+async fn emits_reach_their_targets_in_order() {
     let mut three = Three::start().await;
     let ann = &three.sockets[0];
     ann.emit("e", 1).await.expect("written");
@@ -122,7 +122,7 @@ async fn a_socket_reaches_whom_it_names_in_the_order_of_its_emits() {
 }
 
 #[tokio::test]
-async fn what_is_not_logged_reaches_the_same_sockets() {
+async fn transient_volatile_and_local_emits_reach_their_targets() {
     let mut three = Three::start().await;
     let ann = &three.sockets[0];
     ann.to("r").transient().emit("e", 1).expect("small");
@@ -140,7 +140,7 @@ async fn what_is_not_logged_reaches_the_same_sockets() {
 }
 
 #[tokio::test]
-async fn a_client_is_asked_and_its_answer_is_typed() {
+async fn emit_with_ack_returns_a_typed_response() {
     let mut three = Three::start().await;
     let socket = three.sockets[0].clone();
     let person = &mut three.people[0];
@@ -168,7 +168,7 @@ async fn a_client_is_asked_and_its_answer_is_typed() {
 }
 
 #[tokio::test]
-async fn the_server_asks_rooms_and_is_told_who_has_not_answered() {
+async fn a_broadcast_with_ack_lists_the_sockets_that_did_not_respond() {
     let mut three = Three::start().await;
     let asking = three.io().to("r").timeout(Duration::from_secs(4));
     let [ann, ben, _eve] = &mut three.people;
@@ -190,7 +190,7 @@ async fn the_server_asks_rooms_and_is_told_who_has_not_answered() {
 }
 
 #[tokio::test]
-async fn a_socket_knows_who_it_is() {
+async fn a_socket_exposes_its_identity_data_and_rooms() {
     let (namespace, mut handed) = handing();
     let node = Node::serve(namespace).await;
     let mut ann = node.join("ann").await;
@@ -219,7 +219,7 @@ async fn a_socket_knows_who_it_is() {
 }
 
 #[tokio::test]
-async fn everybody_is_listed_from_the_replicated_state() {
+async fn all_sockets_are_listed_from_the_replicated_state() {
     let mut three = Three::start().await;
     let io = three.io();
     let mut all = io.fetch_sockets();

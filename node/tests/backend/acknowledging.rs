@@ -40,7 +40,7 @@ fn hello(events: &[&str]) -> Hello {
 }
 
 #[tokio::test]
-async fn what_a_subscriber_has_acknowledged_does_not_come_again() {
+async fn events_that_a_subscriber_has_acknowledged_are_not_redelivered() {
     let node = Node::start().await;
     let mut program = Program::dial(node.server.api_addr(), hello(&["line"])).await;
     let (mut client, socket) = subscriber(&node, &mut program).await;

@@ -8,7 +8,7 @@ use crate::node::Node;
 use crate::program::Program;
 
 #[tokio::test]
-async fn a_full_window_holds_back_what_comes_and_then_refuses_it() {
+async fn a_full_window_delays_new_calls_and_then_rejects_them() {
     let node = Node::start().await;
     let hello = Hello {
         window: 1,
@@ -37,7 +37,7 @@ async fn a_full_window_holds_back_what_comes_and_then_refuses_it() {
 }
 
 #[tokio::test]
-async fn a_call_that_takes_too_long_is_over_for_its_client_and_the_next_one_comes() {
+async fn a_slow_call_times_out_and_the_next_call_proceeds() {
     let node = Node::configured(|config| {
         config.backends.call_timeout = Duration::from_millis(300);
     })

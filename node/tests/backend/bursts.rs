@@ -27,7 +27,7 @@ fn burst(program: &Program) -> Arc<AtomicU64> {
 }
 
 #[tokio::test]
-async fn a_burst_that_the_program_does_not_listen_to_waits_and_loses_nothing() {
+async fn a_burst_is_paused_without_loss_while_the_backend_does_not_read_results() {
     let node = Node::start().await;
     let mut program = node.program(&["/a"]).await;
     let mut client = node.client().await;

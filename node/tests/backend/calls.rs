@@ -10,7 +10,7 @@ use crate::program::{Program, emit, event, join};
 use crate::wire::Wire;
 
 #[tokio::test]
-async fn an_answer_leaves_after_the_operations_of_its_call() {
+async fn an_ack_is_sent_after_the_operations_of_its_call() {
     let node = Node::start().await;
     let mut program = node.program(&["/chat"]).await;
     assert_eq!(program.welcome.node_id, 1);
@@ -69,7 +69,7 @@ async fn an_answer_leaves_after_the_operations_of_its_call() {
 
 /// Such headers come from a client's `extraHeaders`, or from a proxy that names its user.
 #[tokio::test]
-async fn headers_that_somebody_added_reach_the_backend() {
+async fn custom_headers_reach_the_backend() {
     let node = Node::start().await;
     let mut program = node.program(&["/chat"]).await;
     let added = [
@@ -123,7 +123,7 @@ async fn two_events_of_one_socket_never_overlap() {
 }
 
 #[tokio::test]
-async fn a_rejected_connect_looks_as_that_of_a_middleware() {
+async fn a_backend_rejection_has_the_same_format_as_a_middleware_rejection() {
     let own = Namespace::new().connect_layer(from_fn(|_: Connect, _: ConnectNext| async {
         Err(Rejection::new("go away").with_data(json!({ "why": [1] })))
     }));
@@ -146,7 +146,7 @@ async fn a_rejected_connect_looks_as_that_of_a_middleware() {
 }
 
 #[tokio::test]
-async fn questions_and_operations_of_the_server_are_answered_by_number() {
+async fn results_of_ack_requests_and_server_operations_carry_their_numbers() {
     let node = Node::start().await;
     let mut program = node.program(&["/a"]).await;
     let (mut client, id) = node.joined(&mut program).await;
@@ -206,7 +206,7 @@ async fn questions_and_operations_of_the_server_are_answered_by_number() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_socket_is_told_after_its_events() {
+async fn a_disconnect_is_reported_after_the_events_of_its_socket() {
     let node = Node::start().await;
     let mut hello = Program::hello(&["/a"]);
     hello.namespaces[0].disconnects = true;

@@ -6,7 +6,7 @@ use roomcast_proto::api::{Admission, Unread, done, from_backend};
 use crate::node::Node;
 
 #[tokio::test]
-async fn who_admits_a_client_knows_its_socket_and_gets_it() {
+async fn the_backend_that_admits_a_client_gets_its_socket_id_and_serves_it() {
     let node = Node::start().await;
     let mut programs = [node.program(&["/a"]).await, node.program(&["/a"]).await];
     let mut served = [0, 0];
@@ -33,7 +33,7 @@ async fn who_admits_a_client_knows_its_socket_and_gets_it() {
 }
 
 #[tokio::test]
-async fn what_a_backend_has_not_read_goes_to_another_one() {
+async fn unread_calls_are_reassigned_to_another_backend() {
     let node = Node::start().await;
     let mut first = node.program(&["/a"]).await;
     let mut client = node.client().await;
@@ -71,7 +71,7 @@ async fn what_a_backend_has_not_read_goes_to_another_one() {
 }
 
 #[tokio::test]
-async fn a_client_can_be_sent_back_through_its_admission() {
+async fn a_backend_can_make_a_client_reconnect() {
     let node = Node::start().await;
     let mut first = node.program(&["/a"]).await;
     let (mut client, _) = node.joined(&mut first).await;

@@ -10,7 +10,7 @@ fn later() -> Option<done::Outcome> {
 }
 
 #[tokio::test]
-async fn an_answer_that_comes_late_or_never_holds_nothing_up() {
+async fn a_late_or_missing_ack_does_not_block_later_events() {
     let node = Node::start().await;
     let mut program = node.program(&["/a"]).await;
     let (mut client, _) = node.joined(&mut program).await;
@@ -34,7 +34,7 @@ async fn an_answer_that_comes_late_or_never_holds_nothing_up() {
 }
 
 #[tokio::test]
-async fn an_answer_comes_after_the_offset_that_it_names() {
+async fn a_late_ack_is_sent_after_the_offset_that_it_names() {
     let node = Node::start().await;
     let mut program = node.program(&["/a"]).await;
     let (mut client, id) = node.joined(&mut program).await;
@@ -56,7 +56,7 @@ async fn an_answer_comes_after_the_offset_that_it_names() {
 }
 
 #[tokio::test]
-async fn a_silent_backend_leaves_unanswered_what_it_cannot_answer() {
+async fn lost_calls_of_a_silent_backend_get_no_error_ack() {
     let node = Node::start().await;
     let mut hello = Program::hello(&["/a"]);
     hello.namespaces[0].silent = true;

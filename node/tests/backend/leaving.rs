@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::program::Program;
 
 #[tokio::test]
-async fn a_backend_that_says_goodbye_finishes_its_call_and_another_takes_over() {
+async fn a_backend_that_leaves_gracefully_finishes_its_call_and_another_takes_over() {
     let node = Node::start().await;
     let mut first = node.program(&["/a"]).await;
     let (mut client, id) = node.joined(&mut first).await;
@@ -31,7 +31,7 @@ async fn a_backend_that_says_goodbye_finishes_its_call_and_another_takes_over() 
 }
 
 #[tokio::test]
-async fn a_backend_that_dies_leaves_doubt_only_where_it_may_have_acted() {
+async fn only_events_sent_to_a_dead_backend_have_an_unknown_outcome() {
     let node = Node::start().await;
     let mut first = node.program(&["/a"]).await;
     let (mut client, id) = node.joined(&mut first).await;
@@ -70,7 +70,7 @@ async fn a_backend_that_dies_leaves_doubt_only_where_it_may_have_acted() {
 }
 
 #[tokio::test]
-async fn a_node_that_ends_ends_the_stream_after_its_calls() {
+async fn a_stopping_node_closes_the_backend_stream_after_its_open_calls() {
     let node = Node::start().await;
     let mut program = node.program(&["/a"]).await;
     let (mut client, _) = node.joined(&mut program).await;

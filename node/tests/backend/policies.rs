@@ -16,7 +16,7 @@ const POLICIES: [(&str, Policy); 4] = [
 ];
 
 #[tokio::test]
-async fn without_a_backend_the_policy_decides() {
+async fn the_fallback_applies_while_no_backend_is_connected() {
     let node = Node::with_policies(Mode::Production, &POLICIES, Duration::from_millis(300)).await;
     let mut client = node.client().await;
     client.send("40/nobody,").await;
@@ -37,7 +37,7 @@ async fn without_a_backend_the_policy_decides() {
 }
 
 #[tokio::test]
-async fn whoever_waits_is_served_by_the_backend_that_comes() {
+async fn waiting_clients_are_served_when_a_backend_connects() {
     let node = Node::with_policies(Mode::Development, &POLICIES, Duration::from_secs(20)).await;
     let mut client = node.client().await;
     client.send("40/wait,").await;
@@ -113,7 +113,7 @@ async fn lets_in_by_decision_alone(node: Node, mut barkeeper: Program) {
 }
 
 #[tokio::test]
-async fn nobody_gets_in_while_the_program_that_admits_is_away() {
+async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
     let node = Node::with_policies(Mode::Development, &[], Duration::from_secs(20)).await;
     let admitting = node.program(&["/club"]).await;
     let hello = Hello {
@@ -131,7 +131,7 @@ async fn nobody_gets_in_while_the_program_that_admits_is_away() {
 }
 
 #[tokio::test]
-async fn a_guarded_namespace_is_shut_before_its_admitting_program_was_ever_seen() {
+async fn a_guarded_namespace_admits_no_client_before_its_admitting_backend_connects() {
     let policies = [("/club", Policy::Builtin)];
     let node = Node::with_policies(Mode::Development, &policies, Duration::from_secs(20)).await;
     let mut hello = Program::hello(&["/club"]);
@@ -141,7 +141,7 @@ async fn a_guarded_namespace_is_shut_before_its_admitting_program_was_ever_seen(
 }
 
 #[tokio::test]
-async fn in_production_the_built_in_handler_believes_nobody() {
+async fn in_production_the_built_in_handler_ignores_self_declared_identities() {
     let node = Node::with_policies(Mode::Production, &POLICIES, Duration::from_millis(300)).await;
     let mut client = node.client().await;
     client
@@ -161,7 +161,7 @@ async fn in_production_the_built_in_handler_believes_nobody() {
 }
 
 #[tokio::test]
-async fn events_that_no_backend_wants_are_the_built_in_handlers_or_unknown() {
+async fn events_without_a_backend_go_to_the_built_in_handler_or_are_unknown() {
     let node = Node::with_policies(Mode::Development, &POLICIES, Duration::from_millis(300)).await;
     let registration = |name: &str| Registration {
         namespace: name.to_owned(),

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::program::{Program, emit, event};
 
 #[tokio::test]
-async fn backends_of_a_namespace_tell_each_other_and_answer() {
+async fn backends_of_a_namespace_exchange_events_and_acks() {
     let node = Node::start().await;
     let mut hello = Program::hello(&["/a"]);
     hello.namespaces[0].hears = true;

@@ -202,7 +202,7 @@ async fn ask(socket: &Socket, event: &str, arg: Value) -> Value {
 }
 
 #[tokio::test]
-async fn an_application_decides_joins_emits_and_answers() {
+async fn a_webhook_can_admit_join_emit_and_acknowledge() {
     let stage = Stage::set().await;
     let application = &stage.application;
     application.answers(
@@ -273,7 +273,7 @@ async fn an_application_decides_joins_emits_and_answers() {
 }
 
 #[tokio::test]
-async fn a_rejected_client_hears_it_and_one_that_nobody_decides_about_comes_again() {
+async fn a_rejected_client_gets_a_connect_error_and_an_undecided_one_reconnects() {
     let stage = Stage::impatient().await;
     let application = &stage.application;
     let reject = json!({ "reject": { "message": "not today", "data": { "retry": false } } });
@@ -297,7 +297,7 @@ async fn a_rejected_client_hears_it_and_one_that_nobody_decides_about_comes_agai
 }
 
 #[tokio::test]
-async fn attempts_bear_one_id_and_an_application_that_hangs_leaves_the_outcome_unknown() {
+async fn retries_share_one_id_and_a_hung_webhook_leaves_the_outcome_unknown() {
     let stage = Stage::impatient().await;
     let application = &stage.application;
     let (_client, socket, mut inbox) = stage.come(json!({}));
@@ -327,7 +327,7 @@ async fn attempts_bear_one_id_and_an_application_that_hangs_leaves_the_outcome_u
 }
 
 #[tokio::test]
-async fn an_application_that_has_nothing_to_say_locks_nobody_out() {
+async fn an_empty_webhook_response_admits_the_client() {
     let stage = Stage::set().await;
     let application = &stage.application;
     for words in [
@@ -360,7 +360,7 @@ async fn an_application_that_has_nothing_to_say_locks_nobody_out() {
 }
 
 #[tokio::test]
-async fn an_application_that_is_busy_is_asked_again_when_it_said() {
+async fn a_busy_webhook_is_retried_according_to_retry_after() {
     let stage = Stage::set().await;
     let application = &stage.application;
     let (_client, socket, mut inbox) = stage.come(json!({}));
@@ -383,7 +383,7 @@ async fn an_application_that_is_busy_is_asked_again_when_it_said() {
 }
 
 #[tokio::test]
-async fn a_client_says_how_far_it_is_and_the_application_need_not_know() {
+async fn the_node_handles_offset_acks_without_calling_the_webhook() {
     let stage = Stage::set().await;
     let (_client, socket, mut inbox) = stage.come(json!({}));
     connected(&mut inbox).await;

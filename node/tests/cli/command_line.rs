@@ -22,7 +22,7 @@ pub(super) fn stderr(output: &Output) -> String {
 }
 
 #[test]
-fn a_wrong_configuration_is_refused_with_all_its_keys() {
+fn an_invalid_configuration_is_rejected_with_all_its_errors() {
     let output = roomcast(
         &["serve", "--lease", "soon"],
         &[("ROOMCAST_CLIENT_ADDR", "everywhere")],
@@ -43,7 +43,7 @@ fn a_wrong_configuration_is_refused_with_all_its_keys() {
 }
 
 #[test]
-fn a_wrong_log_filter_is_refused() {
+fn an_invalid_log_filter_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("data");
     let flags = [
@@ -62,7 +62,7 @@ fn a_wrong_log_filter_is_refused() {
 }
 
 #[test]
-fn what_is_no_node_is_not_added() {
+fn add_node_rejects_an_invalid_id_or_address() {
     for (node, wrong) in [
         ("one=a:1", "`one` is not a valid node ID"),
         ("a", "`a` is not a valid address"),
@@ -78,7 +78,7 @@ fn what_is_no_node_is_not_added() {
 }
 
 #[test]
-fn a_restore_and_a_recovery_say_what_they_lack() {
+fn restore_and_recover_report_their_missing_inputs() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("data");
     let place = place.to_str().unwrap();
@@ -106,7 +106,7 @@ fn a_restore_and_a_recovery_say_what_they_lack() {
 }
 
 #[test]
-fn an_operator_is_told_when_nobody_answers() {
+fn commands_report_an_unreachable_or_invalid_api_address() {
     let unused = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
@@ -123,7 +123,7 @@ fn an_operator_is_told_when_nobody_answers() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_said_once() {
+fn a_port_in_use_is_reported_once() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = listener.local_addr().unwrap().to_string();
     let dir = tempfile::tempdir().unwrap();

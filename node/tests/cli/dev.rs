@@ -115,7 +115,7 @@ pub(super) fn free_base() -> u16 {
 
 /// Whether the process is running. A zombie is not.
 fn runs(pid: Pid) -> bool {
-    roomcast_base::platform::is_running(pid.as_raw().cast_unsigned())
+    roomcast_platform::os::is_running(pid.as_raw().cast_unsigned())
 }
 
 pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
@@ -147,7 +147,7 @@ fn nodes_end_when_their_parent_is_killed() {
 }
 
 #[test]
-fn nodes_end_in_good_order_on_sigterm() {
+fn nodes_stop_gracefully_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     let mut dev = Dev::start(dir.path(), &[]);
     let pids = three_nodes(&dev);
@@ -180,7 +180,7 @@ fn a_killed_node_is_started_again() {
 }
 
 #[test]
-fn a_killed_node_stays_down_when_told_so() {
+fn a_killed_node_stays_down_if_restarts_are_disabled() {
     let dir = tempfile::tempdir().unwrap();
     let mut dev = Dev::start(dir.path(), &["--no-restart"]);
     for pid in three_nodes(&dev) {
@@ -194,7 +194,7 @@ fn a_killed_node_stays_down_when_told_so() {
 }
 
 #[test]
-fn nodes_that_never_stay_up_end_it_with_their_last_words() {
+fn dev_exits_and_prints_the_node_error_if_nodes_keep_crashing() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(
         dir.path().join("node-1"),
@@ -209,7 +209,7 @@ fn nodes_that_never_stay_up_end_it_with_their_last_words() {
 }
 
 #[test]
-fn taken_ports_and_other_sizes_are_refused_before_anything_starts() {
+fn ports_in_use_and_a_changed_cluster_size_are_rejected_before_startup() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_base();
     let _taken = TcpListener::bind(("127.0.0.1", port + 2_002)).unwrap();

@@ -45,7 +45,7 @@ async fn spoken(node: &Node, query: &str, headers: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn offsets_are_for_clients_that_can_use_them() {
+async fn offsets_are_sent_only_to_clients_that_can_use_them() {
     let node = one_node(Options::default()).await;
     let table = include_str!("../../engine/testdata/clients.txt");
     let lines = table.lines();
@@ -101,7 +101,7 @@ async fn a_client_that_had_offsets_keeps_them() {
 
 /// JavaScript that comes back by another transport, which alone would not tell.
 #[tokio::test]
-async fn a_client_that_brings_a_pid_resumes_whatever_it_looks_like() {
+async fn a_client_with_a_pid_resumes_regardless_of_its_detected_library() {
     let node = one_node(Options::default()).await;
     let address = node.port.local_addr();
     let mut wire = Wire::open(address, "").await;

@@ -139,7 +139,7 @@ async fn namespaces_are_joined_and_left() {
 }
 
 #[tokio::test]
-async fn messages_and_acks_come_back_with_their_arguments() {
+async fn messages_and_acks_echo_their_arguments() {
     let server = server(&PATIENT).await;
     let mut client = Client::open(&server).await;
     client.join("40", "", "{}").await;
@@ -207,7 +207,7 @@ async fn malformed_and_idle_connections_are_closed() {
 }
 
 #[tokio::test]
-async fn bare_engine_io_echoes_and_keeps_time() {
+async fn bare_engine_io_echoes_messages_and_enforces_the_heartbeat() {
     let echo = ["--echo", "--path=/engine.io/"];
     let hasty = server(&echo).await;
     let server = server(&[echo, PATIENT].concat()).await;

@@ -55,7 +55,7 @@ async fn transient_events_keep_their_origins_order_on_every_node() {
 }
 
 #[tokio::test]
-async fn a_transient_event_is_not_replayed_and_its_stamp_loses_nothing() {
+async fn a_transient_event_is_not_replayed_and_resuming_from_its_offset_loses_nothing() {
     let nodes = three_nodes().await;
     let (mut ann, connect) = nodes[0].connect(r#"{"name":"ann"}"#).await;
     let (_ben, _) = nodes[1].connect(r#"{"name":"ben"}"#).await;
@@ -118,7 +118,7 @@ async fn a_local_event_stays_on_its_node() {
 }
 
 #[tokio::test]
-async fn who_has_not_answered_is_exact_when_a_node_has_died() {
+async fn the_list_of_missing_acks_is_exact_after_a_node_has_died() {
     let nodes = three_nodes().await;
     let mut wires = Vec::new();
     for (node, name) in nodes.iter().zip(["ann", "ben", "eve"]) {
@@ -151,7 +151,7 @@ async fn who_has_not_answered_is_exact_when_a_node_has_died() {
 }
 
 #[tokio::test]
-async fn one_socket_answers_in_binary_or_not_at_all() {
+async fn emit_with_ack_returns_a_binary_ack_or_times_out() {
     let nodes = three_nodes().await;
     let (mut ann, _) = nodes[0].connect(r#"{"name":"ann"}"#).await;
     let socket = nodes[0].socket("ann").await;
@@ -180,7 +180,7 @@ async fn one_socket_answers_in_binary_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn a_reserved_name_is_emitted_in_no_class() {
+async fn a_reserved_event_name_is_rejected_in_every_delivery_class() {
     let node = one_node(Options::default()).await;
     let (mut ann, _) = node.connect(r#"{"name":"ann"}"#).await;
     let socket = node.socket("ann").await;

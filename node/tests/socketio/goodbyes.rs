@@ -30,7 +30,7 @@ async fn join_amid_pings(wire: &mut Wire, packet: &str) {
 }
 
 #[tokio::test]
-async fn a_clients_ends_have_their_reasons() {
+async fn each_kind_of_client_disconnect_has_its_reason() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     wire.join("40", "40").await;
@@ -71,7 +71,7 @@ async fn a_silent_client_ends_by_ping_timeout() {
 }
 
 #[tokio::test]
-async fn a_kick_ends_one_namespace_and_pings_go_on() {
+async fn a_kick_disconnects_one_namespace_and_pings_continue() {
     let mut options = fast();
     options.engine.ping_timeout = Duration::from_secs(20);
     let node = one_node(options).await;
@@ -99,7 +99,7 @@ async fn a_kick_ends_one_namespace_and_pings_go_on() {
 }
 
 #[tokio::test]
-async fn a_kick_with_close_says_goodbye_in_every_namespace_and_closes() {
+async fn a_kick_with_close_disconnects_every_namespace_and_closes_the_connection() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     for name in ["", "/custom,", "/room-1,"] {
@@ -123,7 +123,7 @@ async fn a_kick_with_close_says_goodbye_in_every_namespace_and_closes() {
 }
 
 #[tokio::test]
-async fn a_node_that_shuts_down_says_so_to_its_handlers_alone() {
+async fn a_shutdown_notifies_handlers_but_sends_no_disconnect_packet() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     wire.join("40", "40").await;

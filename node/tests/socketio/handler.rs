@@ -331,7 +331,7 @@ async fn a_handler_admits_joins_emits_and_leaves() {
 }
 
 #[tokio::test]
-async fn a_broadcast_with_ack_counts_exactly_who_was_there() {
+async fn a_broadcast_with_ack_expects_exactly_the_room_members() {
     let mut node = Node::start().await;
     let (ann, mut ben) = (node.join("ann").await, node.join("ben").await);
     let mut eve = node.join("eve").await;
@@ -367,7 +367,7 @@ async fn a_broadcast_with_ack_counts_exactly_who_was_there() {
 }
 
 #[tokio::test]
-async fn each_end_has_its_reason_and_a_resume_is_no_new_socket() {
+async fn each_disconnect_has_its_reason_and_a_resume_keeps_the_socket_id() {
     let mut node = Node::start().await;
     let mut ann = node.join("ann").await;
     let id = ann.socket.id();
@@ -400,7 +400,7 @@ async fn each_end_has_its_reason_and_a_resume_is_no_new_socket() {
 }
 
 #[tokio::test]
-async fn a_refused_client_is_told_why() {
+async fn a_rejected_client_gets_the_reason() {
     let node = Node::start().await;
     let client = Client::new([&node.url], ClientOptions::default()).expect("a good URL");
     let namespace = client.socket("/app", SocketOptions::default());

@@ -34,7 +34,7 @@ async fn several_namespaces_share_a_connection() {
 }
 
 #[tokio::test]
-async fn an_unknown_namespace_is_refused_and_the_connection_goes_on() {
+async fn an_unknown_namespace_is_rejected_and_the_connection_stays_open() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     for (packet, name) in [
@@ -54,7 +54,7 @@ async fn an_unknown_namespace_is_refused_and_the_connection_goes_on() {
 }
 
 #[tokio::test]
-async fn a_namespace_more_than_the_limit_is_refused_by_name_until_there_is_room() {
+async fn a_namespace_over_the_limit_is_rejected_until_a_slot_is_free() {
     let settings = Settings {
         namespaces_max: 2,
         ..Settings::DEFAULT
@@ -86,7 +86,7 @@ async fn a_namespace_more_than_the_limit_is_refused_by_name_until_there_is_room(
 }
 
 #[tokio::test]
-async fn refused_and_left_namespaces_do_not_fill_a_connection() {
+async fn rejected_and_left_namespaces_do_not_count_towards_the_connection_limit() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     for number in 0..100 {

@@ -7,7 +7,7 @@ use crate::polling::request;
 const VIOLATION: (u16, &str) = (1002, "protocol violation");
 
 #[tokio::test]
-async fn every_form_of_an_event_is_taken() {
+async fn every_valid_form_of_an_event_is_accepted() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     wire.join("40", "40").await;
@@ -134,7 +134,7 @@ async fn a_connect_with_anything_but_an_object_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn text_amid_attachments_and_bytes_without_an_event_close_the_connection() {
+async fn text_between_attachments_and_binary_without_an_event_close_the_connection() {
     let node = one_node(Options::default()).await;
     let event = r#"451-["e",{"_placeholder":true,"num":0}]"#;
     for amid in [r#"42["e"]"#, "41", event] {
@@ -159,7 +159,7 @@ async fn text_amid_attachments_and_bytes_without_an_event_close_the_connection()
 }
 
 #[tokio::test]
-async fn a_packet_that_has_no_business_there_closes_the_connection() {
+async fn an_event_for_an_unconnected_namespace_closes_the_connection() {
     let node = one_node(Options::default()).await;
     for texts in [
         &[r#"42["before connect"]"#][..],
@@ -176,7 +176,7 @@ async fn a_packet_that_has_no_business_there_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn two_connects_in_one_payload_are_one() {
+async fn two_connects_in_one_payload_create_one_socket() {
     const QUERY: &str = "EIO=4&transport=polling&roomcast=1";
     let node = one_node(Options::default()).await;
     let address = node.port.local_addr();

@@ -63,7 +63,7 @@ async fn a_pid_and_offsets_come_together_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn a_session_comes_back_only_to_a_client_that_still_wants_it() {
+async fn an_opt_in_session_resumes_only_if_the_client_opts_in_again() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     let first = wire
@@ -104,7 +104,7 @@ async fn make_noise(origin: Socket) {
 }
 
 #[tokio::test]
-async fn a_replay_that_is_cut_amid_other_events_loses_and_doubles_nothing() {
+async fn a_replay_interrupted_during_other_traffic_has_no_gaps_or_duplicates() {
     const COUNT: usize = 10_000;
     const SEED: u64 = 0x5eed;
     let node = one_node(Options::default()).await;

@@ -53,7 +53,7 @@ async fn expect(wire: &mut Wire, numbers: std::ops::RangeInclusive<usize>) -> St
 }
 
 #[tokio::test]
-async fn a_subscriber_comes_back_by_its_name_and_gets_what_it_missed() {
+async fn a_subscriber_resumes_by_name_and_gets_its_missed_events() {
     let mut options = small();
     options.settings.subscribers_max = 2;
     let node = one_node(options).await;
@@ -98,7 +98,7 @@ async fn a_subscriber_comes_back_by_its_name_and_gets_what_it_missed() {
 }
 
 #[tokio::test]
-async fn a_subscriber_past_its_limit_is_closed_and_told_so() {
+async fn a_subscriber_over_its_limit_is_closed_and_gets_the_reason_on_reconnect() {
     let node = one_node(small()).await;
     let manual = r#"{"name":"ann","subscriber":"mail","ack":"manual"}"#;
     let (mut wire, _) = node.connect(manual).await;
@@ -161,7 +161,7 @@ async fn the_application_does_not_take_a_takeover_for_its_own_disconnect() {
 }
 
 #[tokio::test]
-async fn a_subscriber_ends_when_its_client_says_so() {
+async fn a_client_can_end_its_durable_subscription() {
     let node = one_node(small()).await;
     let (wire, first) = subscribe(&node).await;
     drop(wire);
@@ -181,7 +181,7 @@ async fn a_subscriber_ends_when_its_client_says_so() {
 }
 
 #[tokio::test]
-async fn what_is_no_subscriber_is_refused_in_words() {
+async fn an_invalid_subscriber_is_rejected_with_the_reason() {
     let node = one_node(small()).await;
     let long = format!(r#"{{"subscriber":"{}"}}"#, "x".repeat(257));
     let mut wire = node.wire().await;

@@ -256,7 +256,7 @@ mod tests {
 
     /// Nodes of one cluster may speak either parser.
     #[test]
-    fn members_that_were_undefined_are_for_msgpack_alone() {
+    fn undefined_fields_are_kept_in_msgpack_and_omitted_in_json() {
         // `notepack.io`: ["e", { a: undefined, b: 1 }]
         let sent = b"\x83\xa4type\x02\xa3nsp\xa1/\xa4data\x92\xa1e\x82\xa1a\xd4\0\0\xa1b\x01";
         let mut decoder = Decoder::new(Parser::Msgpack, Limits::SERVER, 1000);

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_strict_readers_refuse_is_read_as_javascript_would() {
+    fn json_that_strict_parsers_reject_is_read_as_in_javascript() {
         for (text, expected) in [
             (
                 r#"{"name":"Ada \ud83c"}"#,
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_python_that_are_none_become_null_and_texts_stay() {
+    fn nan_and_infinity_become_null_except_in_strings() {
         let mended = without_nan(r#"["NaN",NaN,{"a":-Infinity,"b":Infinity},1.50,"\ud83c"]"#);
         let expected = r#"["NaN",null,{"a":null,"b":null},1.50,"\ud83c"]"#;
         assert_eq!(mended.as_deref(), Some(expected));

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_base::edge;
+use roomcast_platform::edge;
 use tokio::time::sleep;
 
 use super::disks::has_dead_seed;

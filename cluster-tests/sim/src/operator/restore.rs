@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use roomcast::cli;
-use roomcast_base::edge;
+use roomcast_platform::edge;
 use serde_json::json;
 use tokio::time::sleep;
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use roomcast_base::edge::{Pending, Simulator, TcpListener, TcpStream, Work};
-use roomcast_base::metrics::Metrics;
+use roomcast_platform::edge::{Pending, Simulator, TcpListener, TcpStream, Work};
+use roomcast_platform::metrics::Metrics;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
 

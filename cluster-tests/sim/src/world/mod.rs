@@ -59,7 +59,7 @@ pub(crate) fn enter(plan: &'static Plan) {
     heap::allocate_shared_tables();
     clock::start();
     observe::install();
-    roomcast_base::edge::install(&edge::Edge);
+    roomcast_platform::edge::install(&edge::Edge);
 }
 
 /// Returns what has happened, and gives the thread its real clocks and files back.

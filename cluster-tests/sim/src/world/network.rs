@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use futures_util::FutureExt;
-use roomcast_base::edge::{self, Connection, Port};
+use roomcast_platform::edge::{self, Connection, Port};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{fail, heap, one_in, plan, process, random, trace};

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::metrics::Metrics;
+use roomcast_platform::metrics::Metrics;
 use tokio::runtime::{Handle, Id};
 use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
@@ -105,7 +105,7 @@ impl Process {
         feature_level: u64,
         main: Main,
     ) -> Rc<Self> {
-        let (recorder, metrics) = roomcast_base::metrics::recorder();
+        let (recorder, metrics) = roomcast_platform::metrics::recorder();
         let process = Rc::new(Self {
             name,
             host,

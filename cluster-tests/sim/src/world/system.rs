@@ -27,7 +27,7 @@ thread_local! {
 /// the real clock, and never ends on the simulated one. The node's metrics do not use that timer.
 pub(super) fn skip_calibration() {
     RACING_CLOCK.set(Some(1));
-    drop(roomcast_base::metrics::recorder());
+    drop(roomcast_platform::metrics::recorder());
     RACING_CLOCK.set(None);
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult, Yielder};
-use roomcast_base::edge::{Pending, Work};
+use roomcast_platform::edge::{Pending, Work};
 use tokio::runtime::{Handle, Id};
 
 use super::{one_in, process, random_ms};

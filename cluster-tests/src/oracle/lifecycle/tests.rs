@@ -90,7 +90,7 @@ fn message(index: u64, id: &str, fate: Fate) -> Message {
 }
 
 #[test]
-fn an_exact_story_is_clean() {
+fn a_correct_lifecycle_stream_passes_the_audit() {
     let lifecycle = done();
     tell(&lifecycle, story());
     let report = lifecycle.audit();
@@ -101,7 +101,7 @@ fn an_exact_story_is_clean() {
 }
 
 #[test]
-fn each_thing_that_is_not_told_is_found() {
+fn each_missing_record_is_detected() {
     for missing in 0..story().len() {
         let found = faults(|story| drop(story.remove(missing)));
         let kinds: Vec<_> = found.iter().map(|(kind, _)| *kind).collect();
@@ -115,7 +115,7 @@ fn each_thing_that_is_not_told_is_found() {
 }
 
 #[test]
-fn each_thing_that_is_told_again_is_found() {
+fn each_duplicate_record_is_detected() {
     for (place, told) in story().into_iter().enumerate() {
         let last = Message { last: true, ..told };
         let again = Message {
@@ -136,7 +136,7 @@ fn each_thing_that_is_told_again_is_found() {
 }
 
 #[test]
-fn an_offset_that_comes_again_after_its_last_message_is_found() {
+fn an_offset_repeated_after_its_last_message_is_detected() {
     let found = faults(|story| {
         let twice = story[2..4].to_vec();
         story.splice(4..4, twice);
@@ -157,7 +157,7 @@ fn an_offset_that_comes_again_after_its_last_message_is_found() {
 }
 
 #[test]
-fn a_mark_where_the_follower_goes_on_is_no_fault() {
+fn a_mark_at_the_resume_offset_of_a_consumer_is_valid() {
     let found = faults(|story| {
         let mark = Message {
             told: Told::Mark,
@@ -169,7 +169,7 @@ fn a_mark_where_the_follower_goes_on_is_no_fault() {
 }
 
 #[test]
-fn another_position_than_the_answer_said_is_found() {
+fn a_record_whose_position_differs_from_the_ack_is_detected() {
     let found = faults(|story| {
         story[3].offset = Offset { op: 1, ..at(13) };
     });
@@ -177,7 +177,7 @@ fn another_position_than_the_answer_said_is_found() {
 }
 
 #[test]
-fn things_before_the_beginning_and_after_the_end_are_found() {
+fn records_before_the_connect_or_after_the_session_end_are_detected() {
     let found = faults(|story| {
         story.swap(0, 2);
         let (first, third) = (story[0].offset, story[2].offset);
@@ -192,7 +192,7 @@ fn things_before_the_beginning_and_after_the_end_are_found() {
 }
 
 #[test]
-fn what_nobody_did_is_found() {
+fn a_record_without_a_matching_operation_is_detected() {
     let found = faults(|story| story.push(message(19, "bob", joined("s"))));
     assert_eq!(found, [("phantom", 1)]);
     let found = faults(|story| story.push(message(19, "bob", left("r"))));
@@ -210,7 +210,7 @@ fn what_nobody_did_is_found() {
 }
 
 #[test]
-fn an_unanswered_attempt_explains_one_thing_and_not_two() {
+fn an_unacknowledged_operation_explains_at_most_one_record() {
     let lifecycle = done();
     tell(&lifecycle, story());
     lifecycle.asking(1, Change::Join, "s");
@@ -225,7 +225,7 @@ fn an_unanswered_attempt_explains_one_thing_and_not_two() {
 }
 
 #[test]
-fn a_session_that_nobody_knows_must_be_explained_and_end() {
+fn an_unknown_session_needs_an_unacknowledged_connect_and_must_end() {
     let lifecycle = done();
     tell(&lifecycle, story());
     tell(&lifecycle, vec![message(19, "cid", Fate::Connected)]);
@@ -239,7 +239,7 @@ fn a_session_that_nobody_knows_must_be_explained_and_end() {
 }
 
 #[test]
-fn the_session_before_a_fresh_one_must_end() {
+fn a_replaced_session_must_have_an_end_record() {
     let lifecycle = done();
     tell(&lifecycle, story());
     lifecycle.connected(1, "bob again");
@@ -255,7 +255,7 @@ fn the_session_before_a_fresh_one_must_end() {
 }
 
 #[test]
-fn a_gap_is_found() {
+fn a_gap_is_detected() {
     let found = faults(|story| {
         story.push(Message {
             offset: at(30),

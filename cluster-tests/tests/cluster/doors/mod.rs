@@ -178,7 +178,7 @@ async fn selecting(scene: &mut Scene, door: &mut Door) {
 }
 
 #[tokio::test]
-async fn every_operation_works_from_each_door() {
+async fn every_operation_works_over_http_and_grpc() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let api = cluster.addrs[2].api;
     every_operation(&cluster, Door::http(api), "by-http").await;
@@ -195,7 +195,7 @@ async fn every_operation_works_from_each_door() {
 
 /// `unavailable` guarantees that nothing was written, so the caller may try another node.
 #[tokio::test]
-async fn a_node_without_a_quorum_says_so_at_each_door() {
+async fn a_node_without_a_quorum_reports_unavailable_over_http_and_grpc() {
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     for node in [0, 1] {
         cluster.nodes[node].kill9().unwrap();
@@ -265,7 +265,7 @@ async fn follow_http(api: SocketAddr, last: &str, until: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_follower_at_each_door_is_told_everything_and_goes_on_where_it_was() {
+async fn a_stream_consumer_gets_every_record_and_can_resume_over_http_and_grpc() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let api = cluster.addrs[2].api;
     let mut door = Door::grpc(cluster.addrs[1].api).await;

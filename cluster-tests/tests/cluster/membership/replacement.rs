@@ -69,7 +69,7 @@ async fn a_cluster_that_grew_to_three_ready_nodes_survives_the_loss_of_the_first
 }
 
 #[tokio::test]
-async fn a_reserve_has_replaced_a_removed_voter_when_all_nodes_are_ready() {
+async fn a_spare_node_has_replaced_a_removed_voter_when_all_nodes_are_ready() {
     let mut site = Site::start(Discovery::Seeds, 3).await;
     site.add_nodes(1).await;
     site.remove_node(2).await;

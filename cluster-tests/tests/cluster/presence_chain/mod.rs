@@ -56,7 +56,7 @@ async fn set_data(api: SocketAddr, socket: &str, data: &Value) {
 }
 
 #[tokio::test]
-async fn members_of_a_killed_node_are_away_and_back_elsewhere_or_leave() {
+async fn room_members_on_a_killed_node_become_away_and_then_resume_or_leave() {
     let mut cluster = Cluster::start(&spec("8s")).await.unwrap();
     let clients = cluster.clients();
     let mut watchers = [

@@ -211,7 +211,7 @@ fn every_released_route_parameter_and_field_is_still_there() {
 
 /// Tests the comparison itself with compatible additions and with breaking changes.
 #[test]
-fn additions_pass_and_breaks_are_seen() {
+fn the_api_comparison_allows_additions_and_detects_breaking_changes() {
     let changed = |pointer: &str, value: Value| {
         let mut today = document(RELEASES[0]);
         let (parent, name) = pointer.rsplit_once('/').unwrap();

@@ -230,7 +230,7 @@ fn files() -> tempfile::TempDir {
 }
 
 #[test]
-fn every_released_flag_variable_and_file_key_is_still_taken() {
+fn every_released_flag_variable_and_file_key_is_still_accepted() {
     let files = files();
     let commands = [
         (

@@ -9,9 +9,9 @@ use super::{expect_none, root};
 /// The libraries of the workspace, with their folders.
 pub(super) const CRATES: [(&str, &str); 8] = [
     ("roomcast", "node"),
-    ("roomcast_base", "node/base"),
+    ("roomcast_platform", "node/platform"),
     ("roomcast_client", "client-sdk"),
-    ("roomcast_core", "node/core"),
+    ("roomcast_types", "node/types"),
     ("roomcast_engine", "node/engine"),
     ("roomcast_proto", "proto"),
     ("roomcast_raft", "node/raft"),

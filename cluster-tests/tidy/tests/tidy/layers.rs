@@ -132,9 +132,13 @@ fn the_manifests_keep_openraft_and_tokio_in_their_crates() {
     {
         let forbidden: &[&str] = match manifest.path.as_str() {
             "node/raft/Cargo.toml" => &[],
-            "node/core/Cargo.toml" | "node/state/Cargo.toml" => {
-                &["openraft", "tokio", "tracing", "metrics", "roomcast-base"]
-            }
+            "node/types/Cargo.toml" | "node/state/Cargo.toml" => &[
+                "openraft",
+                "tokio",
+                "tracing",
+                "metrics",
+                "roomcast-platform",
+            ],
             _ => &["openraft"],
         };
         for line in manifest.text.lines() {

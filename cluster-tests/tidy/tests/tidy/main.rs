@@ -150,7 +150,7 @@ fn expect_none(complaints: &[String]) {
 }
 
 #[test]
-fn files_and_lines_have_their_length() {
+fn files_and_lines_are_within_their_length_limits() {
     let mut complaints = Vec::new();
     let mut long = String::new();
     for source in sources() {
@@ -174,7 +174,7 @@ fn files_and_lines_have_their_length() {
 }
 
 #[test]
-fn nothing_is_left_to_be_done_or_debugged() {
+fn sources_contain_no_task_markers_or_debug_macros() {
     // Spelled in two parts, so that this file does not complain about itself.
     let words = [
         ("FIX", "ME"),
@@ -196,7 +196,7 @@ fn nothing_is_left_to_be_done_or_debugged() {
 }
 
 #[test]
-fn pure_modules_reach_nothing_outside() {
+fn pure_crates_use_no_io_or_nondeterministic_api() {
     let mut complaints = Vec::new();
     for source in sources() {
         let pure = ["node/state/src/", "proto/src/"];
@@ -217,7 +217,7 @@ fn every_metric_is_counted_somewhere() {
     let sources = sources();
     let table = sources
         .iter()
-        .find(|source| source.path == "node/base/src/metrics/mod.rs")
+        .find(|source| source.path == "node/platform/src/metrics/mod.rs")
         .unwrap();
     let mut names = Vec::new();
     for (_, line) in table.code() {

@@ -112,7 +112,7 @@ fn is_ours(source: &Source) -> bool {
 
 /// A pointer reads `docs/internals/design.md, "Resume"`.
 #[test]
-fn every_pointer_of_a_comment_leads_to_a_heading() {
+fn every_doc_reference_in_a_comment_resolves_to_a_heading() {
     let pages = pages();
     let pages: BTreeMap<&str, _> = pages
         .iter()
@@ -172,7 +172,7 @@ fn leads_somewhere(pages: &[Source], from: &str, link: &str) -> bool {
 }
 
 #[test]
-fn every_link_of_a_page_leads_somewhere() {
+fn every_link_in_a_page_resolves() {
     let pages = pages();
     let mut complaints = Vec::new();
     for page in &pages {
@@ -187,7 +187,7 @@ fn every_link_of_a_page_leads_somewhere() {
 }
 
 #[test]
-fn every_link_that_a_release_prints_leads_somewhere() {
+fn every_link_that_a_release_prints_resolves() {
     let pages = pages();
     let broken = RELEASED_LINKS
         .iter()
@@ -240,7 +240,7 @@ fn every_test_and_metric_that_a_page_names_exists() {
     let tests = tests(&sources);
     let metrics = sources
         .iter()
-        .find(|s| s.path == "node/base/src/metrics/mod.rs");
+        .find(|s| s.path == "node/platform/src/metrics/mod.rs");
     let metrics = &metrics.unwrap().text;
     let keys = sources.iter().find(|s| s.path == "node/src/config/keys.rs");
     let keys = &keys.unwrap().text;

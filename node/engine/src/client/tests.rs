@@ -16,7 +16,7 @@ fn detect(query: &str, headers: &HeaderMap) -> ClientKind {
 }
 
 #[test]
-fn each_library_is_known_by_its_handshake() {
+fn each_client_library_is_detected_from_its_handshake() {
     let table = include_str!("../../testdata/clients.txt");
     let lines = table.lines();
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -58,7 +58,7 @@ fn in_base_36(mut number: u64) -> String {
 }
 
 #[test]
-fn numbers_and_labels_are_each_kinds_own() {
+fn each_client_kind_has_a_unique_number_and_label() {
     for (number, kind) in ClientKind::ALL.into_iter().enumerate() {
         assert_eq!(kind as usize, number);
         assert_eq!(ClientKind::numbered(number as u32), kind);

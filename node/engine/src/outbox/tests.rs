@@ -16,7 +16,7 @@ fn outbox(bytes_max: usize, frames_max: usize) -> Outbox {
 }
 
 #[test]
-fn full_counts_bytes_and_frames_until_they_are_written() {
+fn bytes_and_frames_count_towards_the_limits_until_they_are_written() {
     let outbox = outbox(100, 4);
     assert!(outbox.is_writable());
     for _ in 0..4 {
@@ -63,7 +63,7 @@ fn a_connection_takes_volatile_events_until_it_is_blocked() {
 }
 
 #[test]
-fn a_frame_over_the_limit_is_taken_only_when_nothing_waits() {
+fn an_oversized_frame_is_accepted_only_by_an_empty_outbox() {
     let outbox = outbox(100, 4);
     outbox.try_push(&frame(500)).unwrap();
     assert_eq!(outbox.try_push(&frame(500)), Err(PushError::Full));
@@ -92,7 +92,7 @@ fn control_frames_overtake_but_never_split_a_frame() {
 }
 
 #[tokio::test]
-async fn who_waits_for_space_goes_on_below_low_water_and_learns_of_the_end() {
+async fn a_waiting_sender_wakes_below_the_low_water_mark_or_on_close() {
     let outbox = Arc::new(outbox(100, 100));
     outbox.try_push(&frame(60)).unwrap();
     let other = Arc::clone(&outbox);
@@ -117,7 +117,7 @@ async fn who_waits_for_space_goes_on_below_low_water_and_learns_of_the_end() {
 }
 
 #[tokio::test]
-async fn who_waits_for_space_goes_on_only_when_its_message_fits() {
+async fn a_waiting_sender_wakes_only_when_its_message_fits() {
     let outbox = Arc::new(outbox(100, 100));
     outbox.try_push(&frame(38)).unwrap();
     assert_eq!(outbox.space(60).await, Ok(()), "40 and 60 of 100 bytes");

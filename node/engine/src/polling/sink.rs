@@ -8,8 +8,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use roomcast_core::limits;
 use roomcast_proto::engineio::{base64, payload};
+use roomcast_types::limits;
 use tracing::debug;
 
 use super::link::{CLOSE, NOOP, PollingLink, UpgradedSink, Writable};

@@ -8,8 +8,8 @@ use std::convert::Infallible;
 use std::io;
 
 use bytes::Bytes;
-use roomcast_core::limits;
 use roomcast_proto::engineio::Packet;
+use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::time::{interval, timeout};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 use tokio::io::{AsyncReadExt, BufWriter};
 use tokio::time::sleep;
 
@@ -50,7 +50,7 @@ impl Wake for Wakes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_gathered_is_one_write_and_wakes_no_task() {
+async fn batched_frames_take_one_write_and_wake_no_task() {
     let mut rig = idle_rig().await;
     let wakes = Arc::new(Wakes::default());
     let waker = Waker::from(Arc::clone(&wakes));
@@ -93,7 +93,7 @@ async fn a_small_fan_out_writes_at_once_and_a_large_one_starts_tasks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frame_that_a_courier_has_begun_is_finished_before_anything_else() {
+async fn a_frame_that_a_batch_writer_has_begun_is_finished_first() {
     let large = "x".repeat(3 * PIPE_BYTES);
     for pings_first in [true, false] {
         let mut rig = idle_rig().await;
@@ -119,7 +119,7 @@ async fn a_frame_that_a_courier_has_begun_is_finished_before_anything_else() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_that_drops_what_waits_does_not_cut_a_couriers_frame() {
+async fn a_close_without_a_flush_does_not_truncate_a_batch_writers_frame() {
     let mut rig = idle_rig().await;
     let large = "x".repeat(3 * PIPE_BYTES);
     gather(&rig.session, &[&large, "dropped"]);
@@ -132,7 +132,7 @@ async fn a_close_that_drops_what_waits_does_not_cut_a_couriers_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_courier_that_finds_its_client_gone_leaves_the_end_to_the_task() {
+async fn a_batch_writer_leaves_a_write_error_to_the_connection_task() {
     let Rig {
         client, session, ..
     } = idle_rig().await;
@@ -143,7 +143,7 @@ async fn a_courier_that_finds_its_client_gone_leaves_the_end_to_the_task() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_queue_does_not_wait_for_the_end_of_its_gathering() {
+async fn a_long_queue_is_written_before_its_write_scope_ends() {
     let mut narrow = small();
     narrow.outbox.frames_max = 16;
     for (config, count) in [(small(), limits::VOLATILE_BEHIND_MAX / 2), (narrow, 9)] {

@@ -3,11 +3,11 @@
 use std::hint::black_box;
 
 use bytes::Bytes;
-use roomcast_core::costs::{OPERATIONS, counted};
-use roomcast_core::limits;
 use roomcast_proto::engineio::Packet;
 use roomcast_proto::socketio::{self, Outgoing, Parser};
 use roomcast_proto::websocket::{self, Event};
+use roomcast_types::costs::{OPERATIONS, counted};
+use roomcast_types::limits;
 
 use super::super::Frames;
 use super::masked;

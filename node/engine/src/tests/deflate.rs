@@ -1,8 +1,8 @@
 //! Tests permessage-deflate.
 
 use futures_util::FutureExt;
-use roomcast_core::fuzz;
 use roomcast_proto::engineio::Packet;
+use roomcast_types::fuzz;
 
 use super::*;
 use crate::outbox::{Batch, Outbox};

@@ -1,8 +1,8 @@
 //! Tests malicious frames beyond those in `wire`: floods, trickles and false lengths. Each must end
 //! with a documented close code and leak nothing.
 
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
+use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -22,7 +22,7 @@ async fn every_reserved_bit_and_opcode_is_1002() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn control_frames_are_whole_short_and_masked() {
+async fn fragmented_long_or_unmasked_control_frames_close_with_1002() {
     for opcode in [0x8, 0x9, 0xa] {
         for bytes in [
             masked(opcode, b""),
@@ -40,7 +40,7 @@ async fn control_frames_are_whole_short_and_masked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unmasked_frame_is_judged_by_its_header() {
+async fn an_unmasked_frame_is_rejected_before_its_payload_arrives() {
     // The missing mask bit is detected before any payload arrives.
     let mut rig = rig().await;
     rig.send(&[0x82, 127, 0, 0, 0, 0, 0, 1, 0, 0]).await;
@@ -48,7 +48,7 @@ async fn an_unmasked_frame_is_judged_by_its_header() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lengths_beyond_the_limit_are_1009_whatever_they_say() {
+async fn any_declared_length_over_the_limit_closes_with_1009() {
     for length in [100_001_u64, u64::from(u32::MAX), 1 << 62, u64::MAX >> 1] {
         let mut rig = rig().await;
         let mut header = vec![0x82, 0x80 | 127];
@@ -98,7 +98,7 @@ async fn text_is_utf8_as_a_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frame_that_trickles_lives_as_long_as_the_heartbeat_allows() {
+async fn a_trickling_frame_does_not_postpone_the_ping_timeout() {
     let mut rig = rig().await;
     rig.session.mark_in_namespace();
     let start = Instant::now();
@@ -116,7 +116,7 @@ async fn a_frame_that_trickles_lives_as_long_as_the_heartbeat_allows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn floods_of_empty_packets_leave_nothing_behind() {
+async fn a_flood_of_empty_packets_does_not_grow_the_outbox() {
     let mut rig = rig().await;
     // Unsolicited pongs, noops and WebSocket pings.
     for _ in 0..5_000 {

@@ -32,7 +32,7 @@ async fn pings_follow_pongs_and_a_missing_pong_ends_the_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pong_brings_the_next_ping_forward_when_the_timeout_is_the_longer() {
+async fn pings_follow_the_interval_when_the_timeout_is_longer_than_the_interval() {
     let mut config = small();
     config.ping_interval = seconds(5);
     let mut rig = rig_with(config, b"").await;
@@ -60,7 +60,7 @@ async fn an_early_pong_proves_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pong_tells_what_arrived_before_its_ping() {
+async fn a_pong_acknowledges_the_messages_sent_before_its_ping() {
     let mut rig = rig().await;
     rig.session.mark_in_namespace();
     for i in 0..3 {
@@ -86,7 +86,7 @@ async fn a_pong_tells_what_arrived_before_its_ping() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_blocked_handler_gets_pings_and_is_not_the_clients_fault() {
+async fn pings_continue_without_a_timeout_while_the_handler_blocks() {
     let mut rig = rig().await;
     rig.session.mark_in_namespace();
     rig.send_text("4block").await;
@@ -135,7 +135,7 @@ async fn a_session_can_be_closed_while_its_handler_blocks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handlers_refusal_is_the_reason() {
+async fn a_handler_error_becomes_the_close_reason() {
     let mut rig = rig().await;
     rig.send_text("4fail").await;
     rig.expect_close(4005, "overloaded").await;
@@ -151,7 +151,7 @@ async fn a_session_without_a_namespace_ends_after_45_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_reader_fills_its_outbox_and_only_the_caller_decides() {
+async fn a_full_outbox_rejects_frames_but_does_not_close_the_session() {
     let mut config = small();
     config.outbox.bytes_max = 20_000;
     let mut rig = rig_with(config, b"").await;
@@ -195,7 +195,7 @@ async fn a_slow_reader_fills_its_outbox_and_only_the_caller_decides() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_consumers_close_waits_for_the_frame_under_way_only() {
+async fn closing_a_slow_consumer_finishes_only_the_current_frame() {
     let mut rig = rig().await;
     let frame = message_frame(&"x".repeat(999));
     for _ in 0..100 {
@@ -266,7 +266,7 @@ async fn a_slow_reader_loses_nothing_and_pings_overtake_its_backlog() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_closes_at_its_pace() {
+async fn a_drain_closes_sessions_at_the_configured_rate() {
     let rig = rig().await;
     let mut clients = vec![];
     for _ in 0..10 {
@@ -301,7 +301,7 @@ async fn a_drain_closes_at_its_pace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_parts_when_its_client_waits_for_no_answer() {
+async fn a_draining_session_closes_when_no_ack_is_pending() {
     let mut rig = rig().await;
     rig.session.mark_in_namespace();
     rig.send_text("4ask").await;
@@ -319,7 +319,7 @@ async fn a_session_parts_when_its_client_waits_for_no_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_always_waits_for_an_answer_parts_in_the_end() {
+async fn a_draining_session_with_a_pending_ack_closes_at_the_deadline() {
     let mut rig = rig().await;
     rig.session.mark_in_namespace();
     rig.send_text("4ask").await;
@@ -334,7 +334,7 @@ async fn a_client_that_always_waits_for_an_answer_parts_in_the_end() {
 async fn a_throttled_upload_gets_pings_in_time_and_is_never_closed() {
     const CHUNKS: usize = 450;
     let mut config = small();
-    config.intake.events = Some(roomcast_base::rates::Rate::per_second(1));
+    config.intake.events = Some(roomcast_platform::rates::Rate::per_second(1));
     let patience = config.ping_interval + config.ping_timeout;
     let mut rig = rig_with(config, b"").await;
     rig.frame().await;

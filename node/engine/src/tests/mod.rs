@@ -18,7 +18,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 pub(super) use frames::masked;
 use parking_lot::Mutex;
-use roomcast_core::ids::Entropy;
+use roomcast_types::ids::Entropy;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;

@@ -53,7 +53,7 @@ async fn literal_frames_become_messages_and_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_came_with_the_handshake_is_not_lost() {
+async fn bytes_that_arrive_with_the_handshake_are_not_lost() {
     let mut rig = rig_with(
         small(),
         &[0x81, 0x82, 0, 0, 0, 0, b'4', b'a', 0x81, 0x82, 0, 0],
@@ -91,7 +91,7 @@ async fn frames_arrive_in_any_pieces() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_largest_message_is_taken_and_one_byte_more_is_1009() {
+async fn the_largest_message_is_accepted_and_one_byte_more_closes_with_1009() {
     let mut rig = rig().await;
     let max = small().max_payload;
     let bytes = masked(0x82, &vec![5; max]);
@@ -140,7 +140,7 @@ async fn violations_are_parse_errors_with_1002() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn packets_that_mean_nothing_are_passed_over() {
+async fn meaningless_packets_are_ignored() {
     let mut rig = rig().await;
     for packet in ["0{}", "5", "6", "3", "4after"] {
         rig.send_text(packet).await;
@@ -155,7 +155,7 @@ async fn packets_that_mean_nothing_are_passed_over() {
 
 /// After a close frame, the Java client waits for both sides, and the .NET client waits forever.
 #[tokio::test(start_paused = true)]
-async fn what_passes_by_itself_ends_without_a_close_frame() {
+async fn a_temporary_failure_closes_the_connection_without_a_close_frame() {
     let passing = CloseReason::ALL
         .into_iter()
         .filter(|reason| reason.passes());
@@ -189,7 +189,7 @@ async fn text_that_is_not_utf8_has_a_code_of_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_closes_gets_its_close_back() {
+async fn the_server_responds_to_a_client_close_with_a_close_frame() {
     for goodbye in [
         masked(0x81, b"1"),
         masked(0x88, b""),
@@ -207,7 +207,7 @@ async fn a_client_that_closes_gets_its_close_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_reason_of_ours_has_its_code_and_what_waits_goes_first() {
+async fn each_close_reason_sends_its_code_after_any_flushed_messages() {
     for reason in CloseReason::ALL {
         if matches!(
             reason,

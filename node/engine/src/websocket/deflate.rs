@@ -9,7 +9,7 @@ use bytes::Bytes;
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 use http::header::{SEC_WEBSOCKET_EXTENSIONS, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
-use roomcast_base::metrics;
+use roomcast_platform::metrics;
 
 use crate::transport::TransportError;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
 use parking_lot::Mutex;
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
+use roomcast_types::limits;
 use tokio::io::AsyncWrite;
 
 use crate::client::ClientKind;

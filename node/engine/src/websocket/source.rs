@@ -7,10 +7,10 @@ use std::pin::Pin;
 use std::task::ready;
 
 use bytes::{BufMut, Bytes};
-use roomcast_core::limits;
 use roomcast_proto::DecodeError;
 use roomcast_proto::engineio::{Packet, v3};
 use roomcast_proto::websocket::{Decoder, Event, Limits};
+use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 use super::deflate::inflate;

@@ -27,9 +27,9 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, Instant as _};
 pub(super) use reconcile::watch;
 pub(super) use removal::check_removed;
-use roomcast_base::edge::is_planted;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits::VOTER_SILENT_AFTER;
+use roomcast_platform::edge::is_planted;
+use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_types::limits::VOTER_SILENT_AFTER;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::ChangeError;
@@ -128,7 +128,7 @@ impl Consensus {
         if !stale.is_empty() {
             first.remove_learners(stale).await?;
         }
-        roomcast_base::metrics::members_changed("added").increment(1);
+        roomcast_platform::metrics::members_changed("added").increment(1);
         first.set_addresses(addresses).await?;
         drop(guard);
         let has_it = |it: &Membership| it.is_settled && it.nodes.contains_key(&node.id);

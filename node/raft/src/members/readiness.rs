@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 use tokio::time::sleep;
 
 use super::memberships;

@@ -10,8 +10,8 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
-use roomcast_base::probe;
-use roomcast_core::ids::NodeId;
+use roomcast_platform::probe;
+use roomcast_types::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -48,7 +48,7 @@ pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
             let groups = local.started().iter().zip(&mut led);
             join_all(groups.map(|(group, led)| reconcile(&local, group, led))).await;
             let pending = u32::try_from(pending(&memberships(&local)).len()).unwrap_or(u32::MAX);
-            roomcast_base::metrics::membership_change_pending().set(f64::from(pending));
+            roomcast_platform::metrics::membership_change_pending().set(f64::from(pending));
             let is_idle = pending == 0 && local.leaving.lock().is_empty();
             sleep(if is_idle {
                 CHECK_EVERY
@@ -153,7 +153,7 @@ async fn lead(
     }
     let leaving = local.leaving.lock().clone();
     if !leaving.is_empty() {
-        roomcast_base::metrics::members_changed("removed").increment(leaving.len() as u64);
+        roomcast_platform::metrics::members_changed("removed").increment(leaving.len() as u64);
         return group.remove_learners(leaving).await;
     }
     let members = member_views(local, group, membership, since).await;
@@ -168,7 +168,7 @@ async fn lead(
     let (voters, removed) = (&change.voters, &change.removed);
     tracing::info!(?voters, ?removed, "changing the voters");
     set_voters(local, group, change.voters).await?;
-    roomcast_base::metrics::members_changed("votes").increment(1);
+    roomcast_platform::metrics::members_changed("votes").increment(1);
     match change.removed.is_empty() {
         true => Ok(()),
         false => group.remove_learners(change.removed).await,

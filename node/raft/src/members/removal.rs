@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::edge;
+use roomcast_platform::edge;
 use roomcast_proto::peer as pb;
 use tokio::time::sleep;
 

@@ -19,9 +19,9 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
-use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
+use roomcast_types::ids::{GroupId, NodeId};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};

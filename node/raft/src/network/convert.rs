@@ -8,8 +8,8 @@ use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
-use roomcast_core::limits::COUNTER_MAX;
 use roomcast_proto::peer as pb;
+use roomcast_types::limits::COUNTER_MAX;
 use tonic::Status;
 
 use crate::types::{
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_without_its_vote_is_the_peers_fault() {
+    fn an_append_without_a_vote_is_an_invalid_argument() {
         let refused = append_from_wire(pb::AppendRequest::default()).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::InvalidArgument);
     }

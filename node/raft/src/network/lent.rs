@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_stream_is_dropped_with_the_loan_and_the_borrower_sees_the_end() {
+    async fn dropping_the_loan_drops_the_stream_and_ends_the_borrowed_stream() {
         let (sender, receiver) = mpsc::channel(1);
         let (loan, borrowed) = lend(ReceiverStream::new(receiver));
         let borrower = tokio::spawn(borrowed.collect::<Vec<u8>>());

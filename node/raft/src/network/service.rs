@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
-use roomcast_base::edge::is_planted;
-use roomcast_core::ids::NodeId;
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::NodeId;
 use tonic::{Status, Streaming};
 
-use crate::following::Feed;
+use crate::gateways::Feed;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
@@ -211,7 +211,7 @@ impl RaftHandler for LocalNode {
         if message.background {
             let bytes = entries.iter().map(Message::encoded_len).sum();
             self.peers.bulk.take(bytes).await;
-            roomcast_base::metrics::transfer_sent_bytes("history").increment(bytes as u64);
+            roomcast_platform::metrics::transfer_sent_bytes("history").increment(bytes as u64);
         }
         Ok(pb::ReadEntriesResponse {
             entries,

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_base::edge::{TcpStream, lookup_host};
-use roomcast_core::limits::CALLER_REMEMBERED;
+use roomcast_platform::edge::{TcpStream, lookup_host};
 use roomcast_proto::peer as pb;
+use roomcast_types::limits::CALLER_REMEMBERED;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 

@@ -11,7 +11,7 @@ use std::io;
 use std::path::PathBuf;
 
 pub use new_directory::{InitialCluster, NewDirectory, Reserved};
-use roomcast_core::limits;
+use roomcast_types::limits;
 pub use stopped::{LogEnd, StoppedNode};
 
 use crate::api::StartError;

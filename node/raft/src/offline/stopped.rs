@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_types::ids::{GroupId, NodeId};
 
 use super::{OfflineError, log_options};
 use crate::api::StartError;

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn all_together_get_the_rate_and_no_more() {
+    async fn concurrent_senders_share_one_bandwidth_limit() {
         let bandwidth = Arc::new(Bandwidth::new(1000));
         let began = Instant::now();
         let takers: Vec<_> = (0..4)

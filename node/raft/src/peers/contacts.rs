@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast_base::edge;
-use roomcast_base::files::replace_json;
-use roomcast_base::tls::MemberTls;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::NODE_ID_MAX;
+use roomcast_platform::edge;
+use roomcast_platform::files::replace_json;
+use roomcast_platform::tls::MemberTls;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits::NODE_ID_MAX;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -378,7 +378,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
             // Do not report a removed node as down.
             let others = BTreeSet::from_iter(others);
             for gone in known.difference(&others) {
-                roomcast_base::metrics::peer_up(NodeId::to_string(gone)).set(f64::NAN);
+                roomcast_platform::metrics::peer_up(NodeId::to_string(gone)).set(f64::NAN);
             }
             self.peers.forget_departed(&others);
             known = others;
@@ -468,7 +468,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
     fn report(&self, node: NodeId, logged_at: &mut BTreeMap<NodeId, Instant>) {
         let contact = self.peers.contact(node);
         let up = contact.failure.is_none();
-        roomcast_base::metrics::peer_up(node.to_string()).set(f64::from(u8::from(up)));
+        roomcast_platform::metrics::peer_up(node.to_string()).set(f64::from(u8::from(up)));
         let Some(failure) = contact.failure else {
             if logged_at.remove(&node).is_some() {
                 tracing::info!(node, address = contact.address, "a node responds again");

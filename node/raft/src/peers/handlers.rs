@@ -5,8 +5,8 @@
 
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
-use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::{GroupId, NodeId};
 use tonic::{Status, Streaming};
 
 /// Responses to a stream of append requests, in request order.

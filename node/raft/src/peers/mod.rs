@@ -37,5 +37,5 @@ pub use peers::PeerAddress;
 pub use peers::{Class, Directory};
 pub(crate) use peers::{Peers, connect_lazily, peer_client};
 pub(crate) use port::{PeerPort, PortHandle};
-pub use roomcast_base::tls::MemberTls;
+pub use roomcast_platform::tls::MemberTls;
 pub(crate) use settings::QUERY_TIMEOUT;

@@ -10,13 +10,13 @@ use futures_util::TryFutureExt;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use roomcast_base::edge;
-use roomcast_base::late::Late;
-use roomcast_base::tls::{MaybeTlsStream, MemberTls};
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
+use roomcast_platform::edge;
+use roomcast_platform::late::Late;
+use roomcast_platform::tls::{MaybeTlsStream, MemberTls};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -360,8 +360,8 @@ pub(crate) fn peer_client(channel: Channel) -> PeerClient<Channel> {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_base::tls::Plaintext;
-    use roomcast_base::tls::testing::{Authority, member};
+    use roomcast_platform::tls::Plaintext;
+    use roomcast_platform::tls::testing::{Authority, member};
     use tokio::net::TcpListener;
     use tonic::Code;
 
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn only_messages_of_this_cluster_to_this_node_are_taken() {
+    fn only_messages_for_this_cluster_and_node_are_accepted() {
         let peers = Peers::new(2, &[], 1);
         let header = |cluster: &str, from, to| pb::Header {
             cluster_id: cluster.into(),

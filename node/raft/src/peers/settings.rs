@@ -1,5 +1,5 @@
 //! Timeouts and HTTP/2 settings for connections between nodes. The message size limit is
-//! [`roomcast_core::limits::PEER_MESSAGE_BYTES_MAX`].
+//! [`roomcast_types::limits::PEER_MESSAGE_BYTES_MAX`].
 
 use std::time::Duration;
 
@@ -25,10 +25,10 @@ pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// Maximum concurrent streams per connection: a few per group, and one per forwarded request.
 pub(super) const STREAM_COUNT_MAX: u32 =
-    1024 + roomcast_core::limits::FORWARDS_IN_FLIGHT_MAX as u32;
+    1024 + roomcast_types::limits::FORWARDS_IN_FLIGHT_MAX as u32;
 /// The server's flow-control window for one connection.
 pub(super) const SERVER_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// The client's flow-control window for one connection. A stream full of small unread messages,
 /// such as a backend's operations, must not end the connection. See the API port's window in
-/// [`roomcast_core::limits`].
+/// [`roomcast_types::limits`].
 pub(super) const CLIENT_WINDOW_BYTES: u32 = 64 * 1024 * 1024;

@@ -5,8 +5,8 @@
 //! founders enter the cluster that has their token. Any other node without a cluster on its disk
 //! is a newcomer, even if the cluster knows its id: the earlier owner of that id may have voted.
 
-use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::NodeId;
 
 use super::{Listened, PeerResponse};
 use crate::peers::PeerAddress;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::NodeId;
 
 /// The membership of one group, as one node's log has it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,8 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits::{VOTER_GONE_AFTER, VOTER_SILENT_AFTER, VOTERS_MAX};
 
 use super::change::{Membership, has_vote, pending};
 
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_given_to_an_odd_number_at_once() {
+    fn learners_are_promoted_only_to_reach_an_odd_number_of_voters() {
         let grown = |count, more: u64| {
             let new = (0..more).map(|n| newcomer(100 + n, "new:1"));
             let members: Vec<MemberView> = voters(count).into_iter().chain(new).collect();
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_at_the_address_of_a_silent_voter_takes_its_place() {
+    fn a_new_node_replaces_an_unresponsive_voter_at_the_same_address() {
         let mut members = voters(3);
         members.push(newcomer(4, "h2:1"));
         assert_eq!(planned(&members), None, "it still answers");
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_is_replaced_at_a_time_and_never_without_a_majority() {
+    fn voters_are_replaced_one_at_a_time_and_only_with_a_majority() {
         let mut members = voters(5);
         members.extend([newcomer(6, "h1:1"), newcomer(7, "h2:1")]);
         (members[0].silent, members[1].silent) = (SILENT, SILENT);

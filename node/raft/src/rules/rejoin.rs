@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast_core::ids::NodeId;
 use roomcast_proto::command::NewEpoch;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::NodeId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Listened, PeerResponse, first_silent, received};

@@ -7,8 +7,8 @@
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
-use roomcast_core::ids::GroupId;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::GroupId;
 use tokio::sync::watch;
 
 use crate::types::LogId;
@@ -143,7 +143,7 @@ mod tests {
     use crate::types::log_id;
 
     #[test]
-    fn it_votes_for_those_who_have_everything_and_opens_only_when_that_is_known() {
+    fn a_closed_barrier_votes_only_for_complete_logs_and_opens_only_with_known_targets() {
         let barrier = VoteBarrier::default();
         assert!(barrier.may_vote_for(0, None) && !barrier.is_closed());
         barrier.close();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::VoteRequest;
-use roomcast_base::edge::is_planted;
+use roomcast_platform::edge::is_planted;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -166,7 +166,7 @@ async fn store(local: &Arc<LocalNode>) {
 /// Catches up and opens the vote barrier. Gives up if the barrier is closed again meanwhile.
 async fn catch_up(local: &Arc<LocalNode>, wal: &Wal) {
     let (barrier, groups) = (&local.generations.barrier, local.started());
-    let gauge = roomcast_base::metrics::disk_in_doubt();
+    let gauge = roomcast_platform::metrics::disk_in_doubt();
     gauge.set(1.0);
     enable_elections(groups, false);
     // If this node leads a group, its silence lets the others elect a leader.

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use roomcast_base::edge;
-use roomcast_core::ids::GroupId;
+use roomcast_platform::edge;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::GroupId;
 
 use crate::api::FrozenState;
 
@@ -89,7 +89,7 @@ impl Divergence {
                 Some(_) if alike >= majority => report(group, own.index),
                 Some(_) => {
                     report(group, own.index);
-                    roomcast_base::metrics::replicas_differ().set(1.0);
+                    roomcast_platform::metrics::replicas_differ().set(1.0);
                 }
             }
         }
@@ -98,7 +98,7 @@ impl Divergence {
     /// Records that this node's state has diverged.
     pub(crate) fn mark_diverged(&self, group: GroupId, index: u64) {
         report(group, index);
-        roomcast_base::metrics::replicas_differ().set(1.0);
+        roomcast_platform::metrics::replicas_differ().set(1.0);
         self.has_diverged.store(true, Ordering::Release);
     }
 
@@ -144,7 +144,7 @@ mod tests {
 
     /// The cost of a hash grows with the size of the state.
     #[test]
-    fn hashes_are_ever_rarer_and_then_regular() {
+    fn the_hash_interval_doubles_until_it_reaches_its_maximum() {
         let due: Vec<u64> = (0..=EVERY)
             .filter(|index| Divergence::is_due(*index))
             .collect();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_majority_is_right() {
+    fn a_node_has_diverged_only_if_a_majority_has_another_hash() {
         let (a, b, other) = ([hash(16, 1)], [hash(16, 2)], [hash(32, 2)]);
         assert!(
             !has_diverged(1, &[&a, &a])

@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
-use roomcast_base::edge::is_planted;
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::NewEpoch;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -144,7 +144,7 @@ impl Generations {
 
     /// Replaces the file durably. Blocks.
     pub(crate) fn store(&self) -> io::Result<()> {
-        let mut marker = roomcast_base::edge::lock_for_io(&self.writing);
+        let mut marker = roomcast_platform::edge::lock_for_io(&self.writing);
         let (mut stored, since) = {
             let mut state = self.state.lock();
             state.stored.doubtful = self.barrier.is_in_doubt();
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_knows_itself_and_stays_in_doubt_and_a_moved_directory_goes_on() {
+    fn a_copied_directory_closes_the_vote_barrier_and_a_moved_one_does_not() {
         let root = tempfile::tempdir().unwrap();
         let (here, there) = (root.path().join("a"), root.path().join("b"));
         fs::create_dir_all(&here).unwrap();
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_known_by_its_birth_or_else_by_its_inode() {
+    fn a_file_is_identified_by_its_creation_time_or_else_by_its_inode() {
         assert!(is_same_file((1, 7), (1, 7)) && is_same_file((1, 7), (2, 7)));
         assert!(
             !is_same_file((1, 7), (1, 8)),
@@ -434,7 +434,7 @@ mod tests {
 
     /// The whole file system was rolled back, so no file shows it.
     #[test]
-    fn a_disk_that_was_put_back_is_told_by_those_who_remember() {
+    fn peers_detect_a_rolled_back_disk_by_its_generation() {
         let root = tempfile::tempdir().unwrap();
         let dirs = [1, 2].map(|n| root.path().join(n.to_string()));
         dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_counts_only_for_the_node_that_it_is_about() {
+    fn a_reported_generation_applies_only_to_the_node_that_it_names() {
         let root = tempfile::tempdir().unwrap();
         let dirs = [1, 3, 4].map(|n| root.path().join(n.to_string()));
         dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_disk_that_was_copied_grows_old() {
+    fn a_copy_of_a_running_disk_is_stale_once_the_generation_advances() {
         let root = tempfile::tempdir().unwrap();
         let dirs = [1, 2].map(|n| root.path().join(n.to_string()));
         dirs.iter().for_each(|dir| fs::create_dir(dir).unwrap());

@@ -5,10 +5,10 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::files::replace_json;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::NODE_ID_MAX;
+use roomcast_platform::files::replace_json;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits::NODE_ID_MAX;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -137,7 +137,7 @@ pub(crate) fn stop_serving(local: &LocalNode, other: pb::OtherCluster) {
     let reason = describe_superseded(local, &other);
     if local.generations.barrier.superseded_by.set(other).is_ok() {
         tracing::error!("{reason}");
-        roomcast_base::metrics::other_cluster().set(2.0);
+        roomcast_platform::metrics::other_cluster().set(2.0);
     }
 }
 
@@ -181,7 +181,7 @@ pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
                 is_stored = store(&local, other).await;
             }
             let is_alarmed = superseded_by.is_some() || recent(&local).is_some();
-            roomcast_base::metrics::other_cluster().set(match superseded_by {
+            roomcast_platform::metrics::other_cluster().set(match superseded_by {
                 Some(_) => 2.0,
                 None => f64::from(u8::from(is_alarmed)),
             });

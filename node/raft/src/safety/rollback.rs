@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits::GROUPS_MAX;
 use roomcast_proto::command::NewEpoch;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::GroupId;
+use roomcast_types::limits::GROUPS_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::Consensus;

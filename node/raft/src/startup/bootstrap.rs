@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roomcast_base::edge::is_planted;
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::peer as pb;
 
 use crate::api::{Config, StartError};
@@ -108,7 +108,7 @@ async fn find_cluster(
                 let cluster = cluster_id(config);
                 tracing::info!(cluster, "bootstrapping a cluster");
                 let origin = Origin {
-                    created_ms: roomcast_base::clock::unix_ms(),
+                    created_ms: roomcast_platform::clock::unix_ms(),
                     founder_tokens: tokens,
                 };
                 return Ok(founder().entering(&cluster, origin));

@@ -16,7 +16,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::errors::RaftError;
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 
 use crate::api::{Config, StartError};
 use crate::group::Group;

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_asks_learns_how_far_it_is() {
+    async fn startup_progress_is_updated_periodically() {
         let (waits, at) = (Waits::default(), AtomicU64::new(0));
         let steps = async {
             assert_eq!(waits.what(), "entry 0");

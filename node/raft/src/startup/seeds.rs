@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::NodeId;
 
 use crate::api::{Config, StartError};
 use crate::peers::{Outside, PeerAddress, Peers, connect_lazily, peer_client, root_cause};

@@ -4,10 +4,10 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use roomcast_base::files::replace_json;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::GROUPS_MAX;
+use roomcast_platform::files::replace_json;
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits::GROUPS_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::api::StartError;
@@ -101,7 +101,7 @@ impl Identity {
             founders: members.iter().map(founder).collect(),
             token: 0,
             origin: Origin {
-                created_ms: roomcast_base::clock::unix_ms(),
+                created_ms: roomcast_platform::clock::unix_ms(),
                 founder_tokens: Vec::new(),
             },
         }
@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_survives_and_damage_is_refused() {
+    fn an_identity_round_trips_and_a_damaged_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         assert!(Identity::load(dir.path()).unwrap().is_none());
         let members = [PeerAddress {

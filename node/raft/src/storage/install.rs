@@ -14,7 +14,7 @@
 use openraft::Raft;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::storage::Snapshot;
-use roomcast_base::probe;
+use roomcast_platform::probe;
 
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::Machine;

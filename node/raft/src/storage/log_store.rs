@@ -13,8 +13,8 @@ use futures_util::{Stream, TryStreamExt, stream};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use prost::Message;
-use roomcast_base::edge::is_planted;
-use roomcast_base::probe;
+use roomcast_platform::edge::is_planted;
+use roomcast_platform::probe;
 use roomcast_proto::peer as pb;
 use tokio::sync::oneshot;
 
@@ -441,7 +441,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_records_and_come_back() {
+    fn entries_round_trip_through_records() {
         for content in [Content::Blank, Content::Command(Bytes::from_static(b"abc"))] {
             let entry = LogEntry {
                 log_id: log_id(3, 7),

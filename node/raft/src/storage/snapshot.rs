@@ -17,7 +17,7 @@ use bytes::Bytes;
 use nix::errno::Errno;
 use parking_lot::Mutex;
 use prost::Message;
-use roomcast_base::edge::{is_planted, lock_for_io};
+use roomcast_platform::edge::{is_planted, lock_for_io};
 use roomcast_proto::peer as pb;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -153,7 +153,7 @@ impl SnapshotStore {
 
     /// Fails unless the disk has room, because a snapshot must not take the log's last free space.
     fn require_space(&self, bytes: u64) -> io::Result<()> {
-        let free = roomcast_base::platform::free_bytes(&self.empty.handle.file)?;
+        let free = roomcast_platform::os::free_bytes(&self.empty.handle.file)?;
         match free > bytes {
             true => Ok(()),
             false => Err(Errno::ENOSPC.into()),
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_snapshot_survives_and_older_ones_go() {
+    fn the_newest_snapshot_is_kept_and_older_ones_are_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
         let old = kept(&store, 5, b"old");
@@ -464,7 +464,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
-    fn without_room_the_snapshot_before_it_stays_the_newest() {
+    fn the_previous_snapshot_stays_current_when_the_disk_is_full() {
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
         // The next temporary file is on a full disk.
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn one_flipped_bit_is_refused() {
+    fn a_snapshot_with_one_flipped_bit_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
         kept(&store, 5, b"some state");
@@ -514,13 +514,13 @@ mod tests {
     fn fuzz_snapshot_files() {
         let dir = tempfile::tempdir().unwrap();
         let valid = crate::tests::fuzz::snapshot_meta(5).encode_to_vec();
-        roomcast_core::fuzz::run(1500, |mutator| {
+        roomcast_types::fuzz::run(1500, |mutator| {
             let bytes = match mutator.below(4) {
                 0 => mutator.bytes(&sealed(&valid, 5, b"state")),
                 1 => sealed(&valid, mutator.number(5), b"state"),
                 _ => sealed(&mutator.protobuf(&valid), 5, b"state"),
             };
-            roomcast_core::fuzz::replace_file(&dir.path().join(NAME), &bytes);
+            roomcast_types::fuzz::replace_file(&dir.path().join(NAME), &bytes);
             let opened = newest(dir.path());
             match &opened {
                 Ok(file) => {

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::limits;
 use roomcast_proto::command::{Batch, Command, command::Body, op::Kind};
 use roomcast_proto::peer as pb;
+use roomcast_types::limits;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -66,16 +66,16 @@ async fn check_space(wal: Wal) {
 fn gauges(wal: &Wal) {
     let (free, reserve) = wal.free_and_reserve();
     if free < u64::MAX {
-        roomcast_base::metrics::disk_free_bytes().set(free as f64);
+        roomcast_platform::metrics::disk_free_bytes().set(free as f64);
     }
-    roomcast_base::metrics::disk_reserve_bytes().set(reserve as f64);
-    roomcast_base::metrics::log_space_low().set(match wal.space() {
+    roomcast_platform::metrics::disk_reserve_bytes().set(reserve as f64);
+    roomcast_platform::metrics::log_space_low().set(match wal.space() {
         Space::Enough => 0.0,
         Space::Low => 1.0,
         Space::Exhausted => 2.0,
     });
-    roomcast_base::metrics::log_stalled().set(f64::from(u8::from(wal.is_stalled())));
-    roomcast_base::metrics::log_waiting_bytes().set(wal.waiting_bytes() as f64);
+    roomcast_platform::metrics::log_stalled().set(f64::from(u8::from(wal.is_stalled())));
+    roomcast_platform::metrics::log_waiting_bytes().set(wal.waiting_bytes() as f64);
 }
 
 /// Whether the disk can store new events: it has room for them and keeps up.

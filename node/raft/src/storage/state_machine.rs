@@ -10,7 +10,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
-use roomcast_base::edge;
+use roomcast_platform::edge;
 use tokio::sync::watch;
 
 use crate::api::{Committed, FrozenState, StateMachine};

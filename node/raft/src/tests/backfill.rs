@@ -42,7 +42,7 @@ async fn keep(cluster: &Cluster, slot: usize, range: Range<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_snapshot_leaves_out_is_read_from_whoever_has_it_and_then_from_here() {
+async fn entries_missing_after_a_snapshot_are_read_from_peers_and_then_backfilled() {
     let mut cluster = Cluster::running(3).await;
     let behind = left_behind(&mut cluster, 100, 100_000).await;
     let commands = cluster.node((behind + 1) % 3).states[0]

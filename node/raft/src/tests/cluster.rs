@@ -175,7 +175,7 @@ async fn one_node_is_a_whole_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_with_a_wrong_header_are_refused() {
+async fn messages_with_a_wrong_header_are_rejected() {
     let mut cluster = Cluster::running(3).await;
     let consensus = &cluster.node(0).consensus;
     let mut client = peer_client(connect_lazily(&cluster.specs[1].address, None).unwrap());

@@ -1,6 +1,6 @@
 //! Nodes that are unreachable or have changed their address.
 
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 use tokio::net::TcpListener;
 
 use super::{Cluster, GROUPS, Node, NodeSpec, start, until};
@@ -22,7 +22,7 @@ impl NodeSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_missing_is_known_and_does_not_lead() {
+async fn unreachable_peers_are_reported_and_are_not_shown_as_leader() {
     let mut cluster = Cluster::running(3).await;
     until("all have heard all", || {
         cluster.running_nodes().all(|node| {
@@ -59,7 +59,7 @@ async fn who_is_missing_is_known_and_does_not_lead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_moved_is_found_and_stays_found() {
+async fn the_new_address_of_a_moved_node_is_discovered_and_persisted() {
     let mut cluster = Cluster::running(3).await;
     let before = cluster.members();
     cluster.propose(0, "before").await;
@@ -91,7 +91,7 @@ async fn a_node_that_has_moved_is_found_and_stays_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_is_believed_when_its_node_answers_there() {
+async fn an_advertised_address_is_used_only_if_the_node_responds_there() {
     let mut cluster = Cluster::running(3).await;
     let (old, other) = (
         cluster.specs[2].address.clone(),

@@ -9,7 +9,7 @@ use crate::storage::identity::group_dir;
 /// openraft stops a group whose snapshot fails, which would stop the node.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
-async fn a_snapshot_without_room_ends_nothing_and_is_made_later() {
+async fn a_snapshot_on_a_full_disk_is_not_fatal_and_succeeds_later() {
     let mut cluster = Cluster::running(1).await;
     cluster.propose(0, "one").await;
     cluster.applied(0, 1).await;

@@ -7,7 +7,7 @@ use crate::StartError;
 use crate::startup::bootstrap::canonical;
 
 #[test]
-fn equal_lists_have_equal_text() {
+fn the_canonical_peer_list_is_sorted_by_node_id() {
     let peer = |id, address: &str| PeerAddress {
         id,
         address: address.to_owned(),
@@ -16,7 +16,7 @@ fn equal_lists_have_equal_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_cluster_is_founded_before_every_founding_member_answers() {
+async fn bootstrap_waits_until_every_initial_node_responds() {
     let mut cluster = Cluster::specs(3).await;
     let (members, timings) = (cluster.members(), cluster.timings);
     let specs = cluster.specs.clone();
@@ -45,7 +45,7 @@ async fn no_cluster_is_founded_before_every_founding_member_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_its_disk_is_refused_with_what_to_do() {
+async fn a_node_that_lost_its_disk_is_rejected_with_instructions() {
     let mut cluster = Cluster::running(3).await;
     cluster.kill(2).await;
     std::fs::remove_dir_all(&cluster.specs[2].dir).unwrap();
@@ -90,7 +90,7 @@ async fn a_lost_disk_is_noticed_in_a_cluster_that_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_of_another_node_or_process_is_refused_and_a_stranger_stops_no_start() {
+async fn foreign_or_locked_data_prevents_a_start_but_another_cluster_does_not() {
     let mut cluster = Cluster::running(1).await;
     let mut other = Cluster::specs(2).await;
     other.start_all().await;

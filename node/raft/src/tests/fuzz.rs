@@ -5,8 +5,8 @@
 
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
-use roomcast_core::fuzz::{self, Mutator};
 use roomcast_proto::peer::snapshot_request::Step;
+use roomcast_types::fuzz::{self, Mutator};
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 use xxhash_rust::xxh3::xxh3_64;

@@ -197,7 +197,7 @@ async fn two_snapshots(entries: u64, ends: [u64; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshots_of_what_the_log_holds_are_not_installed() {
+async fn a_snapshot_is_not_installed_if_the_log_already_has_its_entries() {
     two_snapshots(20, [10, 15]).await;
 }
 

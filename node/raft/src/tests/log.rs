@@ -34,7 +34,7 @@ fn entry(term: u64, index: u64) -> LogEntry {
 
 /// A snapshot was installed, but the log is not purged yet and has an uncommitted tail.
 #[tokio::test]
-async fn what_a_former_leader_left_is_never_taken_for_what_a_snapshot_holds() {
+async fn an_uncommitted_tail_is_never_mistaken_for_the_entries_of_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let wal = open(dir.path());
     let mut store = LogStore::new(wal.group(0), Arc::default());
@@ -82,7 +82,7 @@ async fn pages_end_at_their_byte_budget_and_never_before_one_entry() {
 
 /// A crash during a snapshot install leaves an uncommitted tail with a later term.
 #[tokio::test]
-async fn a_log_that_ends_before_a_snapshot_begins_behind_it() {
+async fn a_log_that_ends_before_a_snapshot_restarts_after_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let wal = open(dir.path());
     let mut store = LogStore::new(wal.group(0), Arc::default());
@@ -129,7 +129,7 @@ async fn a_second_leader_of_a_term_is_not_followed() {
 }
 
 #[tokio::test]
-async fn a_leader_that_replaces_what_is_applied_is_noticed() {
+async fn overwriting_an_applied_entry_is_detected_as_divergence() {
     let dir = tempfile::tempdir().unwrap();
     let wal = open(dir.path());
     let divergence = Arc::<Divergence>::default();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use roomcast_core::limits::VOTER_SILENT_AFTER;
+use roomcast_types::limits::VOTER_SILENT_AFTER;
 
 use super::{Cluster, GROUPS, LIMIT, NodeSpec, start, until};
 use crate::ChangeError;
@@ -29,7 +29,7 @@ async fn a_leader_without_a_vote_hands_over_and_every_group_follows() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_group_comes_after_the_first_one() {
+async fn every_group_adopts_the_membership_of_group_0() {
     let mut cluster = Cluster::running(3).await;
     for group in 0..GROUPS {
         cluster.propose(group, "before").await;
@@ -106,7 +106,7 @@ async fn every_group_comes_after_the_first_one() {
 
 /// A node exits as soon as it learns of its removal, so no group may still need its vote.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_removed_is_missed_by_no_group() {
+async fn no_group_still_needs_the_vote_of_a_removed_node() {
     let mut cluster = Cluster::running(2).await;
     let stays = cluster.lasting_leader(0).await;
     let goes = 1 - stays;
@@ -124,7 +124,7 @@ async fn who_is_removed_is_missed_by_no_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_leaders_is_not_taken_for_a_lost_majority() {
+async fn a_leader_change_is_not_mistaken_for_a_lost_majority() {
     let mut cluster = Cluster::running(3).await;
     let old = cluster.lasting_leader(0).await;
     let (new, gone) = ((old + 1) % 3, cluster.specs[(old + 2) % 3].id);

@@ -32,7 +32,7 @@ fn directory(cluster: &Cluster, slot: usize) -> Result<NewDirectory, OfflineErro
 }
 
 #[tokio::test]
-async fn nodes_that_are_founded_with_a_state_go_on_from_it_and_have_its_history() {
+async fn nodes_bootstrapped_from_a_state_continue_from_it_and_have_its_history() {
     let mut cluster = Cluster::specs(3).await;
     for slot in 0..3 {
         let kept = directory(&cluster, slot).unwrap().finish().unwrap();

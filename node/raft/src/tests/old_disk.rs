@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use openraft::storage::RaftLogStorageExt;
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 
 use super::{Cluster, GROUPS, NodeSpec, config, start, until};
 use crate::startup::open_log;
@@ -124,21 +124,21 @@ async fn two_comes_back_old(order: [Step; 3], is_disguised: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_was_taken_first_loses_nothing() {
+async fn a_disk_copy_from_before_a_restart_and_a_peer_stop_loses_no_entry() {
     use Step::{Copied, Restarted, ThirdStopped};
     two_comes_back_old([Copied, Restarted, ThirdStopped], false).await;
     two_comes_back_old([Copied, ThirdStopped, Restarted], false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_was_taken_between_loses_nothing() {
+async fn a_disk_copy_from_between_a_restart_and_a_peer_stop_loses_no_entry() {
     use Step::{Copied, Restarted, ThirdStopped};
     two_comes_back_old([Restarted, Copied, ThirdStopped], false).await;
     two_comes_back_old([ThirdStopped, Copied, Restarted], false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_was_taken_last_loses_nothing() {
+async fn a_disk_copy_from_after_a_restart_and_a_peer_stop_loses_no_entry() {
     use Step::{Copied, Restarted, ThirdStopped};
     two_comes_back_old([Restarted, ThirdStopped, Copied], false).await;
     two_comes_back_old([ThirdStopped, Restarted, Copied], false).await;
@@ -146,7 +146,7 @@ async fn a_copy_that_was_taken_last_loses_nothing() {
 
 /// `cp -a copy/. dir` writes into the files that are there, and they keep their inodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_was_put_over_the_same_files_loses_nothing() {
+async fn a_disk_copy_restored_in_place_loses_no_entry() {
     let mut cluster = Cluster::running(3).await;
     cluster.propose(0, "before").await;
     cluster.applied(0, 1).await;
@@ -171,13 +171,13 @@ async fn a_copy_that_was_put_over_the_same_files_loses_nothing() {
 
 /// No file shows the rollback, but the third node has seen the restart.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_that_was_put_back_is_told_by_a_node_that_remembers() {
+async fn a_rolled_back_volume_is_detected_by_a_peer_that_saw_a_later_generation() {
     use Step::{Copied, Restarted, ThirdStopped};
     two_comes_back_old([Copied, Restarted, ThirdStopped], true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_on_an_old_disk_catches_up_beside_healthy_ones() {
+async fn a_node_on_an_old_disk_catches_up_from_healthy_peers() {
     let mut cluster = Cluster::running(3).await;
     for is_disguised in [false, true] {
         let count = cluster.node(0).states[0].count();
@@ -321,7 +321,7 @@ async fn leave_tail(cluster: &Cluster, slot: usize, group: GroupId) {
 
 /// No node can catch up in all groups until one of the groups has a leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_start_together_though_each_is_the_furthest_in_another_group() {
+async fn disk_copies_start_together_although_each_is_ahead_in_a_different_group() {
     let mut cluster = Cluster::running(3).await;
     for group in 0..GROUPS {
         cluster.propose(group, "before").await;
@@ -379,7 +379,7 @@ fn lose_end(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_end_that_was_torn_by_a_kill_stops_nobody() {
+async fn a_torn_log_tail_after_a_kill_does_not_prevent_a_restart() {
     let mut alone = Cluster::running(1).await;
     alone.propose(0, "before").await;
     alone.applied(0, 1).await;

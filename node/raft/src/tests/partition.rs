@@ -10,7 +10,7 @@ use super::until;
 use crate::ProposeError;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_cut_off_refuses_and_comes_back_as_a_follower() {
+async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
     let (mut cluster, links, mut tasks) = linked().await;
     cluster.propose(0, "before").await;
     cluster.applied(0, 1).await;

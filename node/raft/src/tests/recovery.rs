@@ -76,7 +76,7 @@ async fn a_restart_begins_at_the_newest_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_behind_a_purged_log_gets_a_snapshot_and_asks_others_for_what_it_misses() {
+async fn a_lagging_follower_gets_a_snapshot_and_reads_missing_entries_from_peers() {
     let mut cluster = Cluster::running(3).await;
     cluster.propose(0, "first").await;
     cluster.applied(0, 1).await;

@@ -38,7 +38,7 @@ pub(super) async fn left_behind(
 /// No connection carries a third of the snapshot, so the transfer must resume. A newer snapshot
 /// must neither restart it nor purge the log after it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_arrives_over_connections_none_of_which_carries_it() {
+async fn a_snapshot_transfer_resumes_across_broken_connections() {
     let (mut cluster, links, mut tasks) = linked().await;
     let behind = left_behind(&mut cluster, 60, 100_000).await;
     for ((_, to), link) in &links.0 {
@@ -73,7 +73,7 @@ async fn a_snapshot_arrives_over_connections_none_of_which_carries_it() {
 
 /// A slow transfer has no overall timeout as long as it makes progress.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_keeps_to_the_rate_and_no_timeout_cuts_it() {
+async fn a_snapshot_transfer_obeys_the_rate_limit_and_does_not_time_out() {
     let mut cluster = Cluster::specs(3).await;
     cluster.timings.install_snapshot = Duration::from_secs(1);
     for spec in &mut cluster.specs {

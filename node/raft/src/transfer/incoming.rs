@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::{Stream, stream};
-use roomcast_core::ids::NodeId;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::snapshot_request::Step;
 use roomcast_proto::peer::snapshot_response::Step as ResponseStep;
+use roomcast_types::ids::NodeId;
 use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_base::edge;
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_platform::edge;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_proto::peer::snapshot_request::Step;
 use roomcast_proto::peer::snapshot_response::Step as ResponseStep;
+use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -57,7 +57,7 @@ impl Outgoing {
             ResponseStep::Installed(vote) => return self.installed(vote),
         };
         if received > 0 {
-            roomcast_base::metrics::snapshots_resumed().increment(1);
+            roomcast_platform::metrics::snapshots_resumed().increment(1);
             tracing::info!(
                 node = self.target,
                 group = self.group,
@@ -111,7 +111,7 @@ impl Outgoing {
             data,
         };
         push(requests, Step::Chunk(chunk)).await?;
-        roomcast_base::metrics::transfer_sent_bytes("snapshot").increment(len as u64);
+        roomcast_platform::metrics::transfer_sent_bytes("snapshot").increment(len as u64);
         Ok(len as u64)
     }
 
@@ -252,7 +252,7 @@ mod tests {
     use crate::types::{SnapshotMeta, StoredMembership, log_id};
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_on_its_way_is_finished_and_keeps_its_log_while_it_moves() {
+    async fn a_transfer_keeps_its_snapshot_and_log_while_it_makes_progress() {
         let dir = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
         let made = |index| {

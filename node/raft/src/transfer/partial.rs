@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_transfer_goes_on_and_its_remains_add_nothing() {
+    fn an_interrupted_transfer_resumes_and_rejects_chunks_of_the_old_attempt() {
         let dir = tempfile::tempdir().unwrap();
         let offered = offer(&made(&store(&dir, "theirs"), 7, b"the whole state"));
         let ours = store(&dir, "ours");
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn another_snapshot_begins_anew_and_a_wrong_one_is_not_kept() {
+    fn another_snapshot_restarts_the_transfer_and_a_corrupt_one_is_discarded() {
         let dir = tempfile::tempdir().unwrap();
         let theirs = store(&dir, "theirs");
         let older = offer(&made(&theirs, 7, b"state"));

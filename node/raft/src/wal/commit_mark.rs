@@ -5,7 +5,7 @@
 use std::io;
 use std::time::Duration;
 
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 
 use super::frame::{Header, Kind};
 use super::index::{EntryId, Marks};

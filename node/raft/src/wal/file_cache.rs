@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 
 use super::disk::{Disk, DiskFile};
 use super::frame::{HEADER_BYTES, Header, Kind, UnverifiedHeader};

@@ -16,7 +16,7 @@
 //! misdirected writes therefore fail the checksum.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 
 use super::segment::SegmentId;
 
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_flipped_bit_and_every_other_place_is_noticed() {
+    fn the_checksum_detects_every_flipped_bit_and_a_wrong_position() {
         let head = Header {
             kind: Kind::Entry,
             detail: 1,

@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_found_truncated_and_written_anew() {
+    fn entries_can_be_looked_up_truncated_and_overwritten() {
         let mut index = filled(0..10);
         assert_eq!(index.term(3), Some(1));
         assert_eq!(index.term(4), Some(2));
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_written_stays_in_memory() {
+    fn unwritten_entries_are_not_evicted_from_the_cache() {
         let mut index = filled(0..10);
         index.evict(0, slot(4).position);
         assert!(index.cached(3).is_none() && index.cached(4).is_some());
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn one_old_entry_that_is_wanted_does_not_keep_the_slots_of_all_after_it() {
+    fn one_retained_old_entry_does_not_keep_the_slots_of_all_later_entries() {
         let mut index = Index::default();
         let (all, kept) = (200_000_u64, 1_000);
         for n in 0..all {
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_keeps_what_is_committed_and_goes_on_behind_it() {
+    fn a_purge_beyond_the_end_keeps_committed_entries_and_allows_appends() {
         let mut index = filled(0..10);
         index.marks.committed = Some(id(1, 2));
         index.purge(id(7, 50));

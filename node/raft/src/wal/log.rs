@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use roomcast_base::edge::{self, Condvar};
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits;
+use roomcast_platform::edge::{self, Condvar};
+use roomcast_types::ids::GroupId;
+use roomcast_types::limits;
 
 use super::commit_mark::COMMIT_MARK_DELAY;
 use super::disk::{Disk, ReadOnlyDisk, RealDisk};

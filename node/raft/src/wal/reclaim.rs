@@ -9,7 +9,7 @@ use std::io;
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 
 use super::frame::{HEADER_BYTES, Header, Kind};
 use super::index::Slot;
@@ -193,7 +193,7 @@ impl Wal {
     /// # Errors
     /// An I/O error. No retained data is lost.
     pub(crate) fn reclaim(&self, history: &dyn RetainedHistory) -> io::Result<Reclaimed> {
-        let mut cursor = roomcast_base::edge::lock_for_io(&self.shared.reclaiming);
+        let mut cursor = roomcast_platform::edge::lock_for_io(&self.shared.reclaiming);
         let ReclaimCursor { segments, archives } = &mut *cursor;
         let (purged, archived) = self.purged();
         let small_bytes = u64::from(self.shared.options.segment_bytes) / SMALL_ARCHIVE_DIVISOR;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::BytesMut;
-use roomcast_core::limits::COUNTER_MAX;
+use roomcast_types::limits::COUNTER_MAX;
 
 use super::RECOVERY_ADVICE;
 use super::disk::Disk;

@@ -311,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_numbers_belong_together() {
+    fn segment_ids_round_trip_through_file_names() {
         for id in [SegmentId(0), SegmentId(4_000_000), SegmentId::archive(12)] {
             assert_eq!(SegmentId::of(&id.name()), Some(id));
         }

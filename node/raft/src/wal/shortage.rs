@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shortage_is_told_from_a_failure() {
+    fn resource_shortages_are_distinguished_from_io_failures() {
         let of = |errno: Errno| Shortage::of(&io::Error::from(errno));
         assert_eq!(of(Errno::ENOSPC), Some(Shortage::DiskSpace));
         assert_eq!(of(Errno::EMFILE), Some(Shortage::Files));

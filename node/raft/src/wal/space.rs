@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 
 use super::log::Wal;
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_turns_low_at_the_reserve_and_back_somewhat_above() {
+    fn space_turns_low_at_the_reserve_and_recovers_with_hysteresis() {
         use Space::{Enough, Exhausted, Low};
         for (free, before, now) in [
             (100, Enough, Enough),

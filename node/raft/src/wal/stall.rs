@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 
 use super::log::Wal;
 

@@ -8,7 +8,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use roomcast_core::ids::GroupId;
+use roomcast_types::ids::GroupId;
 
 use super::frame::{HEADER_BYTES, Header, Kind, Position};
 use super::index::{EntryId, Marks, SavedVote, Slot};
@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_come_back_as_they_were() {
+    fn marks_round_trip() {
         let id = |n| EntryId {
             term: n,
             index: n * 7,

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
-use roomcast_base::edge;
+use roomcast_platform::edge;
 
 use super::disk::DiskFile;
 use super::frame::Position;
@@ -36,8 +36,8 @@ impl Writer {
         Self {
             shared,
             current: None,
-            seconds: roomcast_base::metrics::log_write_seconds(),
-            bytes: roomcast_base::metrics::log_bytes_written(),
+            seconds: roomcast_platform::metrics::log_write_seconds(),
+            bytes: roomcast_platform::metrics::log_bytes_written(),
         }
     }
 

@@ -10,13 +10,13 @@ use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use roomcast_base::edge::is_planted;
-use roomcast_core::ids::{GroupId, Position};
-use roomcast_core::limits;
 use roomcast_engine::CloseReason;
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::{self, TrimReplay, op::Kind};
 use roomcast_state::queries::{Replay, ReplayPage};
 use roomcast_state::{Event, Owed, ReplayPoint, Session};
+use roomcast_types::ids::{GroupId, Position};
+use roomcast_types::limits;
 use serde_json::json;
 
 use super::encoded::{Encoded, event_frames, replayed_offset};
@@ -50,7 +50,7 @@ pub(crate) struct CatchUp {
 impl CatchUp {
     /// Runs the replay. If it cannot be completed, closes the transport rather than skip events.
     pub(crate) async fn run(self, start: Position) {
-        let catching_up = roomcast_base::metrics::catching_up();
+        let catching_up = roomcast_platform::metrics::catching_up();
         catching_up.increment(1.0);
         let replayed = self.replay(start).await;
         catching_up.decrement(1.0);
@@ -171,7 +171,7 @@ impl CatchUp {
                 None => encoded.frames(self.socket.recoverable),
             };
             self.socket.deliver_replayed(event.position, &frames)?;
-            roomcast_base::metrics::replayed().increment(1);
+            roomcast_platform::metrics::replayed().increment(1);
             *cursor = event.position;
         }
         Ok(())
@@ -213,7 +213,7 @@ impl CatchUp {
                 let frames = event_frames(&event, &data, stamp, None, socket.parser);
                 socket.deliver_for_join(point(event.position), &frames)?;
                 skipped -= 1;
-                roomcast_base::metrics::replayed().increment(1);
+                roomcast_platform::metrics::replayed().increment(1);
             }
         }
         *examined = point(page.through);

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
 use roomcast_engine::{Frames, SessionHandle};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::{Outgoing, Parser, v2};
 use roomcast_state::{Event, ReplayPoint};
+use roomcast_types::ids::Position;
 
 use super::meta::MetaView;
 use super::source::Source;
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_that_wants_an_answer_carries_no_offset_and_is_shared_by_ack_id() {
+    fn an_event_that_requests_an_ack_has_no_offset_and_is_shared_by_ack_id() {
         let event = event(Position::new(36, 1), &[], &[]);
         let mut encoded = Encoded::new(&event, 35, Parser::Json);
         let (first, other) = (encoded.ack_request(0), encoded.ack_request(7));
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn fuzz_event_payloads() {
         let valid = r#"["e\u00e9\n",-1.5e3,[true,null],{"a":{"_placeholder":true,"num":0}}]"#;
-        roomcast_core::fuzz::run(2000, |mutator| {
+        roomcast_types::fuzz::run(2000, |mutator| {
             let mut event = event(Position::new(36, 1), &[], &[]);
             event.event = match mutator.one_in(3) {
                 true => mutator.bytes(valid.as_bytes()).into(),

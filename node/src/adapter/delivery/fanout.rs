@@ -11,15 +11,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use roomcast_base::edge::is_planted;
-use roomcast_base::probe;
-use roomcast_base::shares::Charge;
-use roomcast_core::ids::{GroupId, Incarnation, Position, SocketId};
 use roomcast_engine::{CloseReason, WriteScope};
+use roomcast_platform::edge::is_planted;
+use roomcast_platform::probe;
+use roomcast_platform::shares::Charge;
 use roomcast_proto::socketio::Parser;
 use roomcast_state::{
     Effect, EffectDetails, Event, JoinOutcome, OpResult, RecentRequests, Recipients,
 };
+use roomcast_types::ids::{GroupId, Incarnation, Position, SocketId};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::ids::{GroupId, Position};
-use roomcast_core::limits;
 use roomcast_proto::command::{Command, Op, Publish, op::Kind};
 use roomcast_proto::ops::Ops;
 use roomcast_raft::Consensus;
 use roomcast_state::Event;
+use roomcast_types::ids::{GroupId, Position};
+use roomcast_types::limits;
 
 use super::source::Source;
 

@@ -7,8 +7,8 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use roomcast_core::ids::{Incarnation, SocketId};
 use roomcast_state::Event;
+use roomcast_types::ids::{Incarnation, SocketId};
 
 use super::meta::MetaView;
 use super::socket::LocalSocket;
@@ -242,7 +242,7 @@ impl Rooms {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_core::ids::Position;
+    use roomcast_types::ids::Position;
 
     use super::*;
     use crate::adapter::testing::{event, id, live};
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_room_named_by_a_socket_holds_that_socket_and_whoever_joined_it() {
+    fn a_socket_id_room_contains_that_socket_and_any_socket_that_joined_it() {
         let mut index = index();
         let own1 = id(1).to_string();
         index.join(id(4), &[own1.as_str().into()]);
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn another_namespace_hears_nothing() {
+    fn an_event_does_not_reach_sockets_of_another_namespace() {
         let index = index();
         let mut other = event(Position::ZERO, &[], &[]);
         other.namespace = "/other".into();

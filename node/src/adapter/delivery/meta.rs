@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use roomcast_base::clock::unix_time;
-use roomcast_core::ids::SocketId;
+use roomcast_platform::clock::unix_time;
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::peer::SenderRooms;
 use roomcast_state::Event;
+use roomcast_types::ids::SocketId;
 use serde_json::Value;
 
 use super::replica::Replica;

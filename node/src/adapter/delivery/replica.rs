@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::RwLock;
-use roomcast_base::opaque::Opaque;
-use roomcast_base::{edge, probe};
-use roomcast_core::ids::{GroupId, NodeId, Position};
-use roomcast_core::limits;
+use roomcast_platform::opaque::Opaque;
+use roomcast_platform::{edge, probe};
 use roomcast_proto::offset::Offset;
 use roomcast_raft::{
     Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
 };
 use roomcast_state::thin::{LocalState, Page, SettingOrigin};
 use roomcast_state::{Effect, EffectDetails, GroupState, LEVEL_OF_THIN_GATEWAYS, RecentRequests};
+use roomcast_types::ids::{GroupId, NodeId, Position};
+use roomcast_types::limits;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -128,7 +128,7 @@ impl Replica {
             epoch: AtomicU64::new(0),
             effects: Opaque::new(effects),
             listening: AtomicBool::new(false),
-            entries_applied: roomcast_base::metrics::entries_applied(),
+            entries_applied: roomcast_platform::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
             restores: AtomicU64::new(0),
             backfilled: AtomicU64::new(0),
@@ -382,7 +382,7 @@ impl StateMachine for Replica {
         let mut reported = before;
         if is_start {
             let has_restarted = self.restores.fetch_add(1, Ordering::Release) > 0;
-            roomcast_base::metrics::gateway_restarts().increment(has_restarted.into());
+            roomcast_platform::metrics::gateway_restarts().increment(has_restarted.into());
             self.report(Applied::Restored).await;
             reported = index;
         }

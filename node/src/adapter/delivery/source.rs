@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use roomcast_core::ids::SocketId;
 use roomcast_proto::socketio::{binary, plain};
 use roomcast_proto::{api, command};
 use roomcast_state::Session;
+use roomcast_types::ids::SocketId;
 
 use crate::json_object::JsonObject;
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 use roomcast_engine::Frames;
 use roomcast_proto::socketio::Parser;
 use roomcast_state::Event;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 
 use super::encoded::{event_frames, offset};
 use super::meta::MetaView;
@@ -29,9 +29,9 @@ impl UnloggedClass {
     /// Counts drops of this class. A drop affects either a whole event or one socket's copy.
     pub(crate) fn count_dropped(self, count: u64) {
         match self {
-            Self::Transient => roomcast_base::metrics::transient_dropped().increment(count),
+            Self::Transient => roomcast_platform::metrics::transient_dropped().increment(count),
             Self::Volatile | Self::Local => {
-                roomcast_base::metrics::volatile_dropped().increment(count)
+                roomcast_platform::metrics::volatile_dropped().increment(count)
             }
         }
     }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn sockets_that_stand_equally_far_share_the_bytes() {
+    fn sockets_at_the_same_offset_share_the_encoded_bytes() {
         let event = event(Position::ZERO, &[], &[]);
         let mut stamped = Stamped::new(Arc::new(event), 35, Parser::Json);
         let first = stamped.frames(true, Position::new(36, 1));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hold_is_bounded_by_count_and_by_bytes() {
+    fn held_transient_events_are_limited_by_count_and_by_bytes() {
         let mut held = HeldTransients::default();
         for _ in 0..=limits::SOCKET_TRANSIENTS_HELD_MAX {
             held.hold(&stamped(0));

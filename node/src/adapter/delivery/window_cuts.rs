@@ -1,7 +1,7 @@
 //! Reports the evictions that shorten the resume window, the key window or a room rule.
 
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
 use roomcast_state::WindowCuts;
 
 static CUTS: LogThrottle = LogThrottle::new();

@@ -5,11 +5,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use roomcast_core::ids::{Pid, SocketId};
 use roomcast_engine::SessionHandle;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::peer::{MovedChannel, SenderRooms};
 use roomcast_state::{JoinOutcome, Refusal, ResumeRefusal};
+use roomcast_types::ids::{Pid, SocketId};
 use tokio::sync::oneshot;
 
 use crate::adapter::delivery::socket::{LocalSocket, PendingAck};

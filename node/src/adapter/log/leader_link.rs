@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits;
 use roomcast_proto::peer::ProposeRequest;
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
+use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_types::limits;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 

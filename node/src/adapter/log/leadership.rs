@@ -10,15 +10,15 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use prost::Message;
-use roomcast_base::clock::unix_ms;
-use roomcast_base::edge::{is_planted, tuned};
-use roomcast_base::probe;
-use roomcast_core::ids::{Entropy, GroupId, Incarnation, NodeId};
+use roomcast_platform::clock::unix_ms;
+use roomcast_platform::edge::{is_planted, tuned};
+use roomcast_platform::probe;
 use roomcast_proto::command::{
     Command, Detach, Founding, NewEpoch, RaiseLevel, Settings, command::Body,
 };
 use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::{GroupState, LEVEL_OF_EPOCHS};
+use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -304,7 +304,7 @@ impl Leadership {
                 count = expired.len(),
                 "node leases expired: their sessions count as disconnected until they resume"
             );
-            roomcast_base::metrics::detaches().increment(expired.len() as u64);
+            roomcast_platform::metrics::detaches().increment(expired.len() as u64);
             let detach = |incarnation| encode(Body::Detach(Detach { incarnation }));
             return Some(expired.into_iter().map(detach).collect());
         }
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_clock_stands_still_while_the_process_does() {
+    async fn the_clock_advances_by_at_most_one_step_while_the_process_is_paused() {
         let mut clock = clock();
         run(&mut clock, Duration::from_secs(1)).await;
         let before = clock.sample();
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_term_starts_at_zero_and_its_time_counts_from_its_first_look() {
+    async fn elapsed_time_starts_at_zero_when_a_new_term_is_first_observed() {
         let mut clock = clock();
         run(&mut clock, Duration::from_secs(1)).await;
         assert_eq!(clock.elapsed(1), Duration::ZERO);
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stamp_of_a_term_that_is_over_changes_nothing() {
+    async fn a_timestamp_from_an_earlier_term_is_ignored() {
         let mut clock = clock();
         let elapsed = clock.elapsed(1);
         assert_eq!(clock.elapsed(2), Duration::ZERO);

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_base::edge::is_planted;
+use roomcast_platform::edge::is_planted;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

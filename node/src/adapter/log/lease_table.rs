@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use roomcast_core::ids::{Incarnation, NodeId};
+use roomcast_types::ids::{Incarnation, NodeId};
 
 /// The last renewal of each producer in a group.
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_is_awaited_neither_from_an_older_node_nor_for_long() {
+    fn waiting_for_a_feature_level_ends_on_an_older_node_or_a_timeout() {
         let (mut lease_table, lease) = (LeaseTable::default(), Duration::from_secs(5));
         lease_table.expired(1, lease, lease, &[(1, 10), (2, 20)]);
         lease_table.renew(10, lease, 9);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_is_that_of_the_oldest_member_and_of_nobody_who_is_away() {
+    fn the_feature_level_is_the_lowest_of_all_nodes_and_zero_if_a_member_is_down() {
         let mut lease_table = LeaseTable::default();
         let producers = [(1, 10), (2, 20), (3, 30)];
         let now = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use roomcast_core::ids::Incarnation;
+use roomcast_types::ids::Incarnation;
 use tokio::sync::Notify;
 
 use super::completion::{Completion, Failure};
@@ -158,8 +158,8 @@ impl Pending {
 mod tests {
     use std::sync::Arc;
 
-    use roomcast_core::ids::Pid;
     use roomcast_state::Refusal;
+    use roomcast_types::ids::Pid;
     use tokio::sync::oneshot;
 
     use super::*;
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn another_incarnations_operation_completes_nothing_of_ours() {
+    fn an_operation_of_another_incarnation_completes_no_pending_call() {
         let (pending, outcomes) = (registered(7), Outcomes::default());
         pending.add(1, vec![call("a", &outcomes)]);
         assert!(!run(pending.take(6, 1, 0)) && pending.contains(1));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn registration_of_an_older_life_does_not_count() {
+    fn the_registration_of_an_older_incarnation_is_ignored() {
         let pending = registered(7);
         pending.begin(8);
         pending.registered(7);
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn giving_up_tells_the_askers_and_keeps_the_batch_and_its_attaches() {
+    fn giving_up_notifies_the_callers_and_keeps_the_batch_and_its_attaches() {
         let (pending, outcomes) = (registered(7), Outcomes::default());
         let (attach, mut attached) = attach();
         pending.add(1, vec![call("a", &outcomes), attach]);
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn after_our_detachment_what_was_in_flight_is_surely_not_written() {
+    fn after_a_detach_in_flight_operations_fail_as_not_applied() {
         let (pending, outcomes) = (registered(7), Outcomes::default());
         let (attach, mut attached) = attach();
         pending.add(1, vec![call("a", &outcomes), attach]);
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_hands_back_what_the_old_one_left() {
+    fn a_new_incarnation_returns_the_pending_operations_of_the_old_one() {
         let (pending, outcomes) = (registered(7), Outcomes::default());
         pending.add(1, vec![call("a", &outcomes)]);
         assert_eq!(pending.begin(8).len(), 1);

@@ -14,10 +14,10 @@ use std::time::Duration;
 use ::metrics::{Counter, Gauge, Histogram};
 use bytes::Bytes;
 use prost::Message;
-use roomcast_base::metrics;
-use roomcast_core::ids::{Entropy, Incarnation, NodeId};
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_proto::command::{Batch, Command, Op, Register, command::Body, op::Kind};
+use roomcast_types::ids::{Entropy, Incarnation, NodeId};
+use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 

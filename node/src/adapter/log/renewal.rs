@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_core::ids::NodeId;
 use roomcast_proto::peer::{self, RenewRequest};
 use roomcast_raft::peers::Class;
+use roomcast_types::ids::NodeId;
 use tokio::time::Instant;
 
 use super::lease::Renewal;

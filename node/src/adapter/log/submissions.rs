@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use prost::Message;
-use roomcast_base::shares::Shares;
-use roomcast_core::limits;
+use roomcast_platform::shares::Shares;
 use roomcast_proto::command::{Op, op::Kind};
 use roomcast_raft::ENTRY_BYTES_MAX;
+use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 

@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::edge::is_planted;
-use roomcast_core::ids::{Incarnation, Position};
-use roomcast_core::limits;
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::{self, AcknowledgeAll, acknowledge_all::Except, op::Kind};
 use roomcast_state::ACKNOWLEDGE_EXCEPT_MAX;
+use roomcast_types::ids::{Incarnation, Position};
+use roomcast_types::limits;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::delivery::socket::LocalSocket;
@@ -93,8 +93,8 @@ impl Reporter {
                 return;
             }
         }
-        roomcast_base::metrics::acknowledge_reports().increment(1);
-        roomcast_base::metrics::acknowledge_exceptions().increment(exceptions.len() as u64);
+        roomcast_platform::metrics::acknowledge_reports().increment(1);
+        roomcast_platform::metrics::acknowledge_exceptions().increment(exceptions.len() as u64);
         self.reported = self.reported.max(through);
         for (socket, arrived) in exceptions {
             socket.mark_reported(arrived);

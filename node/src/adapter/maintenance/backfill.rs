@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_base::edge;
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits;
+use roomcast_platform::edge;
 use roomcast_raft::{Consensus, StateMachine as _};
+use roomcast_types::ids::GroupId;
+use roomcast_types::limits;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
@@ -81,7 +81,7 @@ async fn fill(consensus: &Consensus, group: &Group) -> std::io::Result<Option<us
     }
     for some in lacking.rchunks(limits::BACKFILL_STEP_ENTRIES) {
         let stored = consensus.backfill(group.id, some).await?;
-        roomcast_base::metrics::backfilled_bytes().increment(stored.bytes);
+        roomcast_platform::metrics::backfilled_bytes().increment(stored.bytes);
         holes -= stored.entries.min(holes);
         report(group.id, holes);
     }
@@ -98,5 +98,5 @@ async fn fill(consensus: &Consensus, group: &Group) -> std::io::Result<Option<us
 
 fn report(group: GroupId, holes: usize) {
     #[allow(clippy::cast_precision_loss, reason = "a gauge")]
-    roomcast_base::metrics::history_holes(group.to_string()).set(holes as f64);
+    roomcast_platform::metrics::history_holes(group.to_string()).set(holes as f64);
 }

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use roomcast_base::edge;
-use roomcast_core::ids::GroupId;
+use roomcast_platform::edge;
+use roomcast_types::ids::GroupId;
 
 use crate::adapter::group::Group;
 

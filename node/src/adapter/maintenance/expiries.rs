@@ -5,9 +5,9 @@
 
 use std::sync::{Arc, Weak};
 
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_state::ExpiredSession;
+use roomcast_types::limits;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::adapter::adapter::Adapter;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast_base::edge;
-use roomcast_core::limits;
+use roomcast_platform::edge;
 use roomcast_proto::command::{Acknowledge, op::Kind};
 use roomcast_state::GroupState;
 use roomcast_state::queries::WholeState;
+use roomcast_types::limits;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use roomcast_base::edge;
-use roomcast_core::ids::GroupId;
-use roomcast_core::limits;
+use roomcast_platform::edge;
 use roomcast_proto::kept;
 use roomcast_raft::{Part, RetainedHistory, SnapshotError};
 use roomcast_state::GroupState;
+use roomcast_types::ids::GroupId;
+use roomcast_types::limits;
 
 use crate::adapter::adapter::Adapter;
 use crate::adapter::group::Group;
@@ -161,7 +161,7 @@ async fn snapshot(
         return Ok(newest);
     }
     let index = adapter.consensus().snapshot(group.id).await?;
-    roomcast_base::metrics::snapshots().increment(1);
+    roomcast_platform::metrics::snapshots().increment(1);
     Ok(index)
 }
 
@@ -228,8 +228,8 @@ async fn reclaim(adapter: &Adapter) {
     let consensus = adapter.consensus();
     match consensus.reclaim(needed).await {
         Ok(reclaimed) => {
-            roomcast_base::metrics::log_reclaimed_bytes().increment(reclaimed.bytes);
-            roomcast_base::metrics::log_copied_bytes().increment(reclaimed.copied);
+            roomcast_platform::metrics::log_reclaimed_bytes().increment(reclaimed.bytes);
+            roomcast_platform::metrics::log_copied_bytes().increment(reclaimed.copied);
         }
         Err(error) => tracing::warn!(%error, "cannot reclaim disk space from the Raft log"),
     }
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_at_rest_when_it_has_written_little_for_a_while() {
+    fn a_node_is_idle_after_it_has_written_little_for_a_while() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut activity = Activity {
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_backup_reads_is_needed_though_retention_has_dropped_it() {
+    fn entries_that_a_backup_reads_are_kept_after_they_leave_retention() {
         let (before, after) = before_and_after();
         assert_eq!((before.counts().events, after.counts().events), (1, 0));
         let mut needed = Needed {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roomcast_core::ids::NodeId;
 use roomcast_proto::peer::{AskRequest, AskResponse};
 use roomcast_raft::peers::Class;
+use roomcast_types::ids::NodeId;
 use tonic::{Code, Status};
 
 use crate::adapter::adapter::Adapter;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use roomcast_core::ids::NodeId;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_proto::peer::{BackendRequest, BackendResponse, BackendsList, BackendsSeen};
 use roomcast_raft::peers::{BackendStream, BackendsStream, Class};
+use roomcast_types::ids::NodeId;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;

@@ -8,9 +8,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
-use roomcast_base::late::Late;
-use roomcast_core::ids::{GroupId, NodeId, Position, SocketId};
 use roomcast_engine::Engine;
+use roomcast_platform::late::Late;
 use roomcast_proto::command::{Batch, Command, Op, command::Body, op::Kind as Operation};
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, AskRequest, AskResponse, BackendRequest, BackendsSeen,
@@ -24,6 +23,7 @@ use roomcast_raft::peers::{
     UpgradeStream,
 };
 use roomcast_state::{COMMAND_VERSION, Event, FEATURE_LEVEL};
+use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
 use tonic::Status;
 
 use super::api_requests::ApiRequestHandler;
@@ -140,7 +140,7 @@ impl PeerHandler for PeerDispatcher {
         while let Some(request) = requests.next().await {
             match request?.kind {
                 Some(Kind::Emit(emit)) => {
-                    roomcast_base::metrics::relay_received("emit").increment(1);
+                    roomcast_platform::metrics::relay_received("emit").increment(1);
                     if let Some(group) = adapter.group(emit.group) {
                         let class = if emit.volatile {
                             UnloggedClass::Volatile
@@ -151,7 +151,7 @@ impl PeerHandler for PeerDispatcher {
                             by_server: emit.by_server,
                             sender: emit.sender.clone(),
                         };
-                        let user = emit.user.map(roomcast_base::shares::User);
+                        let user = emit.user.map(roomcast_platform::shares::User);
                         let passed_on = emit.to_gateways.then(|| emit.clone());
                         let event = Arc::new(event(emit));
                         if let Some(emit) = passed_on {
@@ -161,7 +161,7 @@ impl PeerHandler for PeerDispatcher {
                     }
                 }
                 Some(Kind::Answer(ack)) => {
-                    roomcast_base::metrics::relay_received("answer").increment(1);
+                    roomcast_platform::metrics::relay_received("answer").increment(1);
                     if let Ok(id) = <[u8; 16]>::try_from(ack.socket_id.as_ref()) {
                         let data = Answer {
                             data: ack.data,
@@ -173,11 +173,11 @@ impl PeerHandler for PeerDispatcher {
                     }
                 }
                 Some(Kind::ServerEvent(event)) => {
-                    roomcast_base::metrics::relay_received("server_event").increment(1);
+                    roomcast_platform::metrics::relay_received("server_event").increment(1);
                     adapter.server_event(from, event);
                 }
                 Some(Kind::ServerAnswer(ack)) => {
-                    roomcast_base::metrics::relay_received("server_answer").increment(1);
+                    roomcast_platform::metrics::relay_received("server_answer").increment(1);
                     let open = &adapter.server_events().requests;
                     open.record_ack(ack.request, from, ack.data);
                 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roomcast_base::late::Late;
-use roomcast_core::limits;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::{Engine, Forwarded, Owners, RequestError, Sid};
+use roomcast_platform::late::Late;
 use roomcast_proto::peer::{ForwardKind, ForwardOutcome, ForwardRequest, ForwardResponse};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
+use roomcast_types::limits;
 use tokio::sync::Semaphore;
 use tonic::Status;
 
@@ -95,7 +95,7 @@ impl Owners for Forwarder {
             Err(RequestError::Repeated) => "repeated",
             Err(RequestError::Overloaded) => "overloaded",
         };
-        roomcast_base::metrics::forwards(result).increment(1);
+        roomcast_platform::metrics::forwards(result).increment(1);
         answered
     }
 
@@ -107,7 +107,7 @@ impl Owners for Forwarder {
             (Ok(permit), Some(consensus)) => upgrade::begin(consensus, sid, permit).await,
         };
         if begun.is_err() {
-            roomcast_base::metrics::forwarded_upgrades("refused").increment(1);
+            roomcast_platform::metrics::forwarded_upgrades("refused").increment(1);
         }
         begun
     }
@@ -142,7 +142,7 @@ pub(in crate::adapter) async fn serve(
 
 #[cfg(test)]
 mod tests {
-    use roomcast_core::ids::Entropy;
+    use roomcast_types::ids::Entropy;
 
     use super::*;
 

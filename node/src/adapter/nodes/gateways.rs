@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_core::ids::NodeId;
 use roomcast_raft::peers::{Directory, PeerAddress, Waits};
 use roomcast_state::LEVEL_OF_GATEWAYS;
+use roomcast_types::ids::NodeId;
 
 use crate::adapter::delivery::replica::Replica;
 

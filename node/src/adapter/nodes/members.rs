@@ -8,8 +8,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::NODE_ID_MAX;
 use roomcast_proto::command::GiveNode;
 use roomcast_proto::command::command::Body;
 use roomcast_proto::peer::{
@@ -20,6 +18,8 @@ use roomcast_raft::ChangeError;
 use roomcast_raft::peers::{Class, PeerAddress, root_cause};
 use roomcast_state::thin::LocalState;
 use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits::NODE_ID_MAX;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 

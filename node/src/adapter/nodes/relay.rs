@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_base::shares::{Charge, Shares, User};
-use roomcast_core::ids::{NodeId, SocketId};
-use roomcast_core::limits;
+use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers;
 use roomcast_state::{Event, LEVEL_OF_THIN_GATEWAYS};
+use roomcast_types::ids::{NodeId, SocketId};
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
@@ -126,7 +126,7 @@ impl Relay {
     /// input, so a target that is not a node of the cluster gets no link.
     pub(crate) fn send_ack(&self, to: NodeId, number: u64, socket: SocketId, ack: Answer) {
         if !self.consensus.others().contains(&to) {
-            roomcast_base::metrics::relay_dropped("answer").increment(1);
+            roomcast_platform::metrics::relay_dropped("answer").increment(1);
             return;
         }
         let ack = peer::Answer {
@@ -183,14 +183,14 @@ impl Relay {
             // The target can derive from client input, so only known nodes get a link.
             Entry::Vacant(new) => match self.open(to) {
                 Some(link) => new.insert(link),
-                None => return roomcast_base::metrics::relay_dropped(label).increment(1),
+                None => return roomcast_platform::metrics::relay_dropped(label).increment(1),
             },
         };
         let kind = Some(kind);
         if link.push(RelayRequest { header, kind }, user) {
-            return roomcast_base::metrics::relay_sent(label).increment(1);
+            return roomcast_platform::metrics::relay_sent(label).increment(1);
         }
-        roomcast_base::metrics::relay_dropped(label).increment(1);
+        roomcast_platform::metrics::relay_dropped(label).increment(1);
         if link.queue.is_closed() {
             links.remove(&to);
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_core::ids::{NodeId, SocketId};
+use roomcast_types::ids::{NodeId, SocketId};
 use tokio::sync::oneshot;
 
 /// A request number is the requesting node's id, followed by a counter with this many bits. Clients
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_done_when_everybody_expected_has_answered_once() {
+    fn a_request_completes_when_every_expected_socket_has_acknowledged() {
         let requests = requests();
         let mut request = requests.open();
         requests.expect(request.number, &[id(1), id(2)]);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_not_answered_is_named_and_others_do_not_count() {
+    fn missing_acks_are_listed_and_unexpected_acks_are_ignored() {
         let requests = requests();
         let mut request = requests.open();
         requests.record_ack(request.number, id(4), answer("not asked, early"));
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_may_overtake_the_event_on_the_askers_node() {
+    fn acks_may_reach_the_requesting_node_before_the_event() {
         let requests = requests();
         let mut request = requests.open();
         requests.record_ack(request.number, id(1), answer("early"));
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_for_nobody_is_done_at_once() {
+    fn a_request_without_recipients_completes_immediately() {
         let requests = requests();
         let mut request = requests.open();
         requests.expect(request.number, &[]);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_done_when_every_node_has_answered_once() {
+    fn a_server_side_request_completes_when_every_node_has_responded() {
         let requests = Requests::<NodeId, &str>::new(1, 0);
         let mut request = requests.open();
         requests.expect(request.number, &[2, 3]);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_forgotten_when_who_asked_leaves() {
+    fn a_dropped_request_is_removed() {
         let requests = requests();
         let request = requests.open();
         requests.expect(request.number, &[id(1)]);
@@ -267,15 +267,15 @@ mod tests {
     }
 
     #[test]
-    fn numbers_name_their_asker() {
+    fn a_request_number_identifies_the_requesting_node() {
         // The counter wraps around.
-        let requests: Requests = Requests::new(roomcast_core::limits::NODE_ID_MAX, u64::MAX);
+        let requests: Requests = Requests::new(roomcast_types::limits::NODE_ID_MAX, u64::MAX);
         let (first, second) = (requests.open(), requests.open());
         assert_ne!(first.number, second.number);
         for request in [first, second] {
             assert_eq!(
                 Requests::requester(request.number),
-                roomcast_core::limits::NODE_ID_MAX
+                roomcast_types::limits::NODE_ID_MAX
             );
         }
     }

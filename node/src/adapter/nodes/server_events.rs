@@ -9,11 +9,11 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use roomcast_base::late::Late;
-use roomcast_base::metrics;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
+use roomcast_platform::late::Late;
+use roomcast_platform::metrics;
 use roomcast_state::ExpiredSession;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tokio::sync::Semaphore;
 
 use super::requests::Requests;

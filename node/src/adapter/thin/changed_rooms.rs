@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use roomcast_core::ids::Position;
 use roomcast_state::queries::{ChangedRooms, room_bucket};
 use roomcast_state::thin::LocalState;
+use roomcast_types::ids::Position;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

@@ -11,8 +11,8 @@ pub(super) mod queries;
 pub(super) mod updates;
 
 use bytes::Bytes;
-use roomcast_core::limits;
 use roomcast_proto::peer::Piece;
+use roomcast_types::limits;
 
 /// Splits a page or a query result into messages.
 fn pieces(mut rest: Bytes) -> impl Iterator<Item = Piece> {

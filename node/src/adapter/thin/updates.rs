@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_base::edge::tuned;
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
+use roomcast_platform::edge::tuned;
 use roomcast_state::thin::{Header, Router, Update};
 use roomcast_state::{Effect, EffectDetails, GroupState};
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -7,8 +7,8 @@ mod service;
 use std::sync::Arc;
 
 use axum::Router;
-use roomcast_core::limits;
 use roomcast_proto::api::api_server::ApiServer;
+use roomcast_types::limits;
 use service::Service;
 
 use crate::api::http::StatusSource;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use roomcast_base::metrics;
+use roomcast_platform::metrics;
 use roomcast_proto::api::api_server::Api;
 use roomcast_proto::api::{
     DeleteEventRequest, DeleteEventResponse, DisconnectSocketsRequest, EmitWithAckRequest,

@@ -11,7 +11,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use futures_util::stream::BoxStream;
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_types::ids::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -10,9 +10,9 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
+use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::error::HttpError;

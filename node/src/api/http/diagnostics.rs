@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
-use roomcast_base::denials::{self, Denial};
-use roomcast_base::edge::is_planted;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
+use roomcast_platform::denials::{self, Denial};
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::offset::Offset;
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 use serde::Serialize;
 
 use super::error::HttpError;

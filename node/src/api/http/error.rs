@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use roomcast_core::limits;
+use roomcast_types::limits;
 use serde_json::json;
 
 use super::admin::AdminError;

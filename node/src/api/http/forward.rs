@@ -10,9 +10,9 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits;
 use roomcast_proto::peer::AskResponse;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits;
 use tower::ServiceExt;
 
 use super::admin::AdminError;

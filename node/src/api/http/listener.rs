@@ -8,10 +8,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use roomcast_base::edge::{TcpListener, TcpStream};
-use roomcast_base::listener::accept;
-use roomcast_base::process;
-use roomcast_base::tls::TlsPort;
+use roomcast_platform::edge::{TcpListener, TcpStream};
+use roomcast_platform::listener::accept;
+use roomcast_platform::process;
+use roomcast_platform::tls::TlsPort;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

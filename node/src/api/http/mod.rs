@@ -40,7 +40,7 @@ pub(crate) use auth::ApiAuth;
 pub(crate) use forward::ForwardedRequests;
 pub use listener::{ApiListener, CONNECTIONS_MAX};
 pub(crate) use node::NodeHandle;
-pub use roomcast_base::tls::Trust;
+pub use roomcast_platform::tls::Trust;
 pub(crate) use routes::Services;
 pub use routes::{Extra, router};
 pub(crate) use scopes::scope_of;

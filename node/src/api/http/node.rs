@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use roomcast_base::late::Late;
-use roomcast_core::ids::NodeId;
+use roomcast_platform::late::Late;
 use roomcast_raft::Waits;
+use roomcast_types::ids::NodeId;
 use tokio::sync::Notify;
 
 use super::admin::AdminError;

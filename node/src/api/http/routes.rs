@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use axum::{Router, middleware};
-use roomcast_base::metrics::{self, Metrics};
+use roomcast_platform::metrics::{self, Metrics};
 
 use super::admin::{self, AdminSource};
 use super::auth::{self, Access, ApiAuth};

@@ -7,9 +7,9 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
-use roomcast_core::ids::{GroupId, NodeId};
 use roomcast_raft::PeerContact;
 use roomcast_raft::peers::PeerAddress;
+use roomcast_types::ids::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::diagnostics;

@@ -70,7 +70,7 @@ mod tests {
     /// Revocation ends the request, so the handler ends the response normally. That can happen on
     /// another thread, at any moment during a poll.
     #[tokio::test]
-    async fn a_body_that_ends_because_it_is_over_still_sends_the_trailers() {
+    async fn a_body_that_ends_during_revocation_still_sends_the_trailers() {
         let (end, ended) = oneshot::channel();
         let mut end = Some(end);
         let body = Body::from_stream(stream::poll_fn(move |_| {

@@ -1,6 +1,6 @@
 //! The status of a backend, as reported to operators.
 
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// A backend that serves namespaces over a gRPC stream, as seen by this node.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_proto::Offset;
 use roomcast_proto::api;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::{Limits, args};
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 use serde_json::value::RawValue;
 
 use crate::socketio::{Class, Refusal, Target, UnloggedClass};

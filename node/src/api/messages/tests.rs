@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use roomcast_core::limits;
 use roomcast_proto::api;
+use roomcast_types::limits;
 
 use super::refusal::CODE_METADATA;
 use super::*;
@@ -22,7 +22,7 @@ fn event(name: &str, args: &str, attachments: &[&'static [u8]]) -> Option<api::E
 }
 
 #[test]
-fn an_event_is_its_arguments_behind_its_name_with_their_own_text() {
+fn an_event_payload_is_its_name_followed_by_its_verbatim_arguments() {
     for (name, args, json, back) in [
         ("e", "", r#"["e"]"#, "[]"),
         ("e", "null", r#"["e"]"#, "[]"),
@@ -54,7 +54,7 @@ fn an_event_is_its_arguments_behind_its_name_with_their_own_text() {
 }
 
 #[test]
-fn an_event_that_would_harm_a_stock_client_is_refused_by_field() {
+fn an_event_that_would_break_a_client_is_rejected_with_the_field_name() {
     let deep = format!("{}{}", "[".repeat(101), "]".repeat(101));
     let placeholder = r#"[{"_placeholder":true,"num":1}]"#;
     for (case, words) in [
@@ -98,7 +98,7 @@ fn an_event_that_would_harm_a_stock_client_is_refused_by_field() {
 }
 
 #[test]
-fn an_answer_is_an_array_and_a_handlers_event_comes_whole() {
+fn an_ack_must_be_an_array_and_a_handler_gets_the_complete_event() {
     let given = json("the answer", "[1, 2] ".to_owned(), Vec::new()).unwrap();
     assert_eq!(given.json, "[1, 2]");
     assert_eq!(
@@ -120,7 +120,7 @@ fn an_answer_is_an_array_and_a_handlers_event_comes_whole() {
 }
 
 #[test]
-fn names_and_numbers_out_of_bounds_are_refused_by_field() {
+fn out_of_range_names_and_numbers_are_rejected_with_the_field_name() {
     let many = vec!["r".to_owned(); limits::TARGET_NAMES_MAX];
     let of = |rooms: &[String], except: &[String]| {
         target(Some(api::Target {
@@ -183,7 +183,7 @@ fn names_and_numbers_out_of_bounds_are_refused_by_field() {
 
 /// Clients retry `UNAVAILABLE` automatically, so it must mean that nothing was applied.
 #[test]
-fn every_refusal_has_its_status_at_each_door() {
+fn every_error_maps_to_an_http_and_a_grpc_status() {
     use tonic::Code as Grpc;
     let of = |error: OperationError| Refusal::from(error);
     let odd = Refusal::new(Code::Other("odd"), "odd");

@@ -1,9 +1,9 @@
 //! Emits that can be acknowledged: by sockets, or by the application on other nodes.
 
-use roomcast_core::limits;
 use roomcast_proto::api::{
     EmitWithAckRequest, EmitWithAckResponse, ServerSideEmitRequest, ServerSideEmitResponse,
 };
+use roomcast_types::limits;
 
 use super::{Operations, check_names, to_refusal};
 use crate::api::messages;

@@ -1,7 +1,7 @@
 //! Streams a namespace's events and socket lifecycle records.
 
-use roomcast_core::limits;
 use roomcast_proto::api::FollowRequest;
+use roomcast_types::limits;
 
 use super::{Operations, check_lengths, to_refusal};
 use crate::api::messages;

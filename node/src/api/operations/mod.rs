@@ -22,7 +22,7 @@ mod sockets;
 #[cfg(test)]
 mod tests;
 
-use roomcast_base::late::Late;
+use roomcast_platform::late::Late;
 
 use crate::api::messages;
 use crate::socketio::{Code, Io, OperationError, Refusal, Target};

@@ -2,11 +2,11 @@
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, future};
-use roomcast_core::limits;
 use roomcast_proto::api::{
     PublishBatchResponse, PublishRequest, PublishResponse,
     publish_batch_response::{Outcome, outcome},
 };
+use roomcast_types::limits;
 
 use super::{Operations, check_names, to_refusal};
 use crate::api::messages;

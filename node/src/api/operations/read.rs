@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use roomcast_core::limits;
 use roomcast_proto::api::fetch_sockets_response::Location;
 use roomcast_proto::api::{
     FetchSocketsRequest, FetchSocketsResponse, HistoryRequest, HistoryResponse, MembersRequest,
@@ -10,6 +9,7 @@ use roomcast_proto::api::{
     rooms_response::Room,
 };
 use roomcast_state::queries::{ListedSocket, Rooms};
+use roomcast_types::limits;
 
 use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
@@ -148,7 +148,7 @@ impl Operations {
     }
 }
 
-fn after_socket(after: &str) -> Result<Option<roomcast_core::ids::SocketId>, Refusal> {
+fn after_socket(after: &str) -> Result<Option<roomcast_types::ids::SocketId>, Refusal> {
     match after {
         "" => Ok(None),
         after => messages::socket_id("after", after).map(Some),

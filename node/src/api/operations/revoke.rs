@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use roomcast_core::limits;
 use roomcast_proto::api::revoke_request::Whose;
 use roomcast_proto::api::{
     ActiveRevocation, LiftRevocationRequest, LiftRevocationResponse, RevocationsRequest,
     RevocationsResponse, RevokeRequest, RevokeResponse, lift_revocation_request as lift,
 };
 use roomcast_state::{LEVEL_OF_UNTRUSTED_USERS, Revoked};
+use roomcast_types::limits;
 
 use super::{Operations, check_level, to_refusal};
 use crate::api::messages;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use roomcast_base::files::{credential_lines, credential_warnings, wrapped_credential};
+use roomcast_platform::files::{credential_lines, credential_warnings, wrapped_credential};
 
 use super::crypto::{Algorithm, Material};
 use super::{jwks, pem};

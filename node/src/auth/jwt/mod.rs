@@ -26,7 +26,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use crypto::Algorithm;
 pub(crate) use keys::{Keys, secret_lines};
 use ring::hmac;
-use roomcast_core::limits;
+use roomcast_types::limits;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};

@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use pkcs1::RsaPublicKeyRef;
-use roomcast_base::files::pem::blocks;
+use roomcast_platform::files::pem::blocks;
 use spki::{ObjectIdentifier, SubjectPublicKeyInfoRef};
 
 use super::crypto::{Curve, Material, UNSUPPORTED_KEY};

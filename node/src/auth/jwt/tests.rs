@@ -27,7 +27,7 @@ fn secrets() -> Keys {
 }
 
 #[test]
-fn a_genuine_token_says_whose_it_is_and_when_it_ends() {
+fn a_valid_token_yields_its_subject_claims_and_expiry() {
     let rotated = format!("the next secret, which signs from now on\n{SECRET}\n");
     let text = token_by_secret(&claims(json!({ "jti": "j7", "teams": ["red"] })));
     let verified = check(&text, &Keys::secrets(&rotated).unwrap(), &[]).unwrap();
@@ -96,7 +96,7 @@ fn tokens_of_another_implementation_verify_until_a_part_changes() {
 }
 
 #[test]
-fn a_token_for_another_purpose_is_no_login() {
+fn a_token_of_another_type_is_rejected_for_login() {
     for (typ, is_login) in [
         ("at+jwt", true),
         ("application/Logout+JWT", false),
@@ -156,7 +156,7 @@ fn the_key_decides_the_algorithm_and_never_the_header() {
 }
 
 #[test]
-fn a_refusal_says_what_is_wrong_and_nothing_of_the_token() {
+fn a_rejection_gives_the_reason_without_revealing_the_token() {
     let audience = [
         expected("aud", "rooms"),
         expected("azp", "https://app.example"),
@@ -264,7 +264,7 @@ fn a_header_must_be_an_object() {
 }
 
 #[test]
-fn what_is_no_jwt_is_called_so() {
+fn a_malformed_or_oversized_jwt_is_rejected_with_the_reason() {
     // The second is what Auth0 issues without an audience: an encrypted token in five parts.
     for text in [
         "",
@@ -286,7 +286,7 @@ fn what_is_no_jwt_is_called_so() {
 }
 
 #[test]
-fn files_that_hold_other_keys_are_refused_with_what_to_do() {
+fn a_file_with_the_wrong_kind_of_key_is_rejected_with_instructions() {
     let public = |text: &str| Keys::public(text).unwrap_err();
     assert!(public(&file("for-tests-only.rsa.pem")).contains("openssl pkey"));
     assert!(public("").contains("no public key"));
@@ -305,7 +305,7 @@ fn files_that_hold_other_keys_are_refused_with_what_to_do() {
 }
 
 #[test]
-fn a_set_is_the_same_in_any_order() {
+fn key_sets_are_equal_regardless_of_order() {
     let mut set: Value = serde_json::from_str(&file("set.json")).unwrap();
     let keys = Keys::set(&set.to_string()).unwrap();
     assert_eq!(format!("{keys:?}"), "Keys(4)");
@@ -358,7 +358,7 @@ fn fuzz_key_files_and_key_sets() {
         (signed, file(&format!("{key}.public.pem")))
     });
     let sets = ["set.json", "provider.auth0.json", "provider.keycloak.json"].map(file);
-    roomcast_core::fuzz::run(1000, |mutator| {
+    roomcast_types::fuzz::run(1000, |mutator| {
         let (signed, pem) = mutator.pick(&kinds);
         let keys = match mutator.below(6) {
             0 => Keys::secrets(&mutator.text(&format!("# current\n{SECRET}\n{SECRET}2\n"))),

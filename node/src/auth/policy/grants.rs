@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roomcast_core::limits;
 use roomcast_proto::peer::SenderRooms;
+use roomcast_types::limits;
 
 use super::ownership::{Reading, splits_uuid};
 use super::pattern::{Pattern, Room, SOCKET_PATTERN, expand};

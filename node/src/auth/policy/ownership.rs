@@ -10,7 +10,7 @@
 
 use std::ops::Range;
 
-use roomcast_core::ids::SocketId;
+use roomcast_types::ids::SocketId;
 
 use super::pattern::{Expansion, Part, Pattern};
 use super::rule::Rule;

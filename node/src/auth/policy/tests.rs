@@ -1,6 +1,6 @@
 mod overlaps;
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 use serde_json::{Value, json};
 
 use super::*;
@@ -42,7 +42,7 @@ fn lines(namespace: &str, who: Option<Value>) -> Option<Vec<String>> {
 }
 
 #[test]
-fn claims_become_rooms_and_what_is_missing_gives_none() {
+fn claims_expand_to_rooms_and_missing_claims_grant_none() {
     let ada = json!({ "sub": "ada", "teams": ["red", "b*"], "org": 7 });
     let expected = [
         "lobby: join publish history",
@@ -78,7 +78,7 @@ fn guests_and_namespaces_have_rules_of_their_own() {
 }
 
 #[test]
-fn a_token_may_give_more_and_its_text_is_no_pattern() {
+fn a_token_can_grant_extra_rooms_and_its_values_are_not_patterns() {
     let rooms = json!({ "order:7": "join history later", "all*": "join", "lobby": "members" });
     let permissions = Permissions::parse(FILE).unwrap();
     let token = claims(json!({ "sub": "ada", "rooms": rooms, "teams": "x*" }));
@@ -101,7 +101,7 @@ fn a_token_may_give_more_and_its_text_is_no_pattern() {
 }
 
 #[test]
-fn a_token_that_stands_for_too_many_rooms_is_refused() {
+fn a_token_that_expands_to_too_many_rooms_is_rejected() {
     let permissions = Permissions::parse("[\"/\"]\n\"{a}:{b}\" = \"join\"").unwrap();
     let numbers = |count: usize| (0..count).collect::<Vec<_>>();
     let token = |count| claims(json!({ "a": numbers(count), "b": numbers(count) }));
@@ -111,7 +111,7 @@ fn a_token_that_stands_for_too_many_rooms_is_refused() {
 }
 
 #[test]
-fn each_wrong_file_says_where_and_what_would_be_right() {
+fn each_invalid_policy_file_is_rejected_with_the_location_and_the_reason() {
     for (file, wrong) in [
         ("", "has no namespace"),
         ("[\"/\"", "is not valid TOML"),
@@ -251,7 +251,7 @@ fn a_rounded_number_or_an_unexpected_type_grants_nothing() {
 #[test]
 fn fuzz_policy_files() {
     let ada = claims(json!({ "sub": "ada", "teams": ["red", "blue"], "org": 7 }));
-    roomcast_core::fuzz::run(2000, |mutator| {
+    roomcast_types::fuzz::run(2000, |mutator| {
         let Ok(permissions) = Permissions::parse(&mutator.text(FILE)) else {
             return false;
         };

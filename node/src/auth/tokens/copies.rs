@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use roomcast_base::clock::unix_ms;
+use roomcast_platform::clock::unix_ms;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::jwt::LEEWAY_S;

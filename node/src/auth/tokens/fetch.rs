@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::header::ACCEPT;
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Limited};
-use roomcast_base::https::{self, Proxies, redacted, uses_tls};
+use roomcast_platform::https::{self, Proxies, redacted, uses_tls};
 use serde::Deserialize;
 
 use crate::auth::jwt::Keys;

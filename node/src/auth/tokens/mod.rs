@@ -25,11 +25,11 @@ use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
 use parking_lot::Mutex;
 use provider::Provider;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
-use roomcast_base::clock::unix_time;
-use roomcast_base::files::Watched;
-use roomcast_base::metrics;
-use roomcast_base::shutdown::Tasks;
 use roomcast_engine::Handshake;
+use roomcast_platform::clock::unix_time;
+use roomcast_platform::files::Watched;
+use roomcast_platform::metrics;
+use roomcast_platform::shutdown::Tasks;
 use serde_json::Value;
 
 use crate::auth::jwt::{

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use roomcast_base::clock::unix_ms;
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
+use roomcast_platform::clock::unix_ms;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;

@@ -83,7 +83,7 @@ async fn tokens_of_known_providers_verify() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_who_may_have_signed_a_token_is_asked() {
+async fn a_token_is_checked_only_against_keys_for_its_issuer_and_algorithm() {
     let secrets = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(secrets.path(), SECRET).unwrap();
     let config = JwtConfig {
@@ -126,7 +126,7 @@ async fn only_who_may_have_signed_a_token_is_asked() {
 }
 
 #[tokio::test]
-async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
+async fn a_verified_token_is_cached_until_it_expires_or_its_key_is_removed() {
     let secrets = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(secrets.path(), SECRET).unwrap();
     let secret_file = Some(secrets.path().to_owned());
@@ -164,7 +164,7 @@ async fn a_token_is_verified_once_until_its_time_or_its_key_is_over() {
 }
 
 #[tokio::test]
-async fn a_server_without_such_keys_says_which_it_would_need() {
+async fn the_error_for_a_missing_key_type_names_the_required_setting() {
     let tokens = open(&config()).unwrap();
     let refused = refusal(&tokens, &token_by_secret(&claims(json!({})))).await;
     assert!(refused.contains("jwt-secret-file"), "{refused}");

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
-use roomcast_core::ids::Entropy;
 use roomcast_proto::api::{Hello, Registration};
+use roomcast_types::ids::Entropy;
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn ids(registry: &Registry, namespace: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_name_wins_over_patterns_and_what_is_left_serves_when_it_goes() {
+fn an_exact_name_wins_over_patterns_until_its_backend_is_removed() {
     let registry = Registry::new();
     registry.add(backend("all", &["/*"]));
     registry.add(backend("games", &["/game-*"]));
@@ -50,7 +50,7 @@ fn a_name_wins_over_patterns_and_what_is_left_serves_when_it_goes() {
 }
 
 #[test]
-fn a_socket_stays_where_it_is_unless_its_own_backend_goes() {
+fn a_socket_is_reassigned_only_when_its_own_backend_is_removed() {
     let registry = Registry::new();
     for id in ["a", "b", "c"] {
         registry.add(backend(id, &["/"]));
@@ -75,7 +75,7 @@ fn a_socket_stays_where_it_is_unless_its_own_backend_goes() {
 }
 
 #[test]
-fn who_let_a_client_in_serves_it_where_all_decide() {
+fn the_admitting_backend_serves_the_socket_if_all_backends_admit_clients() {
     let registry = Registry::new();
     for id in ["admits 1", "admits 2", "admits 3"] {
         registry.add(backend(id, &["/"]));
@@ -107,7 +107,7 @@ fn who_let_a_client_in_serves_it_where_all_decide() {
 }
 
 #[test]
-fn whoever_wants_to_decide_about_connects_does() {
+fn connects_go_to_a_backend_that_has_registered_for_admission() {
     let registry = Registry::new();
     assert_eq!(
         registry.for_connect("/", SOCKET, &[]).err(),

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Limited};
 use rand::Rng;
-use roomcast_base::clock::unix_time;
-use roomcast_base::https::{self, Proxies, retry_after};
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_core::limits;
+use roomcast_platform::clock::unix_time;
+use roomcast_platform::https::{self, Proxies, retry_after};
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
+use roomcast_types::limits;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 

@@ -356,7 +356,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_may_be_short_and_has_no_unknown_parts() {
+    fn a_response_may_omit_fields_but_not_contain_unknown_ones() {
         let event_response: EventResponse = serde_json::from_str(
             r#"{"operations":[{"join":["a"]},{"emit":{"event":"hi","args":[1,"x"]}},
                 {"disconnect":false}],"answer":[{"ok":true}]}"#,
@@ -381,7 +381,7 @@ mod tests {
 
     /// Go and C# serialize every field of a struct, even unset ones.
     #[test]
-    fn null_is_as_absent_for_each_part() {
+    fn a_null_field_is_treated_as_absent() {
         let nothing = r#"{"identity":null,"data":null,"recovery":null,"reject":null}"#;
         let admitted: ConnectResponse = serde_json::from_str(nothing).unwrap();
         assert!(admitted.reject.is_none() && matches!(admitted.recovery, Recover::Offered));
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn one_type_may_stand_for_both_answers() {
+    fn one_response_type_can_serve_both_connects_and_events() {
         let both = r#"{"identity":null,"data":null,"recovery":null,"reject":null,
             "operations":[],"answer":null,"error":null}"#;
         assert!(serde_json::from_str::<ConnectResponse>(both).is_ok());

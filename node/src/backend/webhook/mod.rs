@@ -26,11 +26,11 @@ use client::{Client, DeliveryError};
 use http::{StatusCode, Uri};
 use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
 use response::{Contents, ResponseBody};
-use roomcast_base::https::redacted;
-use roomcast_base::logging::LogThrottle;
-use roomcast_base::metrics;
-use roomcast_base::shares::Shares;
-use roomcast_core::limits;
+use roomcast_platform::https::redacted;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
+use roomcast_platform::shares::Shares;
+use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

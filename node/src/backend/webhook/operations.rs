@@ -20,7 +20,7 @@ pub(super) async fn run_and_ack(
 ) -> Result<Option<Bytes>, Refusal> {
     run(socket, event_response.operations).await?;
     if let Some(EventError { code, message }) = event_response.error {
-        roomcast_base::metrics::refusals("application").increment(1);
+        roomcast_platform::metrics::refusals("application").increment(1);
         return Ok(Some(error_ack(&code, &message)));
     }
     Ok(event_response.answer.map(|args| array(&args).into()))

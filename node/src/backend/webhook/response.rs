@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_a_refusal_is_not_taken_for_nothing() {
+    fn a_possible_rejection_is_not_parsed_as_an_empty_response() {
         for odd in [
             "false",
             r#"{"ok":false}"#,
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_page_is_no_receipt() {
+    fn an_error_page_is_not_a_valid_response() {
         for page in [
             "<b>Fatal error</b>: timeout",
             "Traceback:\n  File hook.py",
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_listed_receipt_admits_a_client() {
+    fn only_a_listed_success_response_admits_a_client() {
         for text in [
             "Unauthorized",
             "not ok",

@@ -58,7 +58,7 @@ mod tests {
 
     /// The test vector from the specification's reference libraries.
     #[test]
-    fn the_specifications_example_is_signed_alike() {
+    fn the_signature_matches_the_test_vector_of_the_specification() {
         let secret = base64::decode(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
         let signer = Signer::new(&[WebhookSecret(secret)]);
         let body = br#"{"test": 2432232314}"#;
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn while_a_secret_is_replaced_both_sign() {
+    fn both_secrets_sign_during_a_rotation() {
         let secrets = [[1; 24], [2; 24]].map(|bytes| WebhookSecret(bytes.to_vec().into()));
         let both = Signer::new(&secrets).headers("m", 1, b"{}");
         let one = |secret: &WebhookSecret| {

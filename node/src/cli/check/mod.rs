@@ -13,9 +13,9 @@ mod watch;
 use std::path::Path;
 use std::time::Duration;
 
-use roomcast_base::files::credential_lines;
-use roomcast_base::https::redacted;
-use roomcast_base::process::EndSignals;
+use roomcast_platform::files::credential_lines;
+use roomcast_platform::https::redacted;
+use roomcast_platform::process::EndSignals;
 pub use round_trip::round_trip;
 pub use tally::Tally;
 pub use target::{CheckError, Target};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use roomcast_base::https::redacted;
 use roomcast_client::{Notice, Transports};
+use roomcast_platform::https::redacted;
 use serde_json::Value;
 
 use super::EVENT;

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_lost_doubled_or_swapped_is_counted_as_such() {
+    fn lost_duplicate_and_reordered_events_are_counted_separately() {
         let (mut numbers, mut tally) = (Sequence::default(), Tally::default());
         for number in [1, 2, 2, 5, 4, 6] {
             numbers.record(number, &mut tally);

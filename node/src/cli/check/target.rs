@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use rand::Rng;
-use roomcast_base::https::redacted;
 use roomcast_client::{
     Client, ClientError, ConnectionState, Inbox, Notice, Socket, SocketOptions, Transports,
 };
+use roomcast_platform::https::redacted;
 use serde_json::{Value, json};
 
 use super::tally::Tally;

@@ -1,194 +1,98 @@
-//! The HTTP client for a node's API port.
+//! `roomcast client`: joins rooms, prints their events and publishes the lines of standard input.
 //!
-//! - `download`: a response that is read in chunks.
+//! - `args`: the flags, and the client that they describe.
+//! - `input`: publishes lines.
+//! - `output`: prints events, gaps and the connection state.
 
-pub(super) mod download;
+mod args;
+mod input;
+mod output;
 
-use std::path::Path;
+use std::io::{self, IsTerminal};
+use std::pin::pin;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use http::StatusCode;
-use roomcast_base::printable;
-use roomcast_base::request::{ApiRequest, request_trusting};
-use roomcast_base::tls::Trust;
-use roomcast_core::limits;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+pub(super) use args::Args;
+use roomcast_client::{Socket, Subscription};
+use roomcast_platform::process::EndSignals;
+use tokio::time::{sleep, timeout};
 
-use self::download::Download;
-use super::error::OperatorError;
-use super::text::escape_strings;
-use crate::api::http::BACKUP_PATH;
-use crate::api::http::scope_of;
-use crate::config::{ApiTokens, Scope, host_port};
+use super::Failure;
 
-/// Slightly longer than the API port's own response timeout.
-const API_TIMEOUT: Duration = Duration::from_secs(65);
-/// The maximum size of an error response to a download.
-const ERROR_BYTES_MAX: usize = 64 * 1024;
-const HTTPS: &str = "https://";
+/// How long the last event may take to be printed and saved.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bounds the wait for the backlog, because a backend may never respond to `leave`.
+const BACKLOG_ATTEMPTS: usize = 3;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The client for a node's API port, and the flags that configure it. The CA and token files are
-/// read again for each request.
-#[derive(Debug, clap::Args)]
-pub(super) struct ApiClient {
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        default_value = "127.0.0.1:4000",
-        help = "Address of the node's API port. Use https://HOST:PORT if it has TLS"
-    )]
-    api: String,
-    /// PEM file with the CA of the API port's certificate [default: the system's trusted CAs]
-    #[arg(id = "ca-file", long, value_name = "FILE")]
-    ca_file: Option<String>,
-    /// File with an API token. The node's own --api-token-file works too
-    #[arg(
-        id = "token-file",
-        long,
-        value_name = "FILE",
-        env = "ROOMCAST_API_TOKEN_FILE",
-        hide_env_values = true
-    )]
-    token_file: Option<String>,
+pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
+    let mut signals = EndSignals::take()?;
+    let client = args.client()?;
+    let (socket, events) = args.subscription(&client)?.open().await?;
+    let states = tokio::spawn(output::report_states(socket.state()));
+    let outcome = exchange(args, &socket, events, &mut signals).await;
+    states.abort();
+    match args.state_file {
+        Some(_) => client.suspend().await,
+        None => client.close().await,
+    }
+    outcome
 }
 
-impl ApiClient {
-    pub(super) async fn add_node(
-        &self,
-        id: Option<u64>,
-        address: &str,
-    ) -> Result<Value, OperatorError> {
-        let body = json!({ "id": id, "address": address });
-        self.call("/v1/add-node", Some(&body)).await
+async fn exchange(
+    args: &Args,
+    socket: &Socket,
+    mut events: Subscription,
+    signals: &mut EndSignals,
+) -> Result<ExitCode, Failure> {
+    tokio::select! {
+        ready = events.ready() => ready?,
+        _ = signals.next() => return Err("stopped before the client was ready".into()),
     }
-
-    pub(super) async fn remove_node(&self, id: u64) -> Result<(), OperatorError> {
-        let body = json!({ "id": id });
-        self.call("/v1/remove-node", Some(&body)).await.map(drop)
-    }
-
-    pub(super) async fn transfer_leader(&self, group: u64, to: u64) -> Result<(), OperatorError> {
-        let body = json!({ "group": group, "to": to });
-        self.call("/v1/transfer-leader", Some(&body))
-            .await
-            .map(drop)
-    }
-
-    pub(super) async fn drain(&self) -> Result<(), OperatorError> {
-        self.call("/v1/drain", Some(&json!({}))).await.map(drop)
-    }
-
-    pub(super) async fn snapshot(&self, group: Option<u64>) -> Result<Value, OperatorError> {
-        let body = json!({ "group": group });
-        self.call("/v1/snapshot", Some(&body)).await
-    }
-
-    /// Starts the download of a backup.
-    pub(super) async fn backup(&self) -> Result<Download, OperatorError> {
-        let (address, trust) = self.endpoint()?;
-        let token = self.token(Scope::Operate)?;
-        let body = json!({});
-        let request = ApiRequest {
-            path: BACKUP_PATH,
-            body: Some(&body),
-            token: token.as_deref(),
-        };
-        let idle_timeout = limits::BACKUP_STALL_TIMEOUT;
-        let mut download = Download::start(&address, trust.as_ref(), request, idle_timeout).await?;
-        if download.status == StatusCode::OK {
-            return Ok(download);
+    output::report("ready");
+    let (ending, is_published) = (output::Ending::default(), AtomicBool::new(false));
+    let mut printing = pin!(output::print_events(events, args.json, &ending));
+    let publishing = async {
+        input::publish_lines(args, socket.pubsub()).await?;
+        is_published.store(true, Ordering::Relaxed);
+        if !args.follow {
+            if args.has_backlog() {
+                wait_for_backlog(socket).await;
+            }
+            ending.drain.cancel();
         }
-        let mut bytes = Vec::new();
-        while let Some(chunk) = download.next().await?
-            && bytes.len() < ERROR_BYTES_MAX
-        {
-            bytes.extend_from_slice(&chunk);
+        std::future::pending::<Result<(), Failure>>().await
+    };
+    let published = tokio::select! { biased;
+        printed = &mut printing => {
+            let code = printed?;
+            return match is_published.load(Ordering::Relaxed) || io::stdin().is_terminal() {
+                true => Ok(code),
+                false => Err("standard output was closed before all input was published".into()),
+            };
         }
-        let response = serde_json::from_slice(&bytes).unwrap_or_default();
-        Err(response_error(download.status, &response))
-    }
-
-    /// Sends a GET. `path` may include a query.
-    pub(super) async fn get(&self, path: &str) -> Result<Value, OperatorError> {
-        self.call(path, None).await
-    }
-
-    /// Deserializes a response of this node for display, with its strings escaped.
-    pub(super) fn decode<T: DeserializeOwned>(
-        &self,
-        mut response: Value,
-    ) -> Result<T, OperatorError> {
-        escape_strings(&mut response);
-        serde_json::from_value(response).map_err(|source| OperatorError::Foreign {
-            address: self.address(),
-            source,
-        })
-    }
-
-    /// The `HOST:PORT` in `--api`, which may be written as a URL.
-    pub(super) fn address(&self) -> String {
-        let address = self.api.trim_start_matches("http://");
-        let address = address.trim_start_matches(HTTPS);
-        address.trim_end_matches('/').to_owned()
-    }
-
-    /// Sends a POST with `body`, or a GET if there is none.
-    async fn call(&self, path: &str, body: Option<&Value>) -> Result<Value, OperatorError> {
-        let (address, trust) = self.endpoint()?;
-        let token = self.token(scope_of(path.split('?').next().unwrap_or_default()))?;
-        let token = token.as_deref();
-        let request = ApiRequest { path, body, token };
-        let (status, bytes) =
-            request_trusting(&address, trust.as_ref(), request, API_TIMEOUT).await?;
-        let response = serde_json::from_slice(&bytes)
-            .map_err(|source| OperatorError::Foreign { address, source })?;
-        match status.is_success() {
-            true => Ok(response),
-            false => Err(response_error(status, &response)),
-        }
-    }
-
-    /// The validated address, and the CAs to trust if the port has TLS.
-    fn endpoint(&self) -> Result<(String, Option<Trust>), OperatorError> {
-        let trust = self.trust().map_err(|wrong| OperatorError::Ca { wrong })?;
-        let address = self.address();
-        host_port(&address).map_err(|(wrong, right)| OperatorError::Address { wrong, right })?;
-        Ok((address, trust))
-    }
-
-    /// TLS is used if `--ca-file` is given, or if `--api` is an `https` URL.
-    fn trust(&self) -> Result<Option<Trust>, String> {
-        match &self.ca_file {
-            Some(path) => Trust::file(Path::new(path))
-                .map(Some)
-                .map_err(|problem| format!("`{path}` {problem}")),
-            None if self.api.starts_with(HTTPS) => Trust::system()
-                .map(Some)
-                .map_err(|problem| format!("is missing, and {problem}")),
-            None => Ok(None),
-        }
-    }
-
-    /// Chooses a token that has `scope`, because the file may be the node's own list of tokens.
-    fn token(&self, scope: Scope) -> Result<Option<String>, OperatorError> {
-        let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) else {
-            return Ok(None);
-        };
-        let tokens = ApiTokens::read(path);
-        let tokens = tokens.map_err(|(wrong, right)| OperatorError::Token { wrong, right })?;
-        Ok(Some(tokens.token_for(scope).to_owned()))
-    }
+        published = publishing => published,
+        _ = signals.next() => Ok(()),
+    };
+    ending.stop.cancel();
+    let printed = timeout(STOP_TIMEOUT, printing).await;
+    published?;
+    printed.map_err(|_| "the last event could not be printed and saved in time")?
 }
 
-fn response_error(status: StatusCode, response: &Value) -> OperatorError {
-    let message = response["error"]["message"].as_str();
-    let mut message = printable::line(message.unwrap_or("no reason given"));
-    if status == StatusCode::UNAUTHORIZED {
-        message.push_str("; pass an API token with --token-file");
+/// Waits until all earlier events have arrived. A node acknowledges a leave in log order, and
+/// leaving a room that the socket is not in changes nothing.
+async fn wait_for_backlog(socket: &Socket) {
+    let pubsub = socket.pubsub();
+    for _ in 0..BACKLOG_ATTEMPTS {
+        match pubsub.leave("roomcast:none").await {
+            Ok(_) => return,
+            Err(error) if error.is_temporary() => sleep(RETRY_PAUSE).await,
+            // An error is not sent in log order.
+            Err(_) => break,
+        }
     }
-    OperatorError::Refused {
-        status: status.as_u16(),
-        message,
-    }
+    output::report("WARNING: more events may be waiting; use --follow");
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use roomcast_base::edge::{TcpListener, TcpStream};
-use roomcast_base::listener::accept;
+use roomcast_platform::edge::{TcpListener, TcpStream};
+use roomcast_platform::listener::accept;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;

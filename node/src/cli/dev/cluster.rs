@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_base::edge;
-use roomcast_base::process::EndSignals;
-use roomcast_base::request::{self, ApiRequest};
-use roomcast_core::ids::NodeId;
+use roomcast_platform::edge;
+use roomcast_platform::process::EndSignals;
+use roomcast_platform::request::{self, ApiRequest};
+use roomcast_types::ids::NodeId;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

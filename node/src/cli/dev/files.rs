@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use roomcast_core::ids::Entropy;
 use roomcast_proto::engineio::base64;
+use roomcast_types::ids::Entropy;
 
 /// The file with the secret that signs tokens, in the data directory.
 const SECRET_FILE: &str = "jwt-secret";

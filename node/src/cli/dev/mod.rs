@@ -23,7 +23,7 @@ mod supervisor;
 pub use balancer::{Backend, Balancer};
 use clap::{Arg, ArgAction};
 pub use cluster::{DevError, run_cluster};
-use roomcast_base::process;
+use roomcast_platform::process;
 
 use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};

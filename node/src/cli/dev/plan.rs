@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use roomcast_core::ids::NodeId;
+use roomcast_types::ids::NodeId;
 
 use super::files::Files;
 use crate::config::{DevConfig, Mode};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use roomcast_base::process::PARENT_VARIABLE;
-use roomcast_core::ids::NodeId;
+use roomcast_platform::process::PARENT_VARIABLE;
+use roomcast_types::ids::NodeId;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::Instant;

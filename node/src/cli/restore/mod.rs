@@ -7,9 +7,9 @@ pub(super) mod wait;
 use std::fs::File;
 use std::io::{BufReader, Read};
 
-use roomcast_core::ids::{Entropy, NodeId};
 use roomcast_raft::offline::{Reserved, founders};
 use roomcast_raft::peers::PeerAddress;
+use roomcast_types::ids::{Entropy, NodeId};
 
 use super::Failure;
 use super::settings::{self, SOURCES_HELP, SettingFlags};

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use roomcast_base::process::EndSignals;
+use roomcast_platform::process::EndSignals;
 use roomcast_raft::offline::{OfflineError, Reserved};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};

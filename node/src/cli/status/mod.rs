@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use self::problems::{exit_code, format_problems};
-use super::client::ApiClient;
+use super::api_client::ApiClient;
 use super::error::OperatorError;
 use super::text::{age, push};
 use crate::adapter::SettingInForce;
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &Args) -> Result<StatusOutput, OperatorError> {
             Err(error @ OperatorError::Request(_)) => error.to_string(),
             Err(error) => return Err(error),
         };
-        let text = roomcast_base::printable::lines(&text);
+        let text = roomcast_platform::printable::lines(&text);
         let mut out = std::io::stdout().lock();
         let written = writeln!(out, "{CLEAR}{text}").and_then(|()| out.flush());
         drop(out);
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_is_a_table_for_people() {
+    fn the_status_is_rendered_as_a_readable_table() {
         let response = json!({
             "node_id": 2, "cluster_id": "c1", "version": "0.1.0", "zone": "z", "ready": false,
             "reason": "no quorum",
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_that_nobody_asked_for_is_no_column() {
+    fn the_hash_column_is_omitted_unless_requested() {
         let response = json!({
             "node_id": 2, "cluster_id": "c1", "version": "0.1.0", "zone": null, "ready": true,
             "reason": null,

@@ -44,7 +44,7 @@ fn inflated(head: &str, body: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn large_answers_are_compressed_as_the_client_likes() {
+async fn large_responses_are_compressed_according_to_accept_encoding() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let large = format!("4{}", "x".repeat(1023));
@@ -78,7 +78,7 @@ async fn large_answers_are_compressed_as_the_client_likes() {
 }
 
 #[tokio::test]
-async fn compression_can_be_off_or_begin_elsewhere() {
+async fn compression_can_be_disabled_or_use_another_threshold() {
     for (compression, compressed) in [(Compression::Off, false), (Compression::From(100), true)] {
         let upper = Arc::new(Upper::default());
         let acceptor: Arc<dyn Acceptor> = upper.clone();
@@ -102,7 +102,7 @@ async fn compression_can_be_off_or_begin_elsewhere() {
 }
 
 #[tokio::test]
-async fn an_answer_for_another_nodes_session_is_compressed_where_the_client_is() {
+async fn a_forwarded_response_is_compressed_by_the_forwarding_node() {
     let (owner, elsewhere, _other) = super::forward::two();
     let sid = begin(&owner).await;
     let large = format!("4{}", "z".repeat(100_000));

@@ -52,7 +52,7 @@ pub(super) fn two_of(owner: Upper, elsewhere: Upper) -> (ClientPort, ClientPort,
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
 
 #[tokio::test]
-async fn any_node_answers_for_the_owner() {
+async fn any_node_forwards_polling_requests_to_the_owner() {
     let (owner, elsewhere, other) = two();
     let sid = begin(&owner).await;
     assert_eq!(
@@ -78,7 +78,7 @@ async fn any_node_answers_for_the_owner() {
 /// HTTP clients retry a GET whose connection ends before the response. The forwarding node may have
 /// died with the owner's payload.
 #[tokio::test]
-async fn a_repeated_get_ends_the_session_instead_of_hiding_a_hole() {
+async fn a_retried_get_ends_the_session_instead_of_hiding_lost_packets() {
     let (owner, elsewhere, _other) = two();
     for stamps in [["a1.5", "a1.5"], ["1764", "1764"], ["a", "b"]] {
         let sid = begin(&owner).await;

@@ -120,7 +120,7 @@ async fn a_body_that_trickles_for_another_node_is_given_up() {
 }
 
 #[tokio::test]
-async fn floods_of_headers_are_refused_unread() {
+async fn too_many_or_oversized_headers_are_rejected() {
     let (port, _) = port();
     let line = format!("GET {POLLING} HTTP/1.1\r\nHost: a\r\n");
     let many: String = (0..limits::HEADERS_MAX)
@@ -166,7 +166,7 @@ async fn a_page_may_read_that_its_cookies_are_too_large() {
 }
 
 #[tokio::test]
-async fn what_is_no_http_is_refused() {
+async fn malformed_http_is_rejected() {
     let (port, _) = port();
     for bytes in [
         &b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"[..],
@@ -194,7 +194,7 @@ async fn what_is_no_http_is_refused() {
 }
 
 #[tokio::test]
-async fn bodies_that_are_no_text_or_no_payload_end_their_session() {
+async fn a_body_with_invalid_utf8_or_a_malformed_payload_ends_the_session() {
     let (port, _) = port();
     for body in [
         &b"4\xff"[..],
@@ -236,7 +236,7 @@ async fn bodies_that_are_no_text_or_no_payload_end_their_session() {
 }
 
 #[tokio::test]
-async fn a_flood_of_tiny_packets_ends_at_the_outbox() {
+async fn a_flood_of_tiny_packets_closes_the_session_when_its_outbox_is_full() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let session = port.engine().registry().sessions().remove(0);
@@ -260,7 +260,7 @@ async fn a_flood_of_tiny_packets_ends_at_the_outbox() {
 }
 
 #[tokio::test]
-async fn sessions_that_nobody_fetches_make_room_again() {
+async fn sessions_that_are_never_polled_expire_and_free_their_slots() {
     steady_clock();
     let (port, _) = port_of(quick(), 20, 100);
     for _ in 0..20 {
@@ -315,7 +315,7 @@ async fn a_flood_of_upgrades_leaves_one_probe_and_the_session() {
 }
 
 #[tokio::test]
-async fn a_burst_of_everything_leaves_the_port_as_it_was() {
+async fn a_burst_of_mixed_hostile_requests_leaks_no_resources() {
     let (port, upper) = port_of(quick(), 200, 300);
     let polling = format!("GET {POLLING} HTTP/1.1\r\nHost: a\r\n\r\n");
     let websocket = format!("GET /socket.io/?EIO=4&transport=websocket HTTP/1.1\r\n{UPGRADE}\r\n");

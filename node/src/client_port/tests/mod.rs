@@ -22,14 +22,14 @@ use axum::Router;
 use axum::routing::get;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_base::shutdown::Tasks;
-use roomcast_core::ids::Entropy;
-use roomcast_core::limits;
 use roomcast_engine::moving::{Adopted, Departed};
 use roomcast_engine::{
     Acceptor, ClientKind, CloseReason, DrainPace, Engine, EngineConfig, Forbidden, Frames, Handler,
     Handshake, Message, Owners, Refused, SessionHandle,
 };
+use roomcast_platform::shutdown::Tasks;
+use roomcast_types::ids::Entropy;
+use roomcast_types::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

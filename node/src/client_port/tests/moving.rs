@@ -183,7 +183,7 @@ async fn a_session_moves_with_a_confirmation_alone() {
 }
 
 #[tokio::test]
-async fn a_session_that_cannot_move_is_carried() {
+async fn a_session_that_cannot_move_is_proxied() {
     let (owner, elsewhere, _) = two_of(Upper::default(), Upper::default());
     let sid = begin(&owner).await;
     let mut stream = upgraded(&elsewhere, &sid).await;
@@ -204,7 +204,7 @@ async fn a_session_that_cannot_move_is_carried() {
 }
 
 #[tokio::test]
-async fn a_carried_client_that_leaves_ends_its_session() {
+async fn a_proxied_session_ends_when_its_client_disconnects() {
     let (owner, elsewhere, _) = two_of(Upper::default(), Upper::default());
     let sid = begin(&owner).await;
     let mut stream = upgraded(&elsewhere, &sid).await;
@@ -245,7 +245,7 @@ async fn an_abandoned_upgrade_elsewhere_leaves_the_session_on_polling() {
 }
 
 #[tokio::test]
-async fn a_session_that_finds_no_place_is_lost_with_its_transport() {
+async fn the_transport_closes_if_the_new_node_cannot_adopt_the_session() {
     let (owner, elsewhere, _, leaves) = movable(true);
     let sid = begin(&owner).await;
     let mut stream = upgraded(&elsewhere, &sid).await;
@@ -264,7 +264,7 @@ async fn a_session_that_finds_no_place_is_lost_with_its_transport() {
 }
 
 #[tokio::test]
-async fn an_address_with_too_much_is_told_so_even_by_a_full_node() {
+async fn an_address_over_its_limit_gets_429_even_from_a_full_node() {
     let (owner, elsewhere, other) = two_of(Upper::default(), Upper::default());
     let rates = RatesConfig {
         counted_addresses: CountedAddresses::All,

@@ -125,7 +125,7 @@ async fn messages_go_both_ways_in_payloads() {
 }
 
 #[tokio::test]
-async fn other_methods_and_binary_bodies_are_refused() {
+async fn other_methods_and_binary_bodies_are_rejected() {
     let (port, _) = port();
     let sid = begin(&port).await;
     for method in ["PUT", "DELETE", "HEAD"] {
@@ -141,7 +141,7 @@ async fn other_methods_and_binary_bodies_are_refused() {
 }
 
 #[tokio::test]
-async fn a_second_get_ends_the_session_and_the_first() {
+async fn an_overlapping_get_ends_the_session_and_the_pending_get() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let first = begin_get(&port, &sid).await;
@@ -155,7 +155,7 @@ async fn a_second_get_ends_the_session_and_the_first() {
 }
 
 #[tokio::test]
-async fn a_second_post_ends_the_session_and_the_first() {
+async fn an_overlapping_post_ends_the_session_and_the_pending_post() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let mut first = begin_post(&port, &sid, "Content-Length: 100\r\n", "4half").await;
@@ -179,7 +179,7 @@ async fn a_second_post_ends_the_session_and_the_first() {
 }
 
 #[tokio::test]
-async fn a_large_body_is_refused_and_the_session_kept() {
+async fn an_oversized_body_is_rejected_and_the_session_stays_open() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let large = "4".repeat(1_000_001);
@@ -199,7 +199,7 @@ async fn a_large_body_is_refused_and_the_session_kept() {
 }
 
 #[tokio::test]
-async fn a_bad_packet_ends_the_session_behind_the_good_ones() {
+async fn an_invalid_packet_ends_the_session_after_the_preceding_valid_ones() {
     let (port, upper) = port();
     for bad in ["abc", "", "4a\x1e\x1e4b", "2"] {
         let sid = begin(&port).await;
@@ -223,7 +223,7 @@ async fn a_bad_packet_ends_the_session_behind_the_good_ones() {
 }
 
 #[tokio::test]
-async fn a_client_that_closes_gets_its_get_back() {
+async fn a_client_close_completes_the_pending_get_with_a_noop() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let waits = begin_get(&port, &sid).await;
@@ -252,7 +252,7 @@ async fn a_request_that_is_cut_off_ends_the_session() {
 }
 
 #[tokio::test]
-async fn pings_come_alone_and_silence_ends_the_session() {
+async fn a_ping_has_its_own_payload_and_a_missing_pong_ends_the_session() {
     steady_clock();
     let (port, _) = port_of(quick(), 10, 100);
     let sid = begin(&port).await;
@@ -270,7 +270,7 @@ async fn pings_come_alone_and_silence_ends_the_session() {
 }
 
 #[tokio::test]
-async fn a_close_stands_alone_behind_the_last_events() {
+async fn a_close_packet_has_its_own_payload_after_the_last_events() {
     let (port, upper) = port();
     let sid = begin(&port).await;
     let session = port.engine().registry().sessions().remove(0);
@@ -287,7 +287,7 @@ async fn a_close_stands_alone_behind_the_last_events() {
 
 /// The Python client treats packet `1` as final, so only deliberate closes send it.
 #[tokio::test]
-async fn a_drain_is_a_lost_session_to_a_get_that_waits() {
+async fn a_drain_fails_a_pending_get_with_session_id_unknown() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let waits = begin_get(&port, &sid).await;
@@ -341,7 +341,7 @@ async fn a_payload_has_sixteen_packets_at_most() {
 
 /// Some clients use their clock as `t`. On Windows it ticks every 16 ms.
 #[tokio::test]
-async fn a_stamp_that_is_a_clock_may_stand_still() {
+async fn a_repeated_clock_timestamp_is_not_treated_as_a_retry() {
     let (port, _) = port();
     let sid = begin(&port).await;
     for text in ["4a", "4b", "4c"] {
@@ -367,7 +367,7 @@ async fn volatile_is_writable_only_while_a_get_waits() {
 }
 
 #[tokio::test]
-async fn payloads_hold_what_waited_up_to_the_limit() {
+async fn a_payload_contains_queued_packets_up_to_the_size_limit() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let session = port.engine().registry().sessions().remove(0);
@@ -388,7 +388,7 @@ async fn payloads_hold_what_waited_up_to_the_limit() {
 }
 
 #[tokio::test]
-async fn pages_of_other_origins_are_let_in_by_name() {
+async fn cors_responses_echo_the_request_origin() {
     let (port, _) = port();
     let origin = "Host: a\r\nOrigin: http://page.example\r\n";
     let asks = format!("{origin}Access-Control-Request-Headers: x-one\r\n");

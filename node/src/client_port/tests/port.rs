@@ -75,7 +75,7 @@ async fn a_second_websocket_of_a_session_is_a_bad_request() {
 }
 
 #[tokio::test]
-async fn bad_handshakes_get_the_references_codes() {
+async fn bad_handshakes_get_the_same_error_codes_as_on_node_js() {
     let (port, _) = port();
     let plain = "Host: a\r\n";
     for (method, query, headers, code) in [
@@ -101,7 +101,7 @@ async fn bad_handshakes_get_the_references_codes() {
 }
 
 #[tokio::test]
-async fn forbidden_and_malformed_upgrades_are_refused() {
+async fn forbidden_and_malformed_upgrades_are_rejected() {
     let (port, _) = port();
     let forbidden = format!("{UPGRADE}Origin: http://evil.example\r\n");
     let (status, body, _) = ask(
@@ -121,7 +121,7 @@ async fn forbidden_and_malformed_upgrades_are_refused() {
 }
 
 #[tokio::test]
-async fn probes_pages_and_temporary_refusals_answer() {
+async fn the_port_serves_probes_and_pages_and_returns_503_while_not_ready() {
     let (port, upper) = port();
     let plain = "Host: a\r\n";
     assert_eq!(ask(&port, "GET /healthz", plain).await.0, "200");
@@ -159,7 +159,7 @@ async fn probes_pages_and_temporary_refusals_answer() {
 }
 
 #[tokio::test]
-async fn a_drain_refuses_newcomers_closes_sessions_and_stops() {
+async fn a_drain_rejects_new_clients_closes_sessions_and_stops() {
     let (port, upper) = port();
     let mut first = open(&port).await;
     let mut second = open(&port).await;
@@ -217,7 +217,7 @@ async fn a_close_arrives_whole_when_the_client_is_still_sending() {
 }
 
 #[tokio::test]
-async fn a_full_node_says_so_and_still_answers_probes() {
+async fn a_full_node_rejects_handshakes_but_still_responds_to_probes() {
     let (port, _) = port_with(1, 2);
     let session = open(&port).await;
     let (status, body, answer) =
@@ -249,7 +249,7 @@ async fn a_full_node_says_so_and_still_answers_probes() {
 }
 
 #[tokio::test]
-async fn another_version_of_websocket_is_told_which_one_it_is() {
+async fn an_unsupported_websocket_version_gets_the_supported_version_in_the_response() {
     let (port, _) = port();
     let line = "GET /socket.io/?EIO=4&transport=websocket";
     let (status, _, head) = ask(&port, line, &UPGRADE.replace("13", "7")).await;
@@ -259,7 +259,7 @@ async fn another_version_of_websocket_is_told_which_one_it_is() {
 
 /// Load balancers reuse a connection after a minute.
 #[tokio::test]
-async fn an_idle_connection_lives_longer_than_a_slow_head() {
+async fn an_idle_connection_has_a_longer_timeout_than_a_partial_request_head() {
     let (port, _) = port();
     let mut stream = connect(&port, "GET /healthz HTTP/1.1\r\nHost: a\r\n").await;
     assert!(head(&mut stream).await.starts_with("HTTP/1.1 200 "));
@@ -276,7 +276,7 @@ async fn an_idle_connection_lives_longer_than_a_slow_head() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn half_a_request_is_not_waited_for_for_ever() {
+async fn a_partial_request_times_out() {
     let (port, _) = port();
     let mut stream = TcpStream::connect(port.local_addr()).await.unwrap();
     stream.write_all(b"GET /healthz HT").await.unwrap();

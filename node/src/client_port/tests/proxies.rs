@@ -1,7 +1,7 @@
 //! Tests client addresses from PROXY headers and forwarding headers, with raw bytes.
 
-use roomcast_base::tls::testing::Authority;
-use roomcast_base::tls::{CLIENT_PROTOCOLS, TlsPort, Trust};
+use roomcast_platform::tls::testing::Authority;
+use roomcast_platform::tls::{CLIENT_PROTOCOLS, TlsPort, Trust};
 
 use super::*;
 use crate::config::TrustedProxies;
@@ -48,7 +48,7 @@ fn last_remote(upper: &Upper) -> String {
 }
 
 #[tokio::test]
-async fn a_trusted_proxys_header_tells_who_the_client_is() {
+async fn a_header_from_a_trusted_proxy_sets_the_client_address() {
     let (port, upper) = port_trusting("127.0.0.1", None);
     let request = format!("{HANDSHAKE}Connection: close\r\n\r\n");
     let forwarded = format!("{HANDSHAKE}Connection: close\r\nX-Forwarded-For: 6.6.6.6\r\n\r\n");
@@ -82,7 +82,7 @@ async fn a_trusted_proxys_header_tells_who_the_client_is() {
 }
 
 #[tokio::test]
-async fn a_header_that_comes_in_parts_is_one() {
+async fn a_fragmented_proxy_header_is_reassembled() {
     let (port, upper) = port_trusting("127.0.0.0/8", None);
     let request = format!("{HANDSHAKE}Connection: close\r\n\r\n");
     let bytes = [SIGNATURE, FROM_IPV4, request.as_bytes()].concat();
@@ -104,7 +104,7 @@ async fn a_header_that_comes_in_parts_is_one() {
 }
 
 #[tokio::test]
-async fn a_stranger_speaks_for_itself_alone() {
+async fn an_untrusted_client_cannot_set_its_address_with_headers() {
     for trusted in ["10.0.0.0/8", ""] {
         let (port, upper) = port_trusting(trusted, None);
         let headers = "X-Forwarded-For: 1.2.3.4\r\nForwarded: for=1.2.3.4\r\n";
@@ -118,7 +118,7 @@ async fn a_stranger_speaks_for_itself_alone() {
 }
 
 #[tokio::test]
-async fn sessions_over_tls_are_as_all_others_and_plain_clients_end_at_once() {
+async fn a_tls_port_serves_sessions_and_closes_plaintext_connections_immediately() {
     let directory = tempfile::tempdir().unwrap();
     let authority = Authority::new();
     let files = authority.issue().write(directory.path());

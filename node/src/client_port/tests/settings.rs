@@ -68,7 +68,7 @@ async fn head_of(port: &ClientPort, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn offsets_are_for_known_clients_or_for_all() {
+async fn offsets_are_sent_only_to_known_clients_unless_enabled_for_all() {
     for (offsets_to_all, expected) in [(false, false), (true, true)] {
         let port = port_with_http(HttpSettings {
             offsets_to_all,
@@ -82,7 +82,7 @@ async fn offsets_are_for_known_clients_or_for_all() {
 }
 
 #[tokio::test]
-async fn a_cookie_comes_with_the_polling_handshake_alone() {
+async fn only_the_polling_handshake_sets_the_cookie() {
     let port = port_with_http(HttpSettings {
         cookie: Some("io".to_owned()),
         ..HttpSettings::standard()
@@ -137,7 +137,7 @@ async fn said_to(port: &ClientPort, line: &str, origin: Option<&str>) -> (String
 const METHODS: &str = "access-control-allow-methods: GET,HEAD,PUT,PATCH,POST,DELETE";
 
 #[tokio::test]
-async fn listed_origins_are_let_in_with_credentials() {
+async fn listed_origins_are_allowed_with_credentials() {
     let origins = vec![
         HeaderValue::from_static(GOOD),
         HeaderValue::from_static("http://two.example"),
@@ -181,7 +181,7 @@ async fn listed_origins_are_let_in_with_credentials() {
 }
 
 #[tokio::test]
-async fn any_origin_is_let_in_without_credentials_and_none_when_off() {
+async fn wildcard_cors_omits_credentials_and_disabled_cors_sends_no_headers() {
     let port = from_origin(Cors::Anonymous, None);
     let star = "access-control-allow-origin: *";
     let (_, said) = said_to(&port, &format!("GET {POLLING}"), Some(GOOD)).await;

@@ -39,7 +39,7 @@ fn refused(status: &str, body: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_handshake_is_answered_with_the_open_packet() {
+async fn the_handshake_response_is_the_open_packet() {
     let port = at_path("/socket.io/");
     let mut stream = TcpStream::connect(port.local_addr()).await.unwrap();
     stream
@@ -123,7 +123,7 @@ const WORDS: [&str; 6] = [
 ];
 
 #[tokio::test]
-async fn each_refusal_has_its_status_and_json() {
+async fn each_rejection_has_its_status_and_json() {
     let port = at_path("/socket.io/");
     let sid = begin(&port).await;
     let websocket = open(&port).await;
@@ -152,7 +152,7 @@ async fn each_refusal_has_its_status_and_json() {
 }
 
 #[tokio::test]
-async fn a_client_that_may_not_come_is_told_in_the_applications_words() {
+async fn a_forbidden_handshake_returns_the_message_of_the_application() {
     let port = at_path("/socket.io/");
     let request = "GET /socket.io/?EIO=4&transport=polling HTTP/1.1\nHost: a\n\
         Origin: http://evil.example\n\n";
@@ -165,7 +165,7 @@ async fn a_client_that_may_not_come_is_told_in_the_applications_words() {
 }
 
 #[tokio::test]
-async fn requests_of_a_session_have_literal_answers() {
+async fn polling_responses_match_the_expected_bytes() {
     let port = at_path("/socket.io/");
     let sid = begin(&port).await;
     expect_rows(
@@ -229,7 +229,7 @@ async fn requests_of_a_session_have_literal_answers() {
 }
 
 #[tokio::test]
-async fn what_lies_elsewhere_is_not_found() {
+async fn unknown_paths_get_404() {
     let port = at_path("/socket.io/");
     for line in [
         "GET /socket.io",
@@ -247,7 +247,7 @@ async fn what_lies_elsewhere_is_not_found() {
 }
 
 #[tokio::test]
-async fn preflight_requests_have_a_literal_answer() {
+async fn the_preflight_response_matches_the_expected_bytes() {
     let port = port_with_http(HttpSettings {
         cors: Cors::AnyOrigin,
         ..HttpSettings::standard()
@@ -268,7 +268,7 @@ async fn preflight_requests_have_a_literal_answer() {
 
 /// Socket.IO's `connectTimeout` closes a client that connects to no namespace.
 #[tokio::test]
-async fn a_session_on_polling_that_joins_nothing_ends() {
+async fn a_polling_session_without_a_namespace_ends_at_the_connect_timeout() {
     steady_clock();
     let mut config = EngineConfig::standard();
     config.connect_timeout = Duration::from_millis(200);

@@ -47,7 +47,7 @@ pub(super) async fn upgraded(port: &ClientPort, sid: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn a_get_beside_the_confirmation_comes_too_late() {
+async fn a_get_that_overlaps_the_upgrade_packet_is_a_bad_request() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let late = begin_get(&port, &sid).await;
@@ -101,7 +101,7 @@ async fn an_upgrade_releases_the_get_and_moves_the_session() {
 }
 
 #[tokio::test]
-async fn what_fails_to_upgrade_stays_on_polling() {
+async fn a_session_stays_on_polling_after_a_failed_upgrade() {
     let (port, _) = port();
     let sid = begin(&port).await;
     // Each WebSocket sends a different first packet, or none.
@@ -139,7 +139,7 @@ async fn an_upgrade_may_begin_with_its_confirmation() {
 }
 
 #[tokio::test]
-async fn a_second_probe_is_closed_and_the_first_goes_on() {
+async fn a_second_probe_is_closed_and_the_first_continues() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let mut first = probed(&port, &sid).await;
@@ -168,7 +168,7 @@ async fn an_abandoned_upgrade_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_session_that_ends_takes_its_probe_along() {
+async fn ending_a_session_closes_its_upgrade_probe() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let stream = probed(&port, &sid).await;
@@ -183,7 +183,7 @@ async fn a_session_that_ends_takes_its_probe_along() {
 }
 
 #[tokio::test]
-async fn a_websocket_for_no_session_is_refused() {
+async fn a_websocket_for_an_unknown_session_is_rejected() {
     let (port, _) = port();
     let sid = begin(&port).await;
     let path = "/socket.io/?EIO=4&transport=websocket&sid=";

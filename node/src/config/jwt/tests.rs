@@ -60,7 +60,7 @@ fn an_audience_may_be_a_url_or_another_claim() {
 }
 
 #[test]
-fn a_cookie_is_for_the_pages_that_cors_lists() {
+fn cookie_origins_follow_the_cors_origins() {
     let secrets = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(secrets.path(), "s".repeat(32)).unwrap();
     let given = [

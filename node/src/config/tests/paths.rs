@@ -19,7 +19,7 @@ fn serve(dir: &Path, text: &str) -> Result<ServeConfig, String> {
 }
 
 #[test]
-fn every_path_is_found_beside_the_file_unless_the_working_directory_has_it() {
+fn paths_are_relative_to_the_config_file_unless_they_exist_in_the_working_directory() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["only-beside", "Cargo.toml"] {
         std::fs::write(dir.path().join(name), "").unwrap();

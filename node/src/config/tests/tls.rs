@@ -1,11 +1,11 @@
 //! Tests incomplete and mismatched certificate settings.
 
-use roomcast_base::tls::testing::{Authority, member};
+use roomcast_platform::tls::testing::{Authority, member};
 
 use super::*;
 
 #[test]
-fn files_that_do_not_go_together_are_refused_with_what_is_missing() {
+fn an_incomplete_set_of_tls_files_is_rejected_with_the_missing_setting() {
     let directory = tempfile::tempdir().unwrap();
     let files = member(directory.path(), &Authority::new());
     let [certificate, key, ca] = [&files.own.certificate, &files.own.key, &files.ca]

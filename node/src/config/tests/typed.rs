@@ -15,7 +15,7 @@ fn a_file_that_is_not_understood_is_the_only_error() {
 }
 
 #[test]
-fn blanks_and_commas_around_values_mean_nothing() {
+fn extra_whitespace_and_commas_around_values_are_ignored() {
     let typed = [
         ("client-addr", " localhost:3001 "),
         ("initial-cluster", " 1 = a.example:1 , 2=b.example:1, "),
@@ -51,7 +51,7 @@ fn blanks_and_commas_around_values_mean_nothing() {
 
 /// An invalid value is replaced by its default, which must not cause a second error.
 #[test]
-fn a_refused_value_is_not_held_against_other_keys() {
+fn an_invalid_value_causes_no_errors_for_other_keys() {
     for (problem, other) in [
         (("node-id", "0"), ("initial-cluster", "2=a:1")),
         (("client-addr", "x"), ("api-addr", "127.0.0.1:3000")),

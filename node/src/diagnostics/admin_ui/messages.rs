@@ -1,6 +1,6 @@
 //! Builds the payloads that the Admin UI expects.
 
-use roomcast_base::clock::unix_ms;
+use roomcast_platform::clock::unix_ms;
 use roomcast_state::{LifecycleKind, LifecycleRecord, Session};
 use serde_json::{Value, json};
 

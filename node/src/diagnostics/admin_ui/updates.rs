@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_core::ids::{NodeId, Position};
-use roomcast_core::limits;
 use roomcast_state::Event;
 use roomcast_state::queries::{ConnectedSessions, RecentRecords};
+use roomcast_types::ids::{NodeId, Position};
+use roomcast_types::limits;
 use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval};
 

@@ -1,4 +1,4 @@
-use roomcast_base::tls::testing::{Authority, member};
+use roomcast_platform::tls::testing::{Authority, member};
 
 use super::*;
 use crate::config::Sources;
@@ -35,7 +35,7 @@ fn text(config: &ServeConfig) -> String {
 }
 
 #[test]
-fn a_node_says_what_is_open_to_whom() {
+fn the_report_lists_the_access_rules_of_each_port() {
     let mut production = config(&[
         (
             "backend-policies",
@@ -69,7 +69,7 @@ peer 127.0.0.1:5000, TLS no: anyone who can reach it
 }
 
 #[test]
-fn a_node_says_whom_its_policy_file_lets_in() {
+fn the_report_lists_the_clients_that_the_policy_file_admits() {
     let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = dir.path().join(name);
@@ -97,7 +97,7 @@ fn a_node_says_whom_its_policy_file_lets_in() {
 }
 
 #[test]
-fn what_an_operator_may_not_mean_is_a_warning() {
+fn an_unprotected_port_on_a_public_address_causes_a_warning() {
     let everywhere = [
         ("client-addr", "0.0.0.0:1"),
         ("api-addr", "[::]:2"),
@@ -133,7 +133,7 @@ fn what_an_operator_may_not_mean_is_a_warning() {
 }
 
 #[test]
-fn a_peer_port_that_wants_certificates_is_no_warning() {
+fn a_peer_port_that_requires_certificates_causes_no_warning() {
     let directory = tempfile::tempdir().unwrap();
     let files = member(directory.path(), &Authority::new());
     let paths = [&files.own.certificate, &files.own.key, &files.ca];

@@ -2,13 +2,13 @@
 
 mod generated_pages;
 
-use roomcast_base::metrics::Kind;
+use roomcast_platform::metrics::Kind;
 
 use super::*;
 use crate::testing::root;
 
 #[test]
-fn rules_are_about_metrics_and_labels_that_there_are() {
+fn rules_refer_only_to_existing_metrics_and_labels() {
     for rule in RULES {
         let find = |name: &str| METRICS.iter().find(|metric| metric.name == name);
         let metric = find(rule.metric).unwrap_or_else(|| panic!("{}", rule.metric));

@@ -2,10 +2,10 @@
 //!
 //! A socket that both joined and left in between is not reported.
 
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::RosterMember;
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 
 use crate::json_object::JsonObject;
 use crate::pubsub::members::{data_json, member_bytes, member_json, status_json};
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_changed_in_the_end_is_told() {
+    fn a_diff_contains_only_net_changes() {
         let here = member(1, true, "1");
         let id = here.id.to_string();
         let away = member(1, false, "1");
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_members_and_too_many_bytes_are_not_told() {
+    fn a_diff_over_the_member_or_byte_limit_is_marked_too_large() {
         let mut diff = Diff::default();
         for number in 0..limits::PRESENCE_DIFF_MAX as u16 {
             diff.note(Some(&member(number, true, "1")), None);

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast_base::metrics;
-use roomcast_base::shares::User;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
+use roomcast_platform::shares::User;
+use roomcast_types::limits;
 
 use super::Key;
 use crate::pubsub::authorizer::ConnectionId;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use roomcast_base::metrics;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
+use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{ChangedMembers, RosterMember};
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 
 use super::diff::{Diff, diff_fields};
 use crate::json_object::JsonObject;

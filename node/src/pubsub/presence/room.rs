@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use roomcast_base::metrics;
-use roomcast_core::ids::SocketId;
+use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{RoomChanges, RoomUpdate, RosterMember};
+use roomcast_types::ids::SocketId;
 
 use super::diff::{Diff, diff_fields};
 use super::responses::{Listing, Responses, Start};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use roomcast_core::limits;
 use roomcast_state::queries::{RoomChanges, RoomUpdate};
+use roomcast_types::limits;
 use serde_json::{Value, json};
 
 use super::responses::{Listing, Responses, Start};
@@ -122,7 +122,7 @@ fn people(expected: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn who_applies_the_chain_has_the_membership() {
+async fn applying_the_diffs_in_order_yields_the_member_list() {
     let node = node().await;
     let mut watcher = client(&node, "watcher", None).await;
     let mut ann = client(&node, "ann", Some("r")).await;
@@ -170,7 +170,7 @@ async fn who_applies_the_chain_has_the_membership() {
 }
 
 #[tokio::test]
-async fn an_answer_has_what_its_client_has_seen_and_an_end_is_one() {
+async fn a_presence_response_includes_the_clients_own_join_and_end_unsubscribes() {
     let node = node().await;
     let mut wire = client(&node, "ann", Some("r")).await;
     for round in 0..5 {
@@ -195,7 +195,7 @@ async fn an_answer_has_what_its_client_has_seen_and_an_end_is_one() {
 
 /// This holds even if the change happened before the next diff.
 #[tokio::test]
-async fn nothing_is_told_after_an_end() {
+async fn no_diff_is_sent_after_unsubscribing() {
     let handler = Pubsub::default();
     let node = Node::start(Namespaces::closed().open("/", handler.clone())).await;
     let mut wire = client(&node, "ann", Some("r")).await;
@@ -209,7 +209,7 @@ async fn nothing_is_told_after_an_end() {
 }
 
 #[tokio::test]
-async fn a_storm_is_told_in_few_diffs() {
+async fn a_burst_of_changes_is_coalesced_into_few_diffs() {
     const PEOPLE: usize = 150;
     let node = node().await;
     let mut crowd = Vec::new();
@@ -289,7 +289,7 @@ async fn equal_requests_between_two_diffs_share_one_response() {
 }
 
 #[tokio::test]
-async fn rooms_are_bounded_and_given_back_when_their_sockets_go() {
+async fn watched_rooms_are_limited_and_released_on_disconnect() {
     let handler = Pubsub::default();
     let node = Node::start(Namespaces::closed().open("/", handler.clone())).await;
     let mut wire = client(&node, "ann", None).await;
@@ -348,7 +348,7 @@ impl Handler for Strict {
 }
 
 #[tokio::test]
-async fn who_is_told_as_a_member_is_told_that_it_left_and_nothing_more() {
+async fn a_members_only_watcher_gets_its_own_leave_and_no_later_diff() {
     let handler = Pubsub::default();
     let node = Node::start(Namespaces::closed().open("/", Strict(handler.clone()))).await;
     let mut ann = client(&node, "ann", Some("r")).await;
@@ -398,7 +398,7 @@ async fn one_user_cannot_take_the_rooms_of_others() {
 }
 
 #[tokio::test]
-async fn a_status_is_listed_beside_the_data_and_is_bounded() {
+async fn a_status_is_listed_separately_from_the_data_and_has_a_size_limit() {
     let node = node().await;
     let mut eve = client(&node, "eve", Some("r")).await;
     let mut watcher = client(&node, "watcher", None).await;

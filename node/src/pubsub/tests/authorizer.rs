@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use roomcast_base::files::Watched;
-use roomcast_base::shutdown::Tasks;
+use roomcast_platform::files::Watched;
+use roomcast_platform::shutdown::Tasks;
 use tempfile::TempDir;
 
 use super::*;
@@ -101,7 +101,7 @@ impl Guarded {
     }
 
     pub(super) fn set_policy(&self, policy: &str) {
-        roomcast_core::fuzz::replace_file(&self.file, policy.as_bytes());
+        roomcast_types::fuzz::replace_file(&self.file, policy.as_bytes());
         assert!(self.permissions.reload_now(), "{policy}");
         self.authorizer.recheck_all();
     }
@@ -151,7 +151,7 @@ pub(super) fn auth(sub: &str, more: Value) -> Value {
 }
 
 #[tokio::test]
-async fn each_word_allows_its_requests_and_nothing_else() {
+async fn each_permission_allows_only_its_own_requests() {
     let guarded = Guarded::start().await;
     let (mut wire, _) = guarded.connect(&auth("ada", json!({}))).await;
     for (room, allowed) in TABLE {
@@ -167,7 +167,7 @@ async fn each_word_allows_its_requests_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn who_comes_without_a_good_token_is_told_what_to_do() {
+async fn a_client_without_a_valid_token_is_a_guest_or_gets_a_specific_error_code() {
     let guarded = Guarded::start().await;
     let (mut guest, _) = guarded.connect(&json!({})).await;
     assert_eq!(guest.ask(r#"["join","join"]"#).await["ok"], true);
@@ -188,7 +188,7 @@ async fn who_comes_without_a_good_token_is_told_what_to_do() {
 }
 
 #[tokio::test]
-async fn everybody_is_in_the_rooms_of_his_own_from_the_first_moment() {
+async fn a_client_is_in_its_automatic_rooms_as_soon_as_it_connects() {
     let guarded = Guarded::start().await;
     let (mut tab, _) = guarded.connect(&auth("ada", json!({}))).await;
     let (mut phone, _) = guarded.connect(&auth("ada", json!({}))).await;
@@ -202,7 +202,7 @@ async fn everybody_is_in_the_rooms_of_his_own_from_the_first_moment() {
 }
 
 #[tokio::test]
-async fn a_fresh_token_renews_and_takes_the_rooms_that_it_does_not_have() {
+async fn a_token_renewal_removes_the_rooms_that_the_new_token_does_not_grant() {
     let guarded = Guarded::start().await;
     let (mut wire, _) = guarded
         .connect(&auth("ada", json!({ "team": "red" })))
@@ -250,7 +250,7 @@ async fn a_connection_ends_with_its_token_unless_a_fresh_one_comes() {
 }
 
 #[tokio::test]
-async fn a_changed_file_is_in_force_at_once_and_a_wrong_one_is_not() {
+async fn a_changed_policy_file_applies_immediately_unless_it_is_invalid() {
     let guarded = Guarded::start().await;
     let (mut wire, _) = guarded.connect(&auth("ada", json!({}))).await;
     assert_eq!(wire.ask(r#"["join","join"]"#).await["ok"], true);

@@ -4,10 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_engine::EngineConfig;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_state::ReplayPoint;
+use roomcast_types::ids::{Position, SocketId};
 
 use super::authorizer::{Guarded, auth};
 use super::client::{Client, room_token};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use roomcast_core::fuzz::Mutator;
+use roomcast_types::fuzz::Mutator;
 
 use super::*;
 

@@ -1,11 +1,11 @@
 //! Runs random requests, renewals, resumes, revocations and policy changes against a node.
 //!
 //! After each step, every client must have received exactly the events and the metadata that
-//! `policy_model` allows. The header of `roomcast_core::fuzz` explains how to choose seeds.
+//! `policy_model` allows. The header of `roomcast_types::fuzz` explains how to choose seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast_core::fuzz::Mutator;
+use roomcast_types::fuzz::Mutator;
 
 use super::authorizer::{Guarded, auth};
 use super::client::{Client, merged, room_token};
@@ -393,7 +393,7 @@ async fn request(user: &mut User, request: Value, is_allowed: bool) -> bool {
 #[test]
 fn fuzz_clients_get_exactly_what_the_policy_model_allows() {
     let mut deliveries = 0;
-    roomcast_core::fuzz::run(8, |random| {
+    roomcast_types::fuzz::run(8, |random| {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();

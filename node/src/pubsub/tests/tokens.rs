@@ -136,7 +136,7 @@ async fn a_history_request_that_waits_is_authorized_again() {
     let mut eve = Client::connect(&guarded, &auth("eve", json!({})))
         .await
         .unwrap();
-    let user = roomcast_base::shares::User::new(("identity", "eve"));
+    let user = roomcast_platform::shares::User::new(("identity", "eve"));
     let reads = guarded
         .node
         .adapter

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_cut_amid_an_emoji_is_read_with_the_rest() {
+    fn an_unpaired_surrogate_is_read_as_the_replacement_character() {
         let cut = (r#""Ada \ud83c""#, "Ada \u{fffd}".to_owned());
         assert_eq!(get(&[cut.0]), Ok(cut.1.clone()));
         assert_eq!(get(&["1", cut.0]), Ok((1, Some(cut.1))));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_optional_may_be_left_out_and_more_is_ignored() {
+    fn optional_arguments_may_be_omitted_and_extra_ones_are_ignored() {
         assert_eq!(get(&["1"]), Ok((1, None::<String>)));
         assert_eq!(get::<Option<u8>>(&[]), Ok(None));
         assert_eq!(get(&["1", "2", "3"]), Ok((1, 2)));
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_with_its_place() {
+    fn an_error_names_the_position_of_the_invalid_argument() {
         for (found, expected) in [
             (
                 get::<(String, u8)>(&[r#""a""#, r#""b""#]).map(|_| ()),

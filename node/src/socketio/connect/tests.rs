@@ -6,10 +6,10 @@ use roomcast_proto::command::{Allowed, Join, Token};
 use super::*;
 use crate::adapter::socket_ref;
 use crate::adapter::testing::session;
-use crate::socketio::ack::Ack;
+use crate::socketio::connection::slot::Slots;
 use crate::socketio::handler::{Event, Handler};
 use crate::socketio::operation::Operation;
-use crate::socketio::slot::Slots;
+use crate::socketio::socket::ack::Ack;
 use crate::socketio::testing::{Node, handshake};
 use crate::socketio::{Io, Namespaces, Revocation};
 
@@ -81,7 +81,7 @@ async fn connect(
 }
 
 #[tokio::test]
-async fn a_revoked_token_is_refused_and_a_newer_one_is_not() {
+async fn a_revoked_token_is_rejected_and_a_newer_one_is_not() {
     let node = Node::start(Namespaces::closed()).await;
     let io = Io::new(Arc::clone(&node.adapter), "/".into());
     let (old, other) = (ann(1_000, "old"), ann(1_000, "other"));

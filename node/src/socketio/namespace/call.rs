@@ -7,10 +7,10 @@ use roomcast_engine::Handshake;
 use serde_json::Value;
 
 use crate::adapter::Answer;
-use crate::socketio::ack::Ack;
 use crate::socketio::handler::{Admission, ConnectRequest, Event};
 use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
+use crate::socketio::socket::ack::Ack;
 
 /// A connect or session recovery, as the connect middlewares see it. They identify the client by
 /// filling in `admission`.

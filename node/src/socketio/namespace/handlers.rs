@@ -11,12 +11,12 @@ use serde::de::DeserializeOwned;
 
 use super::call::{Call, Outcome};
 use crate::adapter::Answer;
-use crate::socketio::ack::Ack;
 use crate::socketio::arguments::{self, ArgumentError};
 use crate::socketio::handler::{Event, ExpiredSession};
 use crate::socketio::io::Io;
 use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
+use crate::socketio::socket::ack::Ack;
 
 /// A function that handles an event. It is async or returns an [`Operation`](crate::Operation).
 ///

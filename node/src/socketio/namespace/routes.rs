@@ -13,13 +13,13 @@ use tower::util::{BoxCloneSyncService, ServiceExt};
 use super::call::{Call, Connect, Outcome};
 use super::handlers::{ConnectHandler, DisconnectHandler, ExpireHandler};
 use super::middleware::{ConnectService, EventService};
-use crate::socketio::ack::Ack;
 use crate::socketio::handler::{
     ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Unadmitted,
 };
 use crate::socketio::io::Io;
 use crate::socketio::refusal::{Code, Refusal};
 use crate::socketio::socket::Socket;
+use crate::socketio::socket::ack::Ack;
 
 /// A type-erased event handler.
 pub(super) type Route = Arc<dyn Fn(Call) -> BoxFuture<'static, Outcome> + Send + Sync>;

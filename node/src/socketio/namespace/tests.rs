@@ -28,7 +28,7 @@ fn refused(code: &str, message: &str) -> Value {
 }
 
 #[tokio::test]
-async fn handlers_take_typed_arguments_and_answer_with_what_they_return() {
+async fn handlers_take_typed_arguments_and_their_return_value_is_the_ack() {
     let namespace = Namespace::new()
         .on("id", |socket: Socket| async move {
             Reply(socket.id().to_owned())
@@ -90,7 +90,7 @@ async fn handlers_take_typed_arguments_and_answer_with_what_they_return() {
 }
 
 #[tokio::test]
-async fn what_a_handler_cannot_take_is_invalid_and_what_nobody_takes_is_unknown() {
+async fn invalid_arguments_and_unknown_events_get_their_error_codes() {
     let namespace = || {
         Namespace::new()
             .on("say", |_: Socket, (_, _): (String, u8)| async {
@@ -132,7 +132,7 @@ async fn what_a_handler_cannot_take_is_invalid_and_what_nobody_takes_is_unknown(
 }
 
 #[tokio::test]
-async fn refusals_may_stay_unanswered_as_with_the_reference() {
+async fn error_acks_can_be_suppressed_to_match_the_node_js_server() {
     let namespace = Namespace::new()
         .on("say", |_: Socket, _: String| async { Reply("said") })
         .on("no", |_: Socket| async {
@@ -198,7 +198,7 @@ async fn null_is_an_argument_and_binary_goes_both_ways() {
 }
 
 #[tokio::test]
-async fn an_answer_leaves_after_the_operations_that_the_handler_issued() {
+async fn an_ack_is_sent_after_the_operations_that_the_handler_issued() {
     let namespace = Namespace::new()
         .on_connect(|socket: Socket| socket.join("r"))
         .on("go", |socket: Socket, number: u32| async move {
@@ -218,7 +218,7 @@ async fn an_answer_leaves_after_the_operations_that_the_handler_issued() {
 }
 
 #[tokio::test]
-async fn connect_middlewares_decide_in_their_order_who_a_client_is() {
+async fn connect_middlewares_run_in_order_and_set_the_identity() {
     let named = from_fn(|mut connect: Connect, next: ConnectNext| async move {
         let Some(name) = connect.auth["name"].as_str() else {
             let refused = Rejection::new("who are you?");
@@ -252,7 +252,7 @@ async fn connect_middlewares_decide_in_their_order_who_a_client_is() {
 }
 
 #[tokio::test]
-async fn event_middlewares_see_each_event_first_and_may_refuse_or_answer_it() {
+async fn event_middlewares_run_first_and_may_reject_or_acknowledge_the_event() {
     let seen: Arc<Mutex<Vec<String>>> = Arc::default();
     let noting = |who: &'static str| {
         let seen = Arc::clone(&seen);
@@ -320,7 +320,7 @@ async fn panic_at(wire: &mut Wire, event: &str) {
 }
 
 #[tokio::test]
-async fn a_panic_is_the_matter_of_its_own_socket() {
+async fn a_handler_panic_affects_only_its_own_socket() {
     let gone: Arc<Mutex<Vec<String>>> = Arc::default();
     let noted = Arc::clone(&gone);
     let namespace = Namespace::new()
@@ -390,7 +390,7 @@ async fn a_connection_handler_that_fails_disconnects_its_socket() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_when_the_namespace_is_built() {
+fn reserved_names_and_duplicate_handlers_fail_when_the_namespace_is_built() {
     let nothing = |_: Socket| async {};
     let error = |namespace: Namespace| namespace.build().err().unwrap().to_string();
     for name in roomcast_proto::socketio::args::RESERVED_EVENT_NAMES {

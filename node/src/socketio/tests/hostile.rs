@@ -1,8 +1,8 @@
 //! Tests malformed and abusive packets. Each must lead to a documented close or error, and leak
 //! nothing.
 
-use roomcast_base::metrics;
 use roomcast_engine::{CloseReason, EngineConfig};
+use roomcast_platform::metrics;
 
 use super::*;
 use crate::testing::steady_clock;
@@ -55,7 +55,7 @@ async fn endless_json_closes_the_connection() {
 /// Deep nesting, such as a tree of replies, can be legitimate. The sender gets an error, and the
 /// connection stays open.
 #[tokio::test]
-async fn json_beyond_the_limits_is_refused_to_its_sender() {
+async fn json_over_the_limits_gets_an_error_ack() {
     let node = Script::new().node().await;
     let mut wire = node.joined().await;
     let list = deep("[", "]", 200);
@@ -88,7 +88,7 @@ async fn json_beyond_the_limits_is_refused_to_its_sender() {
 
 /// Packets that the Node.js server accepts or ignores must not close a shared connection.
 #[tokio::test]
-async fn packets_that_mean_nothing_are_passed_over() {
+async fn meaningless_packets_are_ignored() {
     let node = Script::new().node().await;
     let mut wire = node.client().await;
     for text in [
@@ -121,7 +121,7 @@ async fn packets_that_mean_nothing_are_passed_over() {
 
 /// React's strict mode disconnects and reconnects before the first response arrives.
 #[tokio::test]
-async fn a_namespace_that_is_asked_for_twice_is_one() {
+async fn a_repeated_connect_to_a_namespace_creates_one_socket() {
     let script = Script::new();
     let node = script.node().await;
     let mut wire = node.client().await;
@@ -146,7 +146,7 @@ async fn a_namespace_that_is_asked_for_twice_is_one() {
 }
 
 #[tokio::test]
-async fn numbers_as_namespaces_and_ids_are_read_as_what_they_are() {
+async fn numeric_namespaces_and_ack_ids_are_parsed_correctly() {
     let node = Script::new().node().await;
     // Only an event may have an acknowledgement ID.
     for text in ["41123", "401,", "40-1", "4012/a,", "4099999999999999999999"] {
@@ -183,7 +183,7 @@ async fn numbers_as_namespaces_and_ids_are_read_as_what_they_are() {
 }
 
 #[tokio::test]
-async fn a_connection_has_so_many_namespaces_and_one_more_is_refused() {
+async fn a_connect_over_the_namespace_limit_of_a_connection_is_rejected() {
     let script = Script::new();
     let node = open_node(&script).await;
     let mut wire = node.client().await;
@@ -215,7 +215,7 @@ async fn a_connection_has_so_many_namespaces_and_one_more_is_refused() {
 /// Each socket leaves before it has connected. Without a limit, each would hold a task and a log
 /// operation at the same time.
 #[tokio::test]
-async fn a_flood_of_connects_that_leave_at_once_is_held_back() {
+async fn a_flood_of_connects_and_disconnects_gets_backpressure() {
     let script = Script::new();
     let node = Script {
         slow_connect: true,
@@ -239,7 +239,7 @@ async fn a_flood_of_connects_that_leave_at_once_is_held_back() {
 }
 
 #[tokio::test]
-async fn unknown_namespaces_are_each_refused_and_remembered_by_nobody() {
+async fn unknown_namespaces_are_rejected_and_leave_no_state() {
     let node = Script::new().node().await;
     let mut wire = node.client().await;
     for i in 0..10_000 {
@@ -258,7 +258,7 @@ async fn unknown_namespaces_are_each_refused_and_remembered_by_nobody() {
 /// A client that sends requests and never reads fills its own outbox, and is closed as a slow
 /// consumer.
 #[tokio::test]
-async fn refusals_that_nobody_reads_end_at_the_outbox() {
+async fn unread_connect_errors_fill_the_outbox_and_close_the_connection() {
     let node = Script::new().node().await;
     let mut wire = node.client().await;
     for i in 0..limits::OUTBOX_FRAMES_MAX + 200 {
@@ -317,7 +317,7 @@ async fn attachments_that_never_come_are_waited_for_until_the_ping_timeout() {
 }
 
 #[tokio::test]
-async fn attachments_out_of_turn_close_the_connection() {
+async fn an_invalid_attachment_sequence_closes_the_connection() {
     let node = Script::new().node().await;
     let announced = r#"451-["e",{"_placeholder":true,"num":0}]"#;
     for between in [announced, "41", "43[]", "40/b,"] {

@@ -50,7 +50,7 @@ async fn depart(client: &mut Client) -> Departed {
 }
 
 #[tokio::test]
-async fn a_client_goes_on_where_it_was_taken_to() {
+async fn a_moved_client_continues_on_its_new_connection() {
     let script = Script::new();
     let node = script.node().await;
     let (mut client, old) = joined(&node).await;
@@ -120,7 +120,7 @@ async fn a_client_goes_on_where_it_was_taken_to() {
 }
 
 #[tokio::test]
-async fn a_client_is_asked_where_it_went_what_it_was_asked_on_its_way() {
+async fn an_ack_request_sent_during_a_move_reaches_the_new_connection() {
     let script = Script::new();
     let node = script.node().await;
     let (mut client, _old) = joined(&node).await;
@@ -149,7 +149,7 @@ async fn a_client_is_asked_where_it_went_what_it_was_asked_on_its_way() {
 }
 
 #[tokio::test]
-async fn a_client_may_be_late_for_what_it_left_before_it_moved() {
+async fn a_late_event_for_a_namespace_left_before_the_move_is_tolerated() {
     let node = Script::new().node().await;
     let (mut client, _old) = joined(&node).await;
     say(&mut client, "1").await;
@@ -164,7 +164,7 @@ async fn a_client_may_be_late_for_what_it_left_before_it_moved() {
 }
 
 #[tokio::test]
-async fn what_is_under_way_is_waited_for() {
+async fn a_move_waits_for_running_handlers() {
     let script = Script::new();
     let node = script.node().await;
     let (mut client, old) = joined(&node).await;
@@ -182,7 +182,7 @@ async fn what_is_under_way_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_session_that_nobody_takes_goes_away() {
+async fn a_moving_session_that_no_node_adopts_is_disconnected() {
     let script = Script::new();
     let node = script.node().await;
     let (mut client, _old) = joined(&node).await;

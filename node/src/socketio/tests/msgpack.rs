@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roomcast_core::limits;
 use roomcast_proto::socketio::{Outgoing, Parser, args};
+use roomcast_types::limits;
 
 use super::super::testing::{EVENT_BYTES_MAX, Node, Wire};
 use super::super::*;
@@ -108,7 +108,7 @@ async fn a_packet_is_one_binary_message_both_ways() {
 
 /// The bytes of each value are those of `notepack.io`.
 #[tokio::test]
-async fn values_that_json_has_not_arrive_as_they_were_sent() {
+async fn values_without_a_json_equivalent_arrive_unchanged() {
     let node = node().await;
     let mut wire = joined(&node).await;
     for value in [
@@ -136,7 +136,7 @@ async fn values_that_json_has_not_arrive_as_they_were_sent() {
 }
 
 #[tokio::test]
-async fn a_client_answers_in_msgpack_and_leaves_in_it() {
+async fn acks_and_disconnects_work_in_msgpack() {
     let node = node().await;
     let mut wire = joined(&node).await;
     wire.send_binary(b"\x84\xa4type\x02\xa4data\x91\xa3ask\xa2id\x01\xa3nsp\xa1/")
@@ -169,7 +169,7 @@ async fn a_client_answers_in_msgpack_and_leaves_in_it() {
 }
 
 #[tokio::test]
-async fn refusals_are_msgpack_too() {
+async fn connect_errors_are_encoded_in_msgpack() {
     let node = node().await;
     let mut wire = node.client().await;
     wire.send_binary(b"\x83\xa4type\x00\xa4data\xd4\x00\x00\xa3nsp\xa5/nope")
@@ -189,7 +189,7 @@ async fn refusals_are_msgpack_too() {
 }
 
 #[tokio::test]
-async fn a_msgpack_event_that_is_too_large_is_refused_and_nothing_else() {
+async fn an_oversized_msgpack_event_is_rejected_and_the_connection_stays_open() {
     let node = node().await;
     let mut wire = joined(&node).await;
     let length = EVENT_BYTES_MAX + limits::PACKET_OVERHEAD_BYTES_MAX;
@@ -214,7 +214,7 @@ async fn a_msgpack_event_that_is_too_large_is_refused_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn what_is_no_msgpack_packet_closes_the_connection() {
+async fn an_invalid_msgpack_packet_closes_the_connection() {
     let node = node().await;
     for message in [
         &b""[..],

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Pid, Position, SocketId};
-use roomcast_core::limits::SUBSCRIBER_NAME_BYTES_MAX;
 use roomcast_proto::command;
 use roomcast_proto::command::resume::Offset;
+use roomcast_types::ids::{Pid, Position, SocketId};
+use roomcast_types::limits::SUBSCRIBER_NAME_BYTES_MAX;
 
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};

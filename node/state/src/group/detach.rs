@@ -4,7 +4,7 @@
 //! Readers and operations treat an orphan as away. The *sweep* writes its lifecycle record and
 //! starts its resume window, or ends it if it is not recoverable.
 
-use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use super::{GroupState, OpContext};
 use crate::effect::Effect;

@@ -1,8 +1,8 @@
 //! Starts a new epoch after a rollback, and decides which offsets of earlier epochs are valid
 //! (docs/internals/design.md, "Rollbacks").
 
-use roomcast_core::ids::{Incarnation, Position};
 use roomcast_proto::command::NewEpoch;
+use roomcast_types::ids::{Incarnation, Position};
 
 use super::{GroupState, LEVEL_OF_EPOCHS, OpContext};
 use crate::effect::Effect;

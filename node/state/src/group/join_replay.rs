@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
+use roomcast_types::ids::{Position, SocketId};
 
 use super::replay::{Owed, Run, merge_runs};
 use super::retention::checked_position;

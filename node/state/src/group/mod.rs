@@ -47,10 +47,10 @@ pub use replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
 };
 pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
-use roomcast_core::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
+use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 pub use snapshot::SnapshotError;
 pub(crate) use snapshot::{
@@ -703,7 +703,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_given_once_and_a_snapshot_remembers_it() {
+    fn a_node_id_is_assigned_once_and_survives_a_snapshot() {
         let mut state = GroupState::new();
         let founding = Founding {
             epoch: 1,

@@ -1,8 +1,8 @@
 //! Deletes events, and lists and lifts revocations.
 
-use roomcast_core::ids::Position;
 use roomcast_proto::command;
 use roomcast_proto::command::lift_revocation::Whose;
+use roomcast_types::ids::Position;
 
 use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
 use crate::effect::{OpResult, Refusal};

@@ -6,10 +6,10 @@ use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::{Omitted, Publish};
 use roomcast_proto::omitted::omit;
+use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
 
 use super::replay::merge_tracks;
 use super::rooms::payload_bytes;

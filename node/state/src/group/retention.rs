@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use roomcast_core::ids::{Incarnation, Position, SocketId};
 use roomcast_proto::command;
+use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use super::{GroupState, LEVEL_OF_SAFE_RESUMES, OpContext};
 use crate::backlog::Budget;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
+use roomcast_types::ids::{Position, SocketId};
 
 use super::sessions::{Ending, bytes16};
 use super::thin::Touch;
@@ -451,7 +451,7 @@ impl GroupState {
         if self.feature_level() < super::LEVEL_OF_UNTRUSTED_USERS {
             return Err(Refusal::Invalid);
         }
-        if set.status.len() > roomcast_core::limits::STATUS_BYTES_MAX {
+        if set.status.len() > roomcast_types::limits::STATUS_BYTES_MAX {
             return Err(Refusal::TooLarge);
         }
         let session = self.owned_session(ctx, set.socket.as_ref())?;

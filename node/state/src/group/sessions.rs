@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use roomcast_proto::command;
 use roomcast_proto::command::revoke::Whose;
+use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 
 use super::rooms::AFFECTED_MAX;
 use super::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, OpContext};

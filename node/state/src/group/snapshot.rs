@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::events::{read_events, write_events};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
+use roomcast_types::ids::{Position, SocketId};
 
 use super::thin::Touch;
 use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS, OpContext};

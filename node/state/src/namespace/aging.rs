@@ -7,7 +7,7 @@
 use std::ops::Bound;
 
 use imbl::{OrdMap, OrdSet};
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 use super::{EventMeta, Namespace};
 use crate::backlog::Budget;

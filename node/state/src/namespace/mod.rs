@@ -9,7 +9,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
-use roomcast_core::ids::{Position, SocketId};
+use roomcast_types::ids::{Position, SocketId};
 
 use self::aging::Extended;
 use crate::cursors::Cursors;

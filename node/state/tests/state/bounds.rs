@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::ids::Position;
 use roomcast_proto::command::{self, command::Body, op::Kind};
 use roomcast_state::{
     ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, GroupState, HistoryFrom, OpResult,
     Refusal, ResumeRefusal, Verdict,
 };
+use roomcast_types::ids::Position;
 
 use crate::group::Group;
 use crate::script;
@@ -22,7 +22,7 @@ fn refused(reason: ResumeRefusal) -> OpResult {
 }
 
 #[test]
-fn a_client_that_joins_and_leaves_without_end_costs_itself_a_resume_only() {
+fn endless_joins_and_leaves_use_bounded_memory_and_only_invalidate_old_offsets() {
     let mut group = Group::new();
     group.ops(&["connect s1 pid=p1 /chat"]);
     let round = ["join s1#1 a", "publish server /chat to=a x", "leave s1#1 a"];
@@ -89,7 +89,7 @@ fn expired_pids_are_forgotten_after_ten_thousand() {
 }
 
 #[test]
-fn namespaces_rest_until_too_many_do_and_only_then_look_incomplete() {
+fn dormant_namespaces_look_incomplete_only_after_they_are_evicted() {
     let mut group = Group::new();
     for number in 0..64 {
         group.ops(&[&format!("publish server /n{number} to=a x")]);
@@ -145,7 +145,7 @@ fn private_rooms_of_ended_sockets_are_not_remembered() {
 }
 
 #[test]
-fn what_this_build_cannot_know_stops_it_and_changes_nothing() {
+fn an_unsupported_command_fails_and_leaves_the_state_unchanged() {
     let mut group = Group::new();
     let before = group.state.clone();
     let mut refuse = |bytes: &[u8]| {
@@ -211,7 +211,7 @@ fn what_this_build_cannot_know_stops_it_and_changes_nothing() {
 }
 
 #[test]
-fn log_time_stands_before_it_overflows() {
+fn log_time_saturates_instead_of_overflowing() {
     let mut group = Group::new();
     group.ops(&[
         "connect s1 pid=p1 /",
@@ -236,7 +236,7 @@ fn log_time_stands_before_it_overflows() {
 }
 
 #[test]
-fn a_namespace_more_than_the_limit_is_refused_until_one_is_empty() {
+fn a_namespace_over_the_limit_is_rejected_until_another_is_empty() {
     let mut group = Group::new();
     group.line("configure namespaces_max=2");
     let full = OpResult::Refused(Refusal::NamespacesFull);
@@ -295,7 +295,7 @@ fn early_drops_are_spread_over_entries() {
 }
 
 #[test]
-fn more_exceptions_than_one_report_may_list_are_refused() {
+fn a_report_with_too_many_exceptions_is_rejected() {
     let mut group = Group::new();
     group.ops(&["connect s1 pid=p1 /"]);
     let listed = |count: usize| {
@@ -338,7 +338,7 @@ fn names_are_charged_like_the_bytes_they_take() {
 }
 
 #[test]
-fn records_beyond_the_limit_go_no_faster_than_they_come_and_a_thousand() {
+fn each_entry_drops_at_most_1024_more_excess_records_than_it_adds() {
     let mut group = Group::new();
     group.line("configure lifecycle_records=10");
     for number in 1..=3 {

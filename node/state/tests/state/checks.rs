@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_state::{HistoryFrom, MembersQuery};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::model::ModelEvent;
 use crate::steps::{NAMESPACES, ROOMS};

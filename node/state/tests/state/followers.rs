@@ -1,7 +1,7 @@
 //! Compares follow streams with the reference model: each item arrives once, or a gap is reported.
 
-use roomcast_core::ids::Position;
 use roomcast_state::{FollowItem, FollowPage, FollowQuery, GroupState};
+use roomcast_types::ids::Position;
 
 use crate::model::ModelEvent;
 use crate::model_records::ModelRecord;

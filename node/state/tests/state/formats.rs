@@ -32,7 +32,7 @@ fn bytes(version: u8, settings: &str) -> Vec<u8> {
 }
 
 #[test]
-fn earlier_formats_have_the_defaults_of_what_they_lack() {
+fn fields_missing_from_earlier_formats_get_their_defaults() {
     for (version, more) in [(1, ""), (2, NAMESPACES_MAX)] {
         let old = bytes(version, &format!("{SETTINGS}{more}"));
         let state = GroupState::decode(&old).expect("an earlier format");

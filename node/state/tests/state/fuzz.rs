@@ -8,13 +8,13 @@ use bytes::Bytes;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use prost::Message;
-use roomcast_core::fuzz::{self, Mutator};
-use roomcast_core::ids::Position;
 use roomcast_proto::command::Command;
 use roomcast_proto::kept;
 use roomcast_state::{
     BUCKET_COUNT, COMMAND_VERSION, FollowQuery, GroupState, HistoryFrom, MembersQuery,
 };
+use roomcast_types::fuzz::{self, Mutator};
+use roomcast_types::ids::Position;
 
 use crate::steps::{NAMESPACES, ROOMS, Step, step};
 use crate::world::World;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use prost::Message;
-use roomcast_core::ids::Position;
 use roomcast_state::{
     Effect, EffectDetails, GroupState, OpResult, Refusal, ReplayPoint, ResumeRefusal, Verdict,
 };
+use roomcast_types::ids::Position;
 
 use crate::script;
 
@@ -218,7 +218,7 @@ fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
 }
 
 #[test]
-fn an_attempt_that_arrived_before_the_last_resume_is_no_takeover() {
+fn an_attempt_that_arrived_before_the_last_resume_is_not_a_takeover() {
     let mut log = Log::new("level=7");
     let (connect, _) = log.run("connect s1 pid=p1 / name=mail");
     let (resume, _) = log.run(&format!("resume - / name=mail seen={}", connect.index));

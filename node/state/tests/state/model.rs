@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 use roomcast_state::Settings;
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::model_records::ModelRecords;
 use crate::model_shares::Charge;

@@ -1,8 +1,8 @@
 //! The reference model of acknowledgements.
 
-use roomcast_core::ids::Position;
 use roomcast_proto::command;
 use roomcast_state::{OpResult, Refusal};
+use roomcast_types::ids::Position;
 
 use crate::model::Model;
 

@@ -1,8 +1,8 @@
 //! The reference model of token revocation and session eviction.
 
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::{self, revoke::Whose};
 use roomcast_state::{CrowdPolicy, OpResult, Refusal};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::model::Model;
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast_core::ids::{Pid, Position, SocketId};
 use roomcast_proto::command::{self, op::Kind, resume::Offset};
 use roomcast_state::{OpResult, Refusal, ResumeRefusal, Verdict};
+use roomcast_types::ids::{Pid, Position, SocketId};
 
 use crate::model::{Model, ModelEvent, ModelKey, ModelSession};
 use crate::model_records::ending;

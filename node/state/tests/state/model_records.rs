@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::{self, op::Kind};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::model::{Model, ModelSession};
 use crate::print;

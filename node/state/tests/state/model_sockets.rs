@@ -1,8 +1,8 @@
 //! The reference model of the server's operations on many sockets.
 
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command;
 use roomcast_state::{OpResult, Refusal};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::model::Model;
 

@@ -1,9 +1,9 @@
 //! Formats effects and query results for transcripts.
 
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_state::{
     Effect, Event, LifecycleKind, LifecycleRecord, OpResult, SubscriberLimit, Verdict,
 };
+use roomcast_types::ids::{Position, SocketId};
 
 /// `s1` for an id that `script::socket_id` made.
 pub(crate) fn socket(id: &SocketId) -> String {

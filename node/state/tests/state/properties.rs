@@ -41,7 +41,7 @@ proptest! {
     }
 
     #[test]
-    fn a_report_of_all_is_as_good_as_a_word_of_each(
+    fn a_bulk_acknowledgement_equals_one_acknowledgement_per_session(
         steps in prop::collection::vec(step(), 1..80),
     ) {
         let mut world = World::new();

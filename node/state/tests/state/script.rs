@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::{self, command::Body, op::Kind};
 use roomcast_state::COMMAND_VERSION;
+use roomcast_types::ids::{Position, SocketId};
 
 /// The id that a transcript calls `s<number>`.
 pub(crate) fn socket_id(number: u8) -> SocketId {

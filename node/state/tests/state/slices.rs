@@ -2,9 +2,9 @@
 //! without slices.
 
 use bytes::Bytes;
-use roomcast_core::ids::SocketId;
 use roomcast_proto::command::{self, op::Kind};
 use roomcast_state::{FEATURE_LEVEL, GroupState, MembersQuery, OpResult, ResumeRefusal, Verdict};
+use roomcast_types::ids::SocketId;
 
 use crate::group::Group;
 

@@ -10,8 +10,6 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use prost::Message;
-use roomcast_core::fuzz;
-use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
 use roomcast_proto::command::{Command, Register, command::Body};
 use roomcast_state::queries::{self, Query};
 use roomcast_state::thin::{EntryEffects, LocalState, Page, Router};
@@ -19,6 +17,8 @@ use roomcast_state::{
     COMMAND_VERSION, Effect, EffectDetails, GroupState, HistoryFrom, OpResult, ReplayPoint,
     Session, Verdict,
 };
+use roomcast_types::fuzz;
+use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 use crate::steps::{NAMESPACES, ROOMS, Step, step};
 use crate::world::World;

@@ -13,7 +13,7 @@ use crate::script::{self, Words};
 const REWRITE: &str = "ROOMCAST_REWRITE_TRANSCRIPTS";
 
 #[test]
-fn transcripts_are_as_written() {
+fn transcripts_match_their_expected_output() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/state");
     let mut paths: Vec<_> = fs::read_dir(&directory)
         .expect("testdata is in the repository")

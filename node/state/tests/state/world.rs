@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::ids::{Position, SocketId};
 use roomcast_proto::command::{self, command::Body};
 use roomcast_state::{COMMAND_VERSION, Effect, FEATURE_LEVEL, GroupState, OpResult, Verdict};
+use roomcast_types::ids::{Position, SocketId};
 
 use crate::model::Model;
 use crate::script;

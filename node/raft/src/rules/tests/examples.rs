@@ -101,7 +101,7 @@ fn disk(logs: &[pb::LogEnd]) -> Disk<'_> {
 }
 
 #[test]
-fn a_founder_waits_for_a_founder_with_another_configuration() {
+fn bootstrap_waits_while_an_initial_node_has_a_different_configuration() {
     let founders = [peer(1), peer(2)];
     let beside = |response, what| waits(&decide(first(&founders), &[response]), what);
     beside(
@@ -201,7 +201,7 @@ fn a_sole_voter_that_has_written_since_its_cluster_grew_has_forked() {
 }
 
 #[test]
-fn a_ready_founder_enters_only_the_cluster_that_has_its_token() {
+fn a_ready_initial_node_joins_only_the_cluster_that_has_its_token() {
     let founders = [peer(1), peer(2)];
     let with = |token| Candidate {
         ready: Some(token),
@@ -215,7 +215,7 @@ fn a_ready_founder_enters_only_the_cluster_that_has_its_token() {
 }
 
 #[test]
-fn a_newcomer_applies_to_the_oldest_cluster_that_serves() {
+fn a_new_node_asks_to_join_the_oldest_serving_cluster() {
     let me = Candidate {
         uses_seeds: true,
         ..first(&[])
@@ -290,7 +290,7 @@ fn a_majority_of_copies_agrees_on_a_new_epoch_that_shares_only_certain_entries()
 }
 
 #[test]
-fn a_disk_in_doubt_counts_nodes_and_not_addresses() {
+fn the_check_of_a_possibly_stale_disk_counts_nodes_and_not_addresses() {
     let own = [log(1, &[1, 2, 3])];
     let at = |address: u64, id: u64| {
         let (_, response) = member(id, |it| it.log_ends = vec![log(id * 2, &[1, 2, 3])]);
@@ -358,7 +358,7 @@ fn a_leader_with_an_older_membership_removes_no_node() {
 }
 
 #[test]
-fn neither_a_leftover_disk_nor_a_stranger_stops_a_cluster() {
+fn neither_a_leftover_disk_nor_an_unrelated_cluster_stops_a_cluster() {
     let stops = |own: &pb::ClusterInfo, cluster, claims| {
         yields(
             own,

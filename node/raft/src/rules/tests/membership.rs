@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use roomcast_core::limits::VOTER_SILENT_AFTER;
 use roomcast_proto::peer as pb;
+use roomcast_types::limits::VOTER_SILENT_AFTER;
 
 use super::super::change::{Membership, is_safe, pending};
 use super::super::plan::{MemberView, awaited_vote, plan};
@@ -433,7 +433,7 @@ fn an_operator_who_waits_for_readiness_can_replace_one_disk_after_the_other() {
 }
 
 #[test]
-fn no_removal_beside_a_lost_or_full_disk_stops_a_group() {
+fn no_removal_stops_a_group_while_a_disk_is_lost_or_full() {
     let shrinking = setup(3, 3, 2, |it| (it.removals, it.full_disks) = (2, 1));
     holds(&shrinking);
     holds(&setup(3, 3, 1, |it| (it.removals, it.disk_losses) = (2, 1)));

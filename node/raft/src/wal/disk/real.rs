@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use nix::sys::uio::pwritev;
 use parking_lot::Mutex;
-use roomcast_base::platform;
+use roomcast_platform::os;
 
 use super::{Disk, DiskFile};
 
@@ -59,7 +59,7 @@ impl Disk for RealDisk {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true);
         let file = options.open(self.path(name))?;
-        platform::preallocate(&file, len)?;
+        os::preallocate(&file, len)?;
         let unwritten = Mutex::new(0..len);
         Ok(Arc::new(RealFile { file, unwritten }))
     }
@@ -85,7 +85,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
-        platform::free_bytes(&self.handle)
+        os::free_bytes(&self.handle)
     }
 }
 
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zeros_ahead_touch_neither_what_was_written_nor_the_length() {
+    fn zero_filling_ahead_changes_neither_written_data_nor_the_file_length() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::open(dir.path()).unwrap();
         let mut expected = vec![0; 1_000_000];
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_written_one_behind_the_other_and_read_back() {
+    fn buffers_are_written_contiguously_and_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::open(dir.path()).unwrap();
         let file = disk.create("a", 1 << 16).unwrap();

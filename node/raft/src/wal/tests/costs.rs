@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::hint::black_box;
 
 use prost::Message;
-use roomcast_core::costs::{OPERATIONS, counted};
 use roomcast_proto::command::{self, Command, command::Body, op::Kind};
+use roomcast_types::costs::{OPERATIONS, counted};
 
 use super::*;
 use crate::wal::frame::{HEADER_BYTES, Header, Kind as Frame, UnverifiedHeader};

@@ -93,7 +93,7 @@ fn a_log_survives_several_starts_in_a_row_that_crash() {
 }
 
 #[test]
-fn what_was_durable_survives_a_crash_at_any_operation() {
+fn synced_entries_survive_a_crash_at_any_operation() {
     let script = script();
     let whole = SimulatedDisk::default();
     run(&whole, &script);
@@ -142,7 +142,7 @@ fn accepts_appends(wal: &Wal, disk: &SimulatedDisk, mut now: Vec<Expected>, cont
 }
 
 #[test]
-fn a_failed_write_or_sync_closes_the_log_and_says_so() {
+fn a_failed_write_or_sync_closes_the_log_and_reports_a_fatal_error() {
     let script = script();
     let whole = SimulatedDisk::default();
     run(&whole, &script);

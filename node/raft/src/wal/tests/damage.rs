@@ -76,7 +76,7 @@ fn a_bit_that_flips_while_the_log_is_open_is_not_served() {
 }
 
 #[test]
-fn a_missing_file_and_a_file_of_another_log_are_refused() {
+fn a_missing_file_and_a_file_of_another_log_are_rejected() {
     let (disk, _) = closed_log();
     for (name, _) in disk.files() {
         let part = disk.copy();
@@ -149,7 +149,7 @@ fn damage_in_the_last_batch_after_a_crash_is_cut_off_and_reported() {
 
 /// A killed process leaves a partial write. It was never acknowledged, so it is not a loss.
 #[test]
-fn an_end_that_is_torn_behind_what_was_durable_lacks_nothing() {
+fn a_torn_write_after_the_synced_end_is_not_a_loss() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     wal.sync().unwrap();
@@ -166,7 +166,7 @@ fn an_end_that_is_torn_behind_what_was_durable_lacks_nothing() {
 
 /// Later writes make the log look intact, so the loss must be recorded.
 #[test]
-fn a_loss_is_known_until_the_log_is_mended() {
+fn a_loss_stays_recorded_until_it_is_cleared() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     Step::Append(0, 1, 4).run(&wal).unwrap();

@@ -2,7 +2,7 @@
 //! names the problem, or return a log that works.
 
 use bytes::BytesMut;
-use roomcast_core::fuzz::{self, Mutator};
+use roomcast_types::fuzz::{self, Mutator};
 
 use super::super::disk::Disk;
 use super::super::frame::{Frame, Header, Kind, Position};

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 
 use super::super::Space;
 use super::*;
@@ -100,7 +100,7 @@ fn assert_resumes(disk: &SimulatedDisk, wal: &Wal, durable: &AtomicUsize, given:
 }
 
 #[test]
-fn a_full_disk_makes_the_log_wait_and_not_end() {
+fn the_log_waits_on_a_full_disk_instead_of_failing() {
     let disk = SimulatedDisk::default();
     let wal = open_infallible(&disk);
     wal.sync().unwrap();
@@ -114,7 +114,7 @@ fn a_full_disk_makes_the_log_wait_and_not_end() {
 }
 
 #[test]
-fn without_open_files_the_log_waits_and_does_not_end() {
+fn the_log_waits_for_file_descriptors_instead_of_failing() {
     let disk = SimulatedDisk::default();
     let wal = open_infallible(&disk);
     wal.sync().unwrap();
@@ -127,7 +127,7 @@ fn without_open_files_the_log_waits_and_does_not_end() {
 }
 
 #[test]
-fn a_log_opens_on_a_full_disk_and_can_make_room_there() {
+fn a_log_opens_on_a_full_disk_and_can_reclaim_space() {
     let disk = SimulatedDisk::default();
     let large = 8 * SEGMENT_BYTES;
     let wal = open_with(&disk, large);
@@ -157,7 +157,7 @@ fn a_log_opens_on_a_full_disk_and_can_make_room_there() {
 }
 
 #[test]
-fn a_node_that_ends_does_not_wait_for_room() {
+fn a_shutdown_does_not_wait_for_disk_space() {
     let disk = SimulatedDisk::default();
     let wal = open_infallible(&disk);
     wal.sync().unwrap();
@@ -186,7 +186,7 @@ fn a_cancelled_start_does_not_wait_for_disk_space() {
 }
 
 #[test]
-fn more_than_may_wait_for_a_disk_that_hangs_is_told_at_once() {
+fn an_overfull_write_queue_on_a_hung_disk_is_reported_immediately() {
     let disk = SimulatedDisk::default();
     let wal = open_infallible(&disk);
     wal.sync().unwrap();

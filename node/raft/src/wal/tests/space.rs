@@ -36,7 +36,7 @@ fn retained_part(index: u64) -> Bytes {
 }
 
 #[test]
-fn a_little_that_is_kept_long_does_not_pin_the_rest() {
+fn a_few_long_retained_entries_do_not_pin_their_segments() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     wal.sync().unwrap();
@@ -80,7 +80,7 @@ fn archives(disk: &SimulatedDisk) -> Vec<(String, usize)> {
 }
 
 #[test]
-fn archives_hold_what_is_wanted_of_an_entry_and_are_not_written_again() {
+fn archives_hold_the_retained_part_of_an_entry_and_are_not_rewritten_needlessly() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     for _ in 0..20 {
@@ -118,7 +118,7 @@ fn archives_hold_what_is_wanted_of_an_entry_and_are_not_written_again() {
 }
 
 #[test]
-fn small_archives_are_made_one_as_long_as_all_of_them_is_wanted() {
+fn small_fully_retained_archives_are_merged() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     wal.sync().unwrap();
@@ -154,7 +154,7 @@ fn small_archives_are_made_one_as_long_as_all_of_them_is_wanted() {
 }
 
 #[test]
-fn a_single_segment_of_which_little_is_wanted_goes() {
+fn a_single_segment_with_little_retained_data_is_reclaimed() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     let mut written = 0;
@@ -193,7 +193,7 @@ impl RetainedHistory for UnknownFrom {
 }
 
 #[test]
-fn what_nobody_can_judge_yet_stays() {
+fn entries_whose_retention_is_still_unknown_are_not_reclaimed() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     for _ in 0..20 {
@@ -209,7 +209,7 @@ fn what_nobody_can_judge_yet_stays() {
 }
 
 #[test]
-fn a_disk_that_fills_is_told_of_before_it_is_full_and_recovers() {
+fn low_space_is_reported_before_the_disk_is_full_and_clears_after_reclaiming() {
     let disk = SimulatedDisk::default();
     let segment = u64::from(SEGMENT_BYTES);
     disk.set_capacity(Some(12 * segment));
@@ -246,7 +246,7 @@ impl RetainedHistory for Before {
 }
 
 #[test]
-fn old_segments_that_are_wanted_do_not_hide_later_ones_that_are_not() {
+fn retained_old_segments_do_not_block_reclaiming_later_ones() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     for _ in 0..60 {
@@ -267,7 +267,7 @@ fn old_segments_that_are_wanted_do_not_hide_later_ones_that_are_not() {
 
 /// A segment that truncates entries of an earlier segment is kept as long as that segment.
 #[test]
-fn what_was_taken_back_does_not_return_when_its_successors_are_gone() {
+fn truncated_entries_do_not_reappear_when_their_replacements_are_reclaimed() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     for step in [
@@ -294,7 +294,7 @@ fn what_was_taken_back_does_not_return_when_its_successors_are_gone() {
 }
 
 #[test]
-fn nothing_that_raft_needs_goes() {
+fn entries_that_raft_still_needs_are_not_reclaimed() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     for group in 0..GROUPS {
@@ -319,7 +319,7 @@ fn nothing_that_raft_needs_goes() {
 
 /// The commit mark may not be on disk yet.
 #[test]
-fn what_was_committed_before_a_jump_is_there_after_a_restart() {
+fn entries_committed_before_a_purge_beyond_the_end_survive_a_restart() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     for step in [

@@ -63,7 +63,7 @@ fn while_the_disk_stalls_entries_are_readable_and_not_acknowledged() {
 }
 
 #[test]
-fn a_disk_that_hangs_is_noticed_wherever_the_writer_is() {
+fn a_hung_disk_is_detected_at_every_step_of_a_write() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     Step::Append(0, 1, 1).run(&wal).unwrap();

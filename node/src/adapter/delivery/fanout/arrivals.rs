@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use roomcast_base::edge::is_planted;
-use roomcast_core::ids::{Incarnation, Position, SocketId};
+use roomcast_platform::edge::is_planted;
 use roomcast_state::{OpResult, ResumeRefusal, Verdict};
+use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use super::{Fanout, SocketHooks, deliver_to};
 use crate::adapter::delivery::encoded::Encoded;

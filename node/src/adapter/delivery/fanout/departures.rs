@@ -1,10 +1,10 @@
 //! Removes a socket from this node when an applied entry ends it or moves it elsewhere.
 
-use roomcast_base::edge::is_planted;
-use roomcast_base::probe;
-use roomcast_core::ids::SocketId;
 use roomcast_engine::CloseReason;
+use roomcast_platform::edge::is_planted;
+use roomcast_platform::probe;
 use roomcast_state::{Effect, EffectDetails};
+use roomcast_types::ids::SocketId;
 
 use super::{Fanout, SocketHooks};
 
@@ -34,7 +34,7 @@ impl<S: SocketHooks> Fanout<S> {
                 self.end(socket, Some(CloseReason::TokenRevoked));
             }
             Effect::CrowdedOut { socket, owner, .. } => {
-                roomcast_base::metrics::sessions_crowded_out().increment(1);
+                roomcast_platform::metrics::sessions_crowded_out().increment(1);
                 if self.has(socket, owner)
                     && let Some(member) = self.remove(socket)
                 {
@@ -51,7 +51,7 @@ impl<S: SocketHooks> Fanout<S> {
                 ..
             } => {
                 if let Some(limit) = limit {
-                    roomcast_base::metrics::subscribers_ended(limit.word()).increment(1);
+                    roomcast_platform::metrics::subscribers_ended(limit.word()).increment(1);
                 }
                 if self.has(socket, owner) {
                     // A limit ends a subscriber that fell too far behind.

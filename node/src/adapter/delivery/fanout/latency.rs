@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use roomcast_base::traces;
+use roomcast_platform::traces;
 use roomcast_proto::offset::Offset;
 use roomcast_state::Event;
 
@@ -18,7 +18,7 @@ pub(crate) struct FanoutLatency {
 impl FanoutLatency {
     pub(crate) fn new() -> Self {
         Self {
-            taken: roomcast_base::metrics::fanout_seconds(),
+            taken: roomcast_platform::metrics::fanout_seconds(),
             applied: Instant::now(),
             has_events: false,
         }

@@ -7,9 +7,9 @@ mod lives;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use roomcast_core::ids::Pid;
 use roomcast_engine::SessionHandle;
 use roomcast_state::{AckRequest, Refusal, ResumeRefusal, Verdict};
+use roomcast_types::ids::Pid;
 use tokio::sync::oneshot;
 
 use super::*;
@@ -60,8 +60,8 @@ fn fanout() -> Fanout<Noted> {
         sockets: Arc::default(),
         index: Index::default(),
         arriving: Vec::new(),
-        deliveries: roomcast_base::metrics::deliveries(),
-        live: roomcast_base::metrics::sockets(),
+        deliveries: roomcast_platform::metrics::deliveries(),
+        live: roomcast_platform::metrics::sockets(),
         latency: FanoutLatency::new(),
     }
 }
@@ -241,7 +241,7 @@ fn a_resumed_socket_gets_connect_and_is_handed_to_catch_up() {
 }
 
 #[test]
-fn a_refused_resume_is_reported_and_its_connect_says_why() {
+fn a_rejected_resume_or_connect_is_reported_with_its_reason() {
     let mut fanout = fanout();
     let (_session, mut attached) = connecting(&fanout, 1);
     let verdict = Verdict::NotRecovered(ResumeRefusal::Dropped);
@@ -265,7 +265,7 @@ fn a_refused_resume_is_reported_and_its_connect_says_why() {
 }
 
 #[test]
-fn a_socket_that_nobody_waits_for_is_put_away() {
+fn a_socket_is_abandoned_if_its_connect_was_cancelled() {
     let mut fanout = fanout();
     drop(connecting(&fanout, 1));
     entry(&mut fanout, 5, vec![op(1, 5, OpResult::Done)]);
@@ -273,7 +273,7 @@ fn a_socket_that_nobody_waits_for_is_put_away() {
 }
 
 #[test]
-fn rooms_of_other_owners_and_of_earlier_entries_are_not_ours() {
+fn joins_for_other_owners_or_before_the_connect_are_ignored() {
     let mut fanout = fanout();
     let (one, _socket) = attached(&mut fanout, 1);
     entry(
@@ -310,7 +310,7 @@ fn a_fenced_socket_gets_nothing_more_and_closes() {
 }
 
 #[test]
-fn our_detachment_fails_what_is_in_flight_and_closes_every_socket() {
+fn detaching_this_node_fails_pending_operations_and_closes_every_socket() {
     let mut fanout = fanout();
     let (session, socket) = attached(&mut fanout, 1);
     let (_waiting, mut waiting) = connecting(&fanout, 2);
@@ -327,7 +327,7 @@ fn our_detachment_fails_what_is_in_flight_and_closes_every_socket() {
 }
 
 #[test]
-fn no_socket_of_an_older_life_outlives_its_detachment() {
+fn detaching_an_older_incarnation_closes_its_sockets() {
     let mut fanout = fanout();
     // The lease was lost and the sockets were closed. Then the log attached another socket of that
     // incarnation, before the proposer began the next one.
@@ -420,7 +420,7 @@ fn one_broadcast_is_the_same_bytes_for_every_socket() {
 }
 
 #[tokio::test]
-async fn in_a_burst_those_who_write_get_their_turns() {
+async fn the_fan_out_yields_to_writers_during_a_burst() {
     const BURST: usize = 1000;
     let (mut fanout, session) = (fanout(), session(BURST / 3));
     let _attached = connecting_as(&fanout, 1, |attach| attach.session = session.clone());

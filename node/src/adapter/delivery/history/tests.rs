@@ -86,7 +86,7 @@ fn events(entry: &Bytes, positions: &[Position]) -> Vec<Option<String>> {
 }
 
 #[test]
-fn an_archive_of_a_mixed_batch_has_what_is_wanted_exactly() {
+fn an_archive_of_a_mixed_batch_contains_exactly_the_retained_events() {
     let mut group = Group::new();
     for round in 0..20 {
         group.batch((0..60).map(|number| match number % 25 {
@@ -136,7 +136,7 @@ fn an_archive_of_a_mixed_batch_has_what_is_wanted_exactly() {
 
 /// Otherwise an archive that holds only needed events would be rewritten repeatedly.
 #[test]
-fn what_is_wanted_is_not_taken_for_less_than_half_of_its_archive() {
+fn the_retained_size_estimate_is_at_least_half_of_the_archive_size() {
     let names = ["/", "/a", &format!("/{}", "n".repeat(200))];
     for (namespace, bytes) in names
         .iter()

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 
 use super::local::LocalSocket;
 

@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
 use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_types::ids::Position;
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;

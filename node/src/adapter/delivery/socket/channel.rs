@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use roomcast_core::ids::SocketId;
-use roomcast_core::limits;
 use roomcast_engine::Frames;
 use roomcast_proto::api::Report;
 use roomcast_proto::peer::MovedChannel;
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits;
 use tokio::sync::Notify;
 
 use super::delivery::{Delivery, Mode};

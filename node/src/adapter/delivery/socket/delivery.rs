@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 use roomcast_engine::Frames;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_state::ReplayPoint;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 
 use super::ack_requests::{OpenAckRequests, PendingAck};
 use super::acks::Operations;

@@ -5,9 +5,9 @@
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 use tokio::time::timeout;
 
 use super::delivery::{Backlog, Mode};

@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use roomcast_base::metrics;
-use roomcast_base::shares::User;
-use roomcast_core::ids::{Incarnation, Pid, Position, SocketId};
 use roomcast_engine::{Frames, PushError, SessionHandle};
+use roomcast_platform::metrics;
+use roomcast_platform::shares::User;
 use roomcast_proto::socketio::Parser;
+use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 use tokio::sync::Notify;
 
 use super::delivery::{Delivery, Frozen, Mode};

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use roomcast_base::metrics;
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_platform::metrics;
 use roomcast_proto::api::Packet;
 use roomcast_proto::api::packet::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{Outgoing, args};
 use roomcast_state::Event;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 

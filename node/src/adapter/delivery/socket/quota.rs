@@ -60,7 +60,7 @@ mod tests {
     use crate::adapter::testing::text;
 
     #[test]
-    fn frames_and_bytes_are_bounded_and_a_lone_giant_is_taken() {
+    fn frames_and_bytes_are_limited_but_one_oversized_frame_is_accepted() {
         let (small, giant) = (text("123"), text("x".repeat(100)));
         let mut quota = Quota::new(3, 20);
         assert!(quota.try_acquire(&giant));

@@ -2,7 +2,7 @@
 //!
 //! The position may lag, but it never passes what has really arrived.
 
-use roomcast_core::ids::Position;
+use roomcast_types::ids::Position;
 
 use super::LocalSocket;
 use super::delivery::Mode;
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_session_has_what_was_delivered_when_its_pong_comes() {
+    fn a_pong_of_an_idle_session_confirms_all_delivered_events() {
         let mut receipt = receipt();
         receipt.ponged(3, at(3, 20));
         assert_eq!(receipt.arrived.index, 20);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_pushed_after_the_ping_is_proven_by_a_later_one() {
+    fn messages_queued_after_a_ping_are_confirmed_by_a_later_pong() {
         let mut receipt = receipt();
         receipt.ponged(3, at(7, 20));
         assert_eq!(receipt.arrived.index, 5);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_dropped_is_never_proven() {
+    fn dropped_messages_are_never_confirmed() {
         let mut receipt = receipt();
         receipt.ponged(3, at(7, 20));
         receipt.checkpoint = None;

@@ -5,8 +5,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
 use roomcast_engine::Frames;
+use roomcast_types::ids::Position;
 use tokio::sync::SemaphorePermit;
 
 use super::quota::Quota;

@@ -5,10 +5,10 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 use roomcast_engine::{CloseReason, Frames, PushError};
 use roomcast_state::ReplayPoint;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;

@@ -6,10 +6,10 @@ mod slow;
 
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
 use roomcast_engine::{Frames, SessionHandle};
 use roomcast_proto::socketio::Parser;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 
 use super::ack_requests::PendingAck;
 use super::delivery::Frozen;
@@ -55,7 +55,7 @@ fn never(_: Option<u32>) -> Arc<Frames> {
 }
 
 #[test]
-fn a_live_socket_gets_only_what_is_later_than_what_it_has() {
+fn a_live_socket_gets_only_events_after_its_delivered_position() {
     let (socket, session) = live_from(at(5), 10);
     assert!(!socket.deliver(at(4), None, never) && !socket.deliver(at(5), None, never));
     assert!(socket.deliver(at(6), None, |_| text("6")));
@@ -103,7 +103,7 @@ fn a_catching_up_socket_gets_no_volatile_events() {
 }
 
 #[test]
-fn a_volatile_event_carries_what_is_delivered_and_needs_a_transport_that_takes_it() {
+fn a_volatile_event_carries_the_delivered_offset_and_needs_a_writable_transport() {
     let (socket, session) = live_from(at(5), 10);
     assert!(socket.deliver_volatile(&mut unlogged("v")));
     session.outbox().set_blocked(true);
@@ -139,7 +139,7 @@ fn transient_events_wait_for_the_replay_and_carry_its_end() {
 }
 
 #[test]
-fn held_answers_stand_before_the_first_event_after_them() {
+fn held_acks_are_sent_before_the_first_later_event() {
     let (socket, session) = catching_up(3, 7);
     socket.ack_at(at(8), text("8"));
     socket.deliver(at(9), None, never);
@@ -157,7 +157,7 @@ fn held_answers_stand_before_the_first_event_after_them() {
 }
 
 #[test]
-fn a_closed_socket_takes_nothing_and_forgets_what_waits() {
+fn a_closed_socket_accepts_no_events_and_discards_held_ones() {
     let (socket, session) = catching_up(3, 7);
     socket.ack_at(at(8), text("held"));
     socket.deliver_transient(&mut unlogged("held"));
@@ -180,7 +180,7 @@ fn a_closed_socket_takes_nothing_and_forgets_what_waits() {
 }
 
 #[test]
-fn an_answer_leaves_after_the_operations_issued_before_it() {
+fn an_ack_is_sent_after_the_operations_issued_before_it() {
     let (socket, session) = live_from(at(0), 10);
     socket.ack_after_operations(text("at once"));
     socket.operation_issued();
@@ -197,7 +197,7 @@ fn an_answer_leaves_after_the_operations_issued_before_it() {
 }
 
 #[test]
-fn too_many_answers_that_wait_close_the_transport() {
+fn too_many_acks_waiting_for_operations_close_the_transport() {
     let (socket, session) = live_from(at(0), 10);
     socket.operation_issued();
     for _ in 0..limits::SOCKET_ANSWERS_HELD_MAX {
@@ -209,7 +209,7 @@ fn too_many_answers_that_wait_close_the_transport() {
 }
 
 #[test]
-fn too_many_held_answers_close_the_transport() {
+fn too_many_acks_held_during_a_replay_close_the_transport() {
     let (socket, session) = catching_up(3, 7);
     for _ in 0..limits::SOCKET_ANSWERS_HELD_MAX {
         socket.ack_at(at(8), text("a"));
@@ -220,7 +220,7 @@ fn too_many_held_answers_close_the_transport() {
 }
 
 #[test]
-fn a_question_is_answered_once_by_who_was_asked() {
+fn a_socket_can_acknowledge_only_its_pending_requests_and_only_once() {
     let (socket, _session) = live_from(at(0), 1000);
     assert_eq!(socket.take_ack_request(0), None, "not asked");
     for number in 1..=limits::SOCKET_REQUESTS_MAX as u64 + 1 {
@@ -234,7 +234,7 @@ fn a_question_is_answered_once_by_who_was_asked() {
 }
 
 #[test]
-fn a_quiet_socket_freezes_with_what_it_has() {
+fn an_idle_socket_freezes_with_its_delivered_position_and_pending_acks() {
     let frozen = |delivered, pending_acks: &[PendingAck]| {
         Some(Frozen {
             delivered: at(delivered),
@@ -281,7 +281,7 @@ fn a_quiet_socket_freezes_with_what_it_has() {
 }
 
 #[test]
-fn a_replay_passes_the_questions_that_left_before_it_until_the_socket_freezes() {
+fn a_socket_freezes_only_after_its_replay_has_passed_the_sent_ack_requests() {
     let (socket, session) = catching_up(3, 7);
     let question = |index: u64| socket.deliver(at(index), Some(index), |_| text("question"));
     assert!(question(5));
@@ -311,7 +311,7 @@ impl DisconnectListener for NotingHolder {
 }
 
 #[test]
-fn a_socket_that_the_log_ends_tells_its_client_and_its_holder_once() {
+fn a_kicked_socket_notifies_its_client_and_its_disconnect_listener_once() {
     for early in [true, false] {
         let noted = Arc::new(NotingHolder::default());
         let listener: Arc<dyn DisconnectListener> = Arc::<NotingHolder>::clone(&noted);

@@ -4,7 +4,7 @@
 //! one. Like PostgreSQL's `commit_delay`, the wait applies only while operations do overlap. A
 //! lone caller that waits for each acknowledgement never waits here.
 
-use roomcast_core::limits::{GROUP_COMMIT_DELAY, GROUP_COMMIT_ROUNDS_MIN};
+use roomcast_types::limits::{GROUP_COMMIT_DELAY, GROUP_COMMIT_ROUNDS_MIN};
 use tokio::time::Instant;
 
 /// The state of one proposer's group commit.

@@ -249,7 +249,7 @@ async fn nothing_is_proposed_before_the_registration_is_seen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn behind_a_crowd_the_next_one_gathers_but_no_event_and_no_single_client_waits() {
+async fn a_burst_of_joins_delays_the_next_batch_of_joins_but_not_an_event() {
     let rig = Rig::registered().await;
     rig.submit(&["+a", "+b", "+c"]).await;
     assert_eq!(rig.batches(), [batch(1, "+a +b +c")]);
@@ -269,7 +269,7 @@ async fn behind_a_crowd_the_next_one_gathers_but_no_event_and_no_single_client_w
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_batches_are_in_flight_the_next_one_collects() {
+async fn operations_accumulate_while_batches_are_in_flight() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
     rig.submit(&["b"]).await;
@@ -299,7 +299,7 @@ async fn while_batches_are_in_flight_the_next_one_collects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_small_operations_are_worth_a_batch_too() {
+async fn enough_small_operations_also_trigger_a_batch() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
     rig.submit(&["b"; limits::BATCH_OPS_WORTHWHILE - 1]).await;
@@ -310,7 +310,7 @@ async fn many_small_operations_are_worth_a_batch_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_has_a_largest_number_of_operations() {
+async fn the_number_of_operations_per_batch_is_limited() {
     let rig = Rig::registered().await;
     let names: Vec<String> = (0..limits::BATCH_OPS_MAX + 1)
         .map(|n| n.to_string())
@@ -327,7 +327,7 @@ async fn a_batch_has_a_largest_number_of_operations() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_has_a_largest_number_of_rooms() {
+async fn the_number_of_rooms_per_batch_is_limited() {
     let rig = Rig::registered().await;
     let half = "+,".repeat(limits::BATCH_ROOMS_MAX / 2);
     let oversized = "+,".repeat(limits::BATCH_ROOMS_MAX + 1);
@@ -339,7 +339,7 @@ async fn a_batch_has_a_largest_number_of_rooms() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_operation_larger_than_a_batch_is_one_of_its_own() {
+async fn an_oversized_operation_gets_its_own_batch() {
     let rig = Rig::registered().await;
     let large = "x".repeat(limits::BATCH_BYTES_MAX + 1);
     rig.submit(&["a"]).await;
@@ -352,7 +352,7 @@ async fn an_operation_larger_than_a_batch_is_one_of_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_trouble_everything_in_flight_goes_out_again_in_order() {
+async fn after_a_failure_all_in_flight_batches_are_resent_in_order() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
     rig.submit_large("b").await;
@@ -413,7 +413,7 @@ async fn at_its_deadline_a_queued_operation_is_unavailable_and_a_sent_one_unknow
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_detachment_ends_a_life_and_the_next_one_starts_from_one() {
+async fn a_detach_ends_the_incarnation_and_the_next_one_starts_at_sequence_one() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
     rig.submit_large("b").await;
@@ -440,7 +440,7 @@ async fn a_detachment_ends_a_life_and_the_next_one_starts_from_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_lease_ends_a_life_with_unknown_outcomes() {
+async fn a_lost_lease_ends_the_incarnation_with_unknown_outcomes() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
     rig.submit_large("b").await;
@@ -460,7 +460,7 @@ async fn a_lost_lease_ends_a_life_with_unknown_outcomes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_lost_in_an_earlier_life_does_not_end_this_one() {
+async fn a_lease_lost_by_an_earlier_incarnation_does_not_end_the_current_one() {
     let rig = Rig::registered().await;
     pass(SECOND).await;
     // Both happen at once. The detach is noticed first, which makes the lost lease stale.
@@ -482,7 +482,7 @@ async fn a_lease_lost_in_an_earlier_life_does_not_end_this_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_proposer_ends_with_its_senders() {
+async fn the_proposer_stops_when_its_senders_are_dropped() {
     let Rig {
         task, submissions, ..
     } = Rig::registered().await;

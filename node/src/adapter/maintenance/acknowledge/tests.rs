@@ -18,7 +18,7 @@ fn receipt(arrived: u64, reported: u64) -> Receipt {
 }
 
 #[test]
-fn who_lags_is_listed_whenever_the_others_move() {
+fn a_lagging_socket_is_listed_whenever_the_shared_cursor_advances() {
     assert_eq!(mention(&receipt(30, 10), at(20), true), Mention::Included);
     assert_eq!(mention(&receipt(20, 10), at(20), true), Mention::Included);
     assert_eq!(mention(&receipt(19, 10), at(20), true), Mention::Exception);
@@ -30,7 +30,7 @@ fn who_lags_is_listed_whenever_the_others_move() {
 }
 
 #[test]
-fn who_was_attached_later_is_listed_only_when_there_is_news() {
+fn a_socket_attached_later_is_listed_only_if_it_has_progressed() {
     assert_eq!(mention(&receipt(5, 5), at(9), true), Mention::Absent);
     assert_eq!(mention(&receipt(7, 5), at(9), true), Mention::Exception);
     assert_eq!(mention(&receipt(30, 5), at(9), true), Mention::Exception);
@@ -38,7 +38,7 @@ fn who_was_attached_later_is_listed_only_when_there_is_news() {
 }
 
 #[test]
-fn without_a_move_only_news_is_said() {
+fn only_sockets_with_progress_are_listed_if_the_shared_cursor_does_not_advance() {
     assert_eq!(mention(&receipt(30, 20), at(20), false), Mention::Absent);
     assert_eq!(mention(&receipt(19, 19), at(20), false), Mention::Absent);
     assert_eq!(mention(&receipt(19, 15), at(20), false), Mention::Exception);
@@ -46,7 +46,7 @@ fn without_a_move_only_news_is_said() {
 }
 
 #[test]
-fn a_long_list_is_spread_and_only_its_last_operation_moves_the_others() {
+fn a_long_list_is_split_and_only_its_last_operation_advances_the_shared_cursor() {
     let (socket, _session) = live(1);
     for (count, sizes) in [
         (0, &[0][..]),
@@ -66,7 +66,7 @@ fn a_long_list_is_spread_and_only_its_last_operation_moves_the_others() {
 }
 
 #[test]
-fn a_report_is_of_events_that_are_some_periods_old() {
+fn a_report_covers_only_events_that_are_several_periods_old() {
     let mut reporter = Reporter::default();
     assert_eq!(reporter.period(7, at(50), at(40)), None);
     assert_eq!(reporter.period(7, at(51), at(40)), None);
@@ -91,7 +91,7 @@ fn catching_up() -> (LocalSocket, SessionHandle) {
 }
 
 #[test]
-fn a_live_socket_is_owed_nothing_more_up_to_where_the_fan_out_is() {
+fn a_pong_advances_a_live_socket_to_the_fan_out_position() {
     let (socket, session) = live(1);
     socket.ponged(session.pushed_count(), at(20));
     assert_eq!(socket.receipt().arrived, at(20));
@@ -110,7 +110,7 @@ fn a_live_socket_is_owed_nothing_more_up_to_where_the_fan_out_is() {
 }
 
 #[test]
-fn a_socket_that_catches_up_has_what_was_replayed() {
+fn a_pong_advances_a_catching_up_socket_only_to_its_replayed_position() {
     let (socket, session) = catching_up();
     socket.ponged(session.pushed_count(), at(20));
     assert_eq!(socket.receipt().arrived, at(5));
@@ -126,7 +126,7 @@ fn a_socket_that_catches_up_has_what_was_replayed() {
 }
 
 #[test]
-fn of_a_socket_that_moved_here_nothing_is_known_before_its_first_pong() {
+fn a_moved_socket_has_no_confirmed_position_before_its_first_pong() {
     let (socket, session) = catching_up();
     socket.forget_receipt();
     let receipt = socket.receipt();

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 use tokio::time::Instant;
 
 /// A period in which this node declines leadership.
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn it_lasts_longer_each_time_and_is_forgotten_in_the_end() {
+    async fn the_backoff_doubles_up_to_its_maximum_and_resets_after_a_quiet_period() {
         let mut shy = None;
         let mut lasted = Vec::new();
         for _ in 0..8 {

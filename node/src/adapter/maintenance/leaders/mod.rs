@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast_core::ids::{GroupId, NodeId};
-use roomcast_core::limits;
 use roomcast_proto::peer::RenewRequest;
 use roomcast_raft::ProposeError;
+use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_types::limits;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use self::backoff::LeadershipBackoff;
@@ -144,7 +144,7 @@ impl LeaderBalancer {
         self.transferred.lock().insert(group, Instant::now());
         let (mut status, own) = (consensus.watch(group), consensus.node_id());
         consensus.transfer_leader(group, to).await?;
-        roomcast_base::metrics::leaders_moved(reason).increment(1);
+        roomcast_platform::metrics::leaders_moved(reason).increment(1);
         let led = status.wait_for(|status| status.leader.is_some_and(|leader| leader != own));
         let is_led = matches!(timeout(limits::HAND_OVER_DEADLINE, led).await, Ok(Ok(_)));
         tracing::info!(group, to, reason, is_led, "leadership transfer requested");

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_types::ids::{GroupId, NodeId};
 
 /// A node's view of the leaders.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_come_to_rest_spread_wherever_they_begin() {
+    fn leaders_converge_to_a_balanced_distribution_from_any_start() {
         for nodes in SIZES {
             for groups in 1..=16_u64 {
                 for first in 1..=nodes {
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(view.spread(), Some(expected));
     }
     #[test]
-    fn a_leader_that_nobody_can_call_stays_only_where_it_is_needed() {
+    fn an_unreachable_leader_stays_only_if_its_peers_lack_a_quorum_without_it() {
         for (voters, answering, calling, expected) in [
             (1, 0, 0, false),
             (2, 1, 0, false),

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use roomcast_core::ids::NodeId;
 use roomcast_proto::command::{self, Command, command::Body};
 use roomcast_state::Settings;
 use roomcast_state::thin::SettingOrigin;
+use roomcast_types::ids::NodeId;
 use tokio::sync::watch;
 
 use crate::config::SETTINGS;
@@ -142,7 +142,7 @@ mod tests {
     use crate::adapter::log::proposer::encode;
 
     #[test]
-    fn each_setting_remembers_who_changed_it_last() {
+    fn each_setting_records_the_node_that_changed_it_last() {
         let changes = Changes::default();
         let configure = |node_id| {
             let stamp = Command {

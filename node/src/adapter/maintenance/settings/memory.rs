@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use roomcast_base::files::replace_file;
-use roomcast_core::ids::NodeId;
+use roomcast_platform::files::replace_file;
+use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::changes::Change;
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_directory_has_proposed_nothing_and_an_older_versions_is_not_known() {
+    fn proposed_settings_are_empty_in_a_new_directory_and_unknown_in_an_older_one() {
         let dir = tempfile::tempdir().unwrap();
         let new = dir.path().join("new");
         let memory = SettingsMemory::open(&new);

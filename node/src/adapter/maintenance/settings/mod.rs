@@ -19,10 +19,10 @@ pub(crate) use changes::Changes;
 pub use memory::SettingsMemory;
 use memory::{Content, InForce};
 use parking_lot::Mutex;
-use roomcast_base::edge;
-use roomcast_base::metrics;
-use roomcast_core::ids::NodeId;
+use roomcast_platform::edge;
+use roomcast_platform::metrics;
 use roomcast_proto::command::Settings;
+use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed_in_the_own_configuration_is_proposed() {
+    fn only_settings_that_changed_in_the_local_configuration_are_proposed() {
         let defaults = roomcast_state::Settings::DEFAULT.to_command();
         let half_an_hour = Settings {
             retention_ms: 1_800_000,

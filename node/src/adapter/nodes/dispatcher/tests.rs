@@ -1,12 +1,12 @@
 //! Fuzzes the requests of other nodes. No message here contains an address.
 
 use futures_util::stream;
-use roomcast_core::fuzz;
-use roomcast_core::ids::Entropy;
 use roomcast_engine::Sid;
 use roomcast_proto::command::{self, Founding, RaiseLevel};
 use roomcast_proto::peer;
 use roomcast_state::GroupState;
+use roomcast_types::fuzz;
+use roomcast_types::ids::Entropy;
 
 use super::*;
 use crate::socketio::testing::Node;

@@ -2,17 +2,17 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roomcast_base::metrics;
-use roomcast_base::write_timeout::WriteTimeout;
-use roomcast_core::limits;
 use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
 use roomcast_engine::wire::Deflate;
 use roomcast_engine::{RequestError, Sid};
+use roomcast_platform::metrics;
+use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_proto::peer::{
     UpgradeRequest, UpgradeResponse, WebSocketCompression, upgrade_request, upgrade_response,
 };
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
+use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

@@ -17,10 +17,10 @@ use std::time::Duration;
 pub(in crate::adapter) use arrival::begin;
 use bytes::{Bytes, BytesMut};
 pub(in crate::adapter) use owner::serve;
-use roomcast_core::limits;
 use roomcast_engine::moving::{Due, MovingSession};
 use roomcast_engine::{Frames, RequestError};
 use roomcast_proto::peer::{ForwardOutcome, MovedPacket, MovedSession};
+use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_comes_over_the_wire_as_it_was() {
+    fn a_moving_session_round_trips_through_the_wire_format() {
         for due in [
             Due::Ping(Duration::from_millis(1234)),
             Due::Pong(Duration::from_millis(7)),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use roomcast_core::limits;
 use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
 use roomcast_engine::wire::Deflate;
 use roomcast_engine::{Engine, Sid};
@@ -12,6 +11,7 @@ use roomcast_proto::peer::{
     ForwardOutcome, UpgradeRequest, UpgradeResponse, upgrade_request, upgrade_response,
 };
 use roomcast_raft::peers::UpgradeStream;
+use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

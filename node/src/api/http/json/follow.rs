@@ -11,10 +11,10 @@ use axum::middleware::Next;
 use axum::response::sse::{Event, KeepAlive};
 use axum::response::{IntoResponse, Response, Sse};
 use futures_util::stream::{self, Stream};
-use roomcast_core::limits;
 use roomcast_proto::api;
 use roomcast_proto::api::followed::What;
 use roomcast_proto::api::lifecycle::Kind;
+use roomcast_types::limits;
 use serde::Serialize;
 
 use super::Shared;

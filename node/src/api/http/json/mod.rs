@@ -29,7 +29,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::routing::{MethodRouter, get, post};
 pub(super) use follow::retry_when_unavailable;
 pub(super) use query::{Parameters, RawQuery};
-use roomcast_core::limits;
+use roomcast_types::limits;
 
 use super::routes::all;
 use crate::api::operations::Operations;

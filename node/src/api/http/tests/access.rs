@@ -33,7 +33,7 @@ async fn ask(access: &Access, request: Request<Body>) -> Response {
         http: json::router(Arc::clone(&operations)),
         grpc: grpc::router(operations, Arc::clone(&fake) as _),
     };
-    let metrics = roomcast_base::metrics::install().unwrap();
+    let metrics = roomcast_platform::metrics::install().unwrap();
     let router = router(Arc::clone(&fake) as _, fake as _, metrics, extra);
     router.oneshot(request).await.unwrap()
 }
@@ -69,7 +69,7 @@ async fn status_of(access: &Access, path: &str, authorization: Option<&str>) -> 
 
 /// A 503 means that the request was authorized, by a node that has not joined its cluster.
 #[tokio::test]
-async fn a_token_opens_what_is_closed_without_one() {
+async fn protected_routes_require_a_valid_token() {
     let right = format!("bearer {TOKEN}");
     let wrong = format!("Bearer {TOKEN}x");
     let basic = format!("Basic {TOKEN}");
@@ -127,7 +127,7 @@ async fn without_tokens_only_loopback_may_change_the_membership() {
 
 /// A browser's `EventSource` never reconnects after any other response.
 #[tokio::test]
-async fn a_follower_of_a_node_that_waits_for_its_cluster_is_asked_to_come_again() {
+async fn a_node_that_waits_for_its_cluster_asks_stream_consumers_to_retry() {
     let request = || Request::get("/v1/follow?namespace=/chat").body(Body::empty());
     let answer = ask(&Access::Open, request().unwrap()).await;
     assert_eq!(answer.status(), StatusCode::OK);
@@ -143,7 +143,7 @@ async fn a_follower_of_a_node_that_waits_for_its_cluster_is_asked_to_come_again(
 
 /// The gRPC codes are 14 (UNAVAILABLE), 16 (UNAUTHENTICATED) and 7 (PERMISSION_DENIED).
 #[tokio::test]
-async fn grpc_is_closed_and_opened_the_same_way() {
+async fn grpc_has_the_same_access_control_as_http() {
     let right = format!("Bearer {TOKEN}");
     for (access, authorization, code, word) in [
         (Access::Open, None, "14", "unavailable"),
@@ -171,7 +171,7 @@ async fn grpc_is_closed_and_opened_the_same_way() {
 
 /// Sends what a cross-origin page can send without a preflight request.
 #[tokio::test]
-async fn a_form_of_a_web_page_calls_nothing_over_grpc() {
+async fn a_cross_origin_form_cannot_call_grpc_methods() {
     let request =
         Request::post("/roomcast.v1.Api/Rooms").header(header::CONTENT_TYPE, "text/plain");
     let empty: &[u8] = &[0, 0, 0, 0, 0];
@@ -180,7 +180,7 @@ async fn a_form_of_a_web_page_calls_nothing_over_grpc() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_which_key_opens_the_door() {
+async fn a_forbidden_response_names_the_setting_that_grants_access() {
     let request = Request::post("/v1/publish").header(header::CONTENT_TYPE, "application/json");
     let answer = ask(&Access::Closed, request.body(Body::from("{}")).unwrap()).await;
     let body = answer.into_body().collect().await.unwrap().to_bytes();

@@ -34,7 +34,7 @@ async fn routes() -> BTreeSet<(String, Method)> {
     paths.extend(json::routes().iter().map(|(path, _)| *path));
     paths.extend(diagnostics::routes().iter().map(|(path, _)| *path));
     let fake = Arc::new(Fake::default());
-    let metrics = roomcast_base::metrics::install().unwrap();
+    let metrics = roomcast_platform::metrics::install().unwrap();
     let diagnostics = diagnostics::router(Arc::new(Diagnostics::new(0, metrics.clone())));
     let extra = Extra {
         access: Access::Open,
@@ -73,7 +73,7 @@ async fn the_document_describes_every_route_and_no_other() {
 }
 
 #[test]
-fn the_document_tells_the_scope_that_each_path_wants() {
+fn the_openapi_document_states_the_required_scope_of_each_path() {
     let document: Value = serde_json::from_str(OPENAPI).unwrap();
     for (path, methods) in document["paths"].as_object().unwrap() {
         for operation in methods.as_object().unwrap().values() {
@@ -85,7 +85,7 @@ fn the_document_tells_the_scope_that_each_path_wants() {
 
 /// Every reference in the document resolves.
 #[test]
-fn every_reference_of_the_document_leads_somewhere() {
+fn every_reference_in_the_openapi_document_resolves() {
     let document: Value = serde_json::from_str(OPENAPI).unwrap();
     let mut open = vec![&document];
     let mut count = 0;

@@ -1,6 +1,6 @@
 //! Sends legitimate frame sequences that the HTTP/2 library could mistake for an attack.
 
-use roomcast_core::limits;
+use roomcast_types::limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -37,7 +37,7 @@ async fn next(stream: &mut TcpStream) -> (u8, u32, Vec<u8>) {
 /// All calls of a client time out together while the node is busy. The node then reads the calls
 /// and their resets in one batch.
 #[tokio::test]
-async fn a_thousand_calls_given_up_at_once_leave_their_connection_alone() {
+async fn a_thousand_simultaneous_cancellations_do_not_close_the_connection() {
     let port = port(8).await;
     let mut stream = TcpStream::connect(&port.address).await.unwrap();
     let mut sent = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();

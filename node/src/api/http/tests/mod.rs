@@ -11,8 +11,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::StatusCode;
 use parking_lot::Mutex;
-use roomcast_base::request::{self, ApiRequest};
-use roomcast_core::ids::{GroupId, NodeId};
+use roomcast_platform::request::{self, ApiRequest};
+use roomcast_types::ids::{GroupId, NodeId};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -128,7 +128,7 @@ struct Fixture {
 
 async fn port(connections_max: usize) -> Fixture {
     let fake = Arc::new(Fake::default());
-    let metrics = roomcast_base::metrics::install().unwrap();
+    let metrics = roomcast_platform::metrics::install().unwrap();
     let here = |text: &'static str| axum::routing::post(move || async move { text });
     let extra = Extra {
         access: Access::Open,
@@ -207,7 +207,7 @@ async fn status_has_the_shape_of_the_contract() {
 }
 
 #[tokio::test]
-async fn states_are_hashed_for_those_who_ask() {
+async fn the_status_includes_state_hashes_only_on_request() {
     let port = port(8).await;
     let hashes = |answer: Value| {
         let groups = answer["groups"].as_array().unwrap().clone();
@@ -229,7 +229,7 @@ async fn states_are_hashed_for_those_who_ask() {
 }
 
 #[tokio::test]
-async fn commands_reach_the_node_and_refusals_the_operator() {
+async fn commands_reach_the_node_and_their_errors_reach_the_caller() {
     let port = port(8).await;
     let refused = |code: &str, message: &str| {
         let error = json!({ "code": code, "message": message });
@@ -291,7 +291,7 @@ async fn commands_reach_the_node_and_refusals_the_operator() {
 }
 
 #[tokio::test]
-async fn malformed_commands_are_refused_in_json() {
+async fn malformed_commands_are_rejected_with_a_json_error() {
     let port = port(8).await;
     for (path, body) in [
         ("/v1/drain", json!({ "now": true })),
@@ -309,7 +309,7 @@ async fn malformed_commands_are_refused_in_json() {
 
 /// Sends what a cross-origin page can send without a preflight request.
 #[tokio::test]
-async fn a_form_of_a_web_page_commands_nothing() {
+async fn a_cross_origin_form_cannot_run_commands() {
     let port = port(8).await;
     let mut stream = TcpStream::connect(&port.address).await.unwrap();
     let head = "POST /v1/drain HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n";
@@ -356,7 +356,7 @@ async fn connections_above_the_bound_wait_for_their_turn() {
 }
 
 #[tokio::test]
-async fn http_2_is_spoken_on_the_same_port_and_reaches_what_others_serve() {
+async fn the_api_port_serves_http_2_and_additional_routes() {
     let port = port(8).await;
     let (status, text) = port.ask("/v1/more", Some(json!({}))).await;
     assert_eq!((status, text), (StatusCode::OK, json!("more")));
@@ -380,7 +380,7 @@ async fn http_2_is_spoken_on_the_same_port_and_reaches_what_others_serve() {
         assert_eq!(answer.version(), http::Version::HTTP_2);
         assert_eq!(answer.status(), expected, "{path}");
     }
-    let counted = roomcast_base::metrics::install().unwrap().render();
+    let counted = roomcast_platform::metrics::install().unwrap().render();
     let line = "roomcast_http_requests_total{route=\"grpc\",status=\"200\"}";
     assert!(counted.contains(line), "{counted}");
 }

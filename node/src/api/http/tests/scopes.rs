@@ -55,7 +55,7 @@ fn auth(open: ApiOpen) -> (watch::Sender<ApiTokens>, ApiAuth) {
 
 fn served(http: Router, grpc: Router) -> Services {
     let fake = Arc::new(Fake::default());
-    let metrics = roomcast_base::metrics::install().unwrap();
+    let metrics = roomcast_platform::metrics::install().unwrap();
     let diagnostics = Arc::new(Diagnostics::new(0, metrics.clone()));
     Services {
         status: Arc::clone(&fake) as _,
@@ -164,7 +164,7 @@ fn every_route_and_method_has_its_scope_and_nothing_else_has_one() {
 }
 
 #[tokio::test]
-async fn a_token_opens_what_its_scopes_say_and_nothing_else() {
+async fn a_token_grants_exactly_its_scopes() {
     let (_changes, auth) = auth(ApiOpen::NONE);
     let router = node(&auth);
     for rule in RULES {
@@ -179,13 +179,13 @@ async fn a_token_opens_what_its_scopes_say_and_nothing_else() {
             assert!(message.contains(words), "{path}: {message}");
         }
     }
-    let counted = roomcast_base::metrics::install().unwrap().render();
+    let counted = roomcast_platform::metrics::install().unwrap().render();
     let line = "roomcast_api_refusals_total{token=\"no-sockets\",reason=\"sockets\"}";
     assert!(counted.contains(line), "{counted}");
 }
 
 #[tokio::test]
-async fn what_is_open_wants_no_token_and_what_is_closed_does() {
+async fn only_routes_configured_as_open_need_no_token() {
     let metrics = ApiOpen {
         metrics: true,
         ..ApiOpen::NONE
@@ -220,7 +220,7 @@ fn endless(ended: tokio::sync::mpsc::Sender<()>) -> routing::MethodRouter {
 }
 
 #[tokio::test]
-async fn a_stream_ends_when_its_token_is_not_good_for_it_any_more() {
+async fn a_stream_ends_when_its_token_no_longer_authorizes_it() {
     let (changes, auth) = auth(ApiOpen::ALL);
     let (ended, mut endings) = tokio::sync::mpsc::channel(2);
     let http = Router::new().route("/v1/follow", endless(ended.clone()));

@@ -74,7 +74,7 @@ fn only_a_reload_can_withdraw_the_last_key() {
 }
 
 #[test]
-fn a_public_key_is_no_secret_and_a_wrapped_secret_is_reported() {
+fn a_public_key_is_rejected_as_a_secret_and_a_wrapped_secret_is_reported() {
     let public = without_markers(&file("p256.public.pem"));
     let full = "Zm9+".repeat(16);
     for (text, cause) in [

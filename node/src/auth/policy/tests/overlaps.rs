@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use roomcast_core::fuzz::Mutator;
+use roomcast_types::fuzz::Mutator;
 
 use super::*;
 
@@ -78,7 +78,7 @@ fn a_value_with_a_separator_does_not_reach_a_line_without_claims() {
 
 #[test]
 fn no_value_names_the_private_room_of_a_socket() {
-    let id = roomcast_core::ids::Entropy::from_seed(1)
+    let id = roomcast_types::ids::Entropy::from_seed(1)
         .socket_id()
         .to_string();
     assert!(!may_join("'{v}' = 'joined'", &json!({ "v": id }), &id));
@@ -142,7 +142,7 @@ fn cuts(shape: &str, room: &str, at: usize) -> Vec<(Vec<Range<usize>>, usize)> {
 /// and requires that the admitted tokens agree on the values in the room's name.
 #[test]
 fn fuzz_overlapping_patterns_give_no_room_to_two_values() {
-    roomcast_core::fuzz::run(1000, |random| {
+    roomcast_types::fuzz::run(1000, |random| {
         let shapes = [(); 3].map(|()| shape(random));
         let named = shapes.iter().enumerate().map(|(line, shape)| {
             let first = shape.replacen('?', &format!("{{c{line}0}}"), 1);

@@ -68,7 +68,7 @@ async fn keys_are_found_by_discovery() {
 }
 
 #[tokio::test]
-async fn a_provider_that_does_wrong_gives_no_keys() {
+async fn an_invalid_provider_response_yields_an_error_and_no_keys() {
     let sites: [(Site, &str, &str); 8] = [
         (
             good,
@@ -132,7 +132,7 @@ async fn a_provider_that_does_wrong_gives_no_keys() {
 
 /// These URLs are only checked, never fetched.
 #[test]
-fn keys_come_by_tls_or_from_this_machine_to_itself() {
+fn keys_are_fetched_only_over_tls_or_from_loopback_for_a_local_issuer() {
     const ELSEWHERE: &str = "https://a.example";
     const HERE: &str = "http://127.0.0.1:8080";
     for (url, issuer, is_good) in [

@@ -76,7 +76,7 @@ fn forged() -> VerifyError {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_who_come_at_once_wait_for_one_fetch() {
+async fn concurrent_verifications_share_one_key_fetch() {
     let scene = Scene::new(Some("rsa"));
     let proved = join_all((0..20).map(|_| scene.verify_signature("rsa"))).await;
     assert!(proved.iter().all(Result::is_ok));
@@ -112,7 +112,7 @@ async fn tokens_of_unknown_keys_make_a_fetch_every_ten_seconds_at_most() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_that_was_taken_away_counts_for_nothing_after_ten_minutes() {
+async fn a_removed_key_is_rejected_after_ten_minutes() {
     let scene = Scene::new(Some("rsa"));
     scene.verify_signature("rsa").await.unwrap();
     *scene.key.lock() = Some("rsa-next");
@@ -121,7 +121,7 @@ async fn a_key_that_was_taken_away_counts_for_nothing_after_ten_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_keys_serve_for_an_hour_while_the_provider_is_away() {
+async fn cached_keys_stay_valid_for_an_hour_while_the_provider_is_unreachable() {
     let scene = Scene::new(Some("rsa"));
     scene.verify_signature("rsa").await.unwrap();
     *scene.key.lock() = None;
@@ -147,7 +147,7 @@ async fn the_last_keys_serve_for_an_hour_while_the_provider_is_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_provider_that_never_answers_makes_nobody_wait_long() {
+async fn verification_times_out_if_the_provider_never_responds() {
     let provider = Provider::fetching("https://a.example", || Box::pin(std::future::pending()));
     let stop = CancellationToken::new();
     tokio::spawn(Arc::clone(&provider).run(Arc::new(MemoryStore::default()), stop.clone()));

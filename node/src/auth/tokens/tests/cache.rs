@@ -16,7 +16,7 @@ fn entry(keys: &Arc<Keys>, expires_s: u64) -> CacheEntry {
 }
 
 #[test]
-fn what_was_verified_goes_with_its_keys() {
+fn cached_tokens_are_invalidated_when_their_keys_are_dropped() {
     let (cache, digest) = (TokenCache::default(), Digest::of("a"));
     let keys = Arc::new(Keys::secrets(SECRET).unwrap());
     cache.insert(digest.clone(), 1, entry(&keys, NOW_S + 9), NOW_S);
@@ -26,7 +26,7 @@ fn what_was_verified_goes_with_its_keys() {
 }
 
 #[test]
-fn memory_is_bounded_and_what_is_over_goes_first() {
+fn the_cache_is_bounded_and_evicts_expired_tokens_first() {
     let cache = TokenCache::default();
     let keys = Arc::new(Keys::secrets(SECRET).unwrap());
     let (old, new) = (entry(&keys, NOW_S + 1), entry(&keys, NOW_S + 999));

@@ -72,7 +72,7 @@ fn auth_comes_before_the_header_and_the_header_before_the_cookie() {
 }
 
 #[test]
-fn a_token_in_the_url_is_refused_unless_there_is_another() {
+fn a_token_in_the_url_is_rejected_unless_there_is_another() {
     for name in ["token", "access_token", "jwt"] {
         let refused = find_in(&json!({}), &[(name, "secret")], &[]);
         let words =
@@ -93,7 +93,7 @@ fn a_token_in_the_url_is_refused_unless_there_is_another() {
 }
 
 #[test]
-fn a_cookie_is_good_for_pages_of_this_origin_and_for_listed_ones() {
+fn a_cookie_is_accepted_from_the_same_origin_and_from_listed_origins() {
     const FORWARDED: &str = "x-forwarded-proto";
     let own = ("host", "chat.example");
     for (headers, is_good) in [
@@ -152,7 +152,7 @@ fn a_cookie_is_good_for_pages_of_this_origin_and_for_listed_ones() {
 }
 
 #[test]
-fn in_development_a_cookie_is_good_for_every_page_and_without_a_name_for_none() {
+fn in_development_a_configured_cookie_is_accepted_from_any_origin() {
     let headers = [
         ("host", "localhost:3000"),
         ("origin", "http://localhost:5173"),

@@ -128,7 +128,7 @@ async fn each_connection_goes_to_the_next_node() {
 }
 
 #[tokio::test]
-async fn a_dead_node_is_passed_over_without_an_error() {
+async fn a_dead_node_is_skipped_without_an_error() {
     let (nobody, _kept) = dead();
     let nodes = [
         (node("a").await, true),

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use roomcast_base::metrics::{Kind, METRICS};
+use roomcast_platform::metrics::{Kind, METRICS};
 
 use crate::diagnostics::alert_rules;
 use crate::diagnostics::rules::RULES;
@@ -16,7 +16,7 @@ fn the_chart_has_the_rules() {
 }
 
 #[test]
-fn the_docs_have_every_rule_and_what_helps() {
+fn the_docs_list_every_alert_rule_with_its_remedy() {
     let mut table = String::new();
     for rule in RULES {
         let page = rule.see.split('#').next().unwrap();

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use roomcast_core::ids::{Position, SocketId};
-use roomcast_core::limits;
+use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::limits;
 
 use crate::group::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, HistoryFrom, HistoryPage, Owed,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 pub use events::{History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage};
-use roomcast_core::ids::{Position, SocketId};
+use roomcast_types::ids::{Position, SocketId};
 pub use rooms::{
     ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
     RoomMembers, RoomUpdate, Rooms, RosterMember, room_bucket,

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use roomcast_core::ids::{NodeId, Pid, Position, SocketId};
-use roomcast_core::limits::PAGE_BYTES_MAX;
 use roomcast_proto::command::Token;
+use roomcast_types::ids::{NodeId, Pid, Position, SocketId};
+use roomcast_types::limits::PAGE_BYTES_MAX;
 
 use crate::group::GroupState;
 use crate::records::{LifecycleKind, LifecycleRecord};

@@ -130,7 +130,7 @@ impl Log {
 }
 
 #[test]
-fn everything_keeps_its_place_in_another_log_and_nobody_is_connected() {
+fn a_restored_log_keeps_all_positions_and_marks_all_sessions_as_away() {
     let mut log = Log::new();
     log.connect(1, None);
     let first = log.publish("k").0;
@@ -159,7 +159,7 @@ fn everything_keeps_its_place_in_another_log_and_nobody_is_connected() {
 }
 
 #[test]
-fn whoever_is_owed_a_lost_event_is_told_so_and_nobody_else() {
+fn a_resume_fails_only_if_it_needs_a_lost_event() {
     let mut log = Log::new();
     log.connect(1, None);
     log.connect(2, Some("mail"));
@@ -178,7 +178,7 @@ fn whoever_is_owed_a_lost_event_is_told_so_and_nobody_else() {
 }
 
 #[test]
-fn what_is_spared_for_a_subscriber_can_be_lost_too() {
+fn losing_a_pinned_event_fails_the_resume_of_its_subscriber() {
     let mut log = Log::new();
     log.connect(2, Some("mail"));
     let events = ["a", "b", "c"].map(|key| log.publish(key).0);

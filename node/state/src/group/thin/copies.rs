@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{Incarnation, Position};
+use roomcast_types::ids::{Incarnation, Position};
 
 use super::journal::Touch;
 use crate::room_grant::RoomGrant;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
+use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 use crate::group::GroupState;
 use crate::session::Session;

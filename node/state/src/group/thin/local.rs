@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use roomcast_core::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
+use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
 
 use super::copies::Change;
 use super::page::{Contents, Page, Summary};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_core::ids::{NodeId, Position, SocketId};
 use roomcast_proto::kept;
+use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
 use crate::codec::{Reader, Writer};

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use roomcast_core::ids::NodeId;
-use roomcast_core::limits::GATEWAY_UPDATES_RETAINED;
+use roomcast_types::ids::NodeId;
+use roomcast_types::limits::GATEWAY_UPDATES_RETAINED;
 
 use super::update::{Update, split};
 use crate::effect::{Effect, EffectDetails};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_core::ids::{Incarnation, NodeId, Position, SocketId};
 use roomcast_proto::command::{Command, op::Kind};
 use roomcast_proto::ops::Ops;
+use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 use super::copies::{Change, Touched};
 use super::journal::Touch;

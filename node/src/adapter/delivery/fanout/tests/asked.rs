@@ -5,7 +5,7 @@ use futures_util::FutureExt;
 use super::*;
 
 #[test]
-fn a_socket_that_moved_here_is_asked_what_it_was_asked_on_its_way() {
+fn a_moved_socket_gets_the_ack_requests_sent_during_its_move() {
     let mut fanout = fanout();
     let question = |index: u64, expected: u8| {
         let mut event = event(Position::new(index, 0), &["r"], &[]);
@@ -54,7 +54,7 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
     let question = |index: u64| {
         let mut event = event(Position::new(index, 0), &["r"], &[]);
         event.request = Some(AckRequest {
-            number: (roomcast_core::limits::NODE_ID_MAX << 40) | index,
+            number: (roomcast_types::limits::NODE_ID_MAX << 40) | index,
             incarnation: THEIRS,
             expected: [id(1)].into(),
         });
@@ -65,7 +65,7 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
     entry(&mut fanout, 7, vec![question(7)]);
     assert_eq!(texts(&one), [r#"420["e"]"#, r#"421["e"]"#]);
     assert_eq!(texts(&two), [r#"420["e"]"#, r#"421["e"]"#]);
-    let request = (roomcast_core::limits::NODE_ID_MAX << 40) | 7;
+    let request = (roomcast_types::limits::NODE_ID_MAX << 40) | 7;
     assert_eq!(socket.take_ack_request(1), Some(request));
     assert_eq!(socket.take_ack_request(1), None, "once");
 }
@@ -73,7 +73,7 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
 /// The Python and Java clients reconnect as new sockets, and use the new connection to acknowledge
 /// requests from the old one.
 #[test]
-fn a_late_answer_finds_no_question_of_another_connection() {
+fn a_late_ack_does_not_match_a_request_on_a_newer_connection() {
     let mut fanout = fanout();
     let question = |index: u64| {
         let mut event = event(Position::new(index, 0), &["r"], &[]);
@@ -98,7 +98,7 @@ fn a_late_answer_finds_no_question_of_another_connection() {
 }
 
 #[test]
-fn only_our_own_requests_learn_who_is_expected() {
+fn expected_responders_are_recorded_only_for_requests_of_this_incarnation() {
     let mut fanout = fanout();
     let requests = Arc::clone(&fanout.requests);
     let mut request = requests.open();

@@ -1,6 +1,6 @@
 //! Measures the cost of delivering events to the sockets of a room.
 
-use roomcast_core::costs::{OPERATIONS, counted};
+use roomcast_types::costs::{OPERATIONS, counted};
 
 use super::*;
 

@@ -1,12 +1,12 @@
 //! Tests the fan-out across incarnations, with a real replica and outboxes that are never drained.
 
 use bytes::Bytes;
-use roomcast_core::ids::{Entropy, Pid};
 use roomcast_engine::{Counters, EngineConfig, SessionHandle, Sid};
 use roomcast_proto::command::{
     Batch, Connect, Founding, Op, Publish, Register, Resume, Settings, command::Body, op::Kind,
 };
 use roomcast_raft::{Committed, StateMachine};
+use roomcast_types::ids::{Entropy, Pid};
 use tokio::sync::oneshot;
 
 use super::super::*;
@@ -61,8 +61,8 @@ impl World {
             sockets: Arc::new(Nobody),
             index: Index::default(),
             arriving: Vec::new(),
-            deliveries: roomcast_base::metrics::deliveries(),
-            live: roomcast_base::metrics::sockets(),
+            deliveries: roomcast_platform::metrics::deliveries(),
+            live: roomcast_platform::metrics::sockets(),
             latency: FanoutLatency::new(),
         };
         let mut world = Self {
@@ -190,7 +190,7 @@ fn socket(mut attached: oneshot::Receiver<Attached>) -> Arc<LocalSocket> {
 }
 
 #[tokio::test]
-async fn an_installed_snapshot_ends_the_life_and_leaves_outcomes_unknown() {
+async fn an_installed_snapshot_ends_the_incarnation_and_leaves_outcomes_unknown() {
     let mut world = World::founded().await;
     world.begin_life(5).await;
     let (live, pid) = world.connect().await;
@@ -230,7 +230,7 @@ async fn a_takeover_on_the_same_node_fences_the_older_socket() {
 }
 
 #[tokio::test]
-async fn a_registration_closes_what_an_older_life_left() {
+async fn a_registration_closes_the_sockets_of_an_older_incarnation() {
     let mut world = World::founded().await;
     world.begin_life(5).await;
     let (left, _) = world.connect().await;
@@ -241,7 +241,7 @@ async fn a_registration_closes_what_an_older_life_left() {
 }
 
 #[tokio::test]
-async fn an_event_that_expects_answers_waits_for_its_place_in_a_replay() {
+async fn an_ack_request_is_delivered_at_its_position_in_a_replay() {
     let mut world = World::founded().await;
     world.begin_life(5).await;
     let (_, pid) = world.connect().await;

@@ -1,6 +1,6 @@
 //! Measures the cost of reading events back for a replay.
 
-use roomcast_core::costs::{OPERATIONS, counted};
+use roomcast_types::costs::{OPERATIONS, counted};
 
 use super::*;
 

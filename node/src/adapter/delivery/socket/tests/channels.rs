@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use roomcast_core::limits;
 use roomcast_engine::{CloseReason, SessionHandle};
 use roomcast_proto::api::Packet;
 use roomcast_proto::api::packet::Kind;
+use roomcast_types::limits;
 
 use super::{Interrupted, at, catching_up, live_from};
 use crate::adapter::delivery::socket::local::LocalSocket;

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use roomcast_core::ids::Position;
 use roomcast_proto::api::packet::Kind;
+use roomcast_types::ids::Position;
 
 use super::channels::{bind, packet};
 use crate::adapter::delivery::socket::local::LocalSocket;
@@ -362,7 +362,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn replay_and_live_delivery_meet_without_gap_or_double(
+    fn replay_switches_to_live_delivery_without_a_gap_or_duplicate(
         entries in entries(),
         begins in begins(),
         bounds in bounds(),

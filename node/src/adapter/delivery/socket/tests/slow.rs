@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use roomcast_core::ids::Position;
-use roomcast_core::limits;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
 
 use crate::adapter::delivery::socket::local::LocalSocket;
 use crate::adapter::delivery::socket::replay::{Advanced, Interrupted};
@@ -51,7 +51,7 @@ fn replayed(socket: &Arc<LocalSocket>, index: u64) -> Result<(), Interrupted> {
 }
 
 #[test]
-fn a_full_outbox_turns_a_live_socket_to_catching_up_from_what_it_has() {
+fn a_full_outbox_makes_a_live_socket_catch_up_from_its_delivered_position() {
     let (socket, mut reader, begun) = fallen_behind();
     assert_eq!(*begun.starts.lock(), [at(7)]);
     assert_eq!(socket.delivered(), at(7));
@@ -73,7 +73,7 @@ fn a_full_outbox_turns_a_live_socket_to_catching_up_from_what_it_has() {
 }
 
 #[test]
-fn a_catch_up_begins_behind_what_was_fanned_out() {
+fn a_catch_up_begins_after_the_fan_out_position() {
     let (socket, _reader, _begun) = live(1);
     let begun = Arc::new(Begun::default());
     *begun.fanned_out.lock() = at(70);
@@ -88,7 +88,7 @@ fn a_catch_up_begins_behind_what_was_fanned_out() {
 }
 
 #[test]
-fn answers_that_find_the_outbox_full_wait_in_their_order() {
+fn acks_wait_in_order_while_the_outbox_is_full() {
     let (socket, mut reader, begun) = live(1);
     assert!(event(&socket, 6));
     socket.send_now(&text("a"));
@@ -115,7 +115,7 @@ fn answers_that_find_the_outbox_full_wait_in_their_order() {
 }
 
 #[test]
-fn questions_keep_their_place_behind_a_full_outbox() {
+fn ack_requests_keep_their_order_while_the_outbox_is_full() {
     let (socket, mut reader, begun) = live(2);
     let ask = |index: u64| socket.deliver(at(index), Some(index), |_| text(format!("{index}?")));
     assert!(
@@ -135,7 +135,7 @@ fn questions_keep_their_place_behind_a_full_outbox() {
 }
 
 #[test]
-fn too_many_kept_answers_close_the_transport() {
+fn too_many_acks_held_for_a_slow_client_close_the_transport() {
     let (socket, reader, _begun) = fallen_behind();
     for _ in 0..limits::SOCKET_ANSWERS_HELD_MAX / 2 {
         socket.send_now(&text("a"));
@@ -147,7 +147,7 @@ fn too_many_kept_answers_close_the_transport() {
 }
 
 #[test]
-fn too_many_bytes_of_kept_answers_close_the_transport() {
+fn too_many_bytes_of_acks_held_for_a_slow_client_close_the_transport() {
     let (socket, reader, _begun) = fallen_behind();
     let half = text("x".repeat(limits::SOCKET_ANSWERS_HELD_BYTES_MAX / 2));
     socket.send_now(&half);
@@ -158,7 +158,7 @@ fn too_many_bytes_of_kept_answers_close_the_transport() {
 }
 
 #[test]
-fn near_its_end_a_replay_stands_still_and_live_events_are_held() {
+fn a_nearly_finished_replay_has_a_fixed_end_and_live_events_are_held() {
     let (socket, mut reader, _begun) = fallen_behind();
     socket.hold_live();
     assert!(event(&socket, 9), "held");
@@ -180,7 +180,7 @@ fn near_its_end_a_replay_stands_still_and_live_events_are_held() {
 }
 
 #[test]
-fn too_many_held_events_are_left_to_the_log() {
+fn held_events_over_the_limit_are_replayed_from_the_log_instead() {
     let (socket, mut reader, _begun) = fallen_behind();
     socket.hold_live();
     socket.ack_at(at(8), text("at 8"));
@@ -199,7 +199,7 @@ fn too_many_held_events_are_left_to_the_log() {
 }
 
 #[test]
-fn a_socket_that_holds_events_freezes_with_what_is_in_its_outbox() {
+fn a_socket_with_held_events_freezes_at_the_last_position_in_its_outbox() {
     let (socket, _reader, _begun) = fallen_behind();
     socket.hold_live();
     assert!(event(&socket, 9));
@@ -209,7 +209,7 @@ fn a_socket_that_holds_events_freezes_with_what_is_in_its_outbox() {
 }
 
 #[tokio::test]
-async fn who_waits_for_space_learns_that_the_socket_was_stopped() {
+async fn waiting_for_outbox_space_fails_when_the_socket_is_stopped() {
     let (socket, reader, _begun) = fallen_behind();
     let waiting = {
         let socket = Arc::clone(&socket);

@@ -1,0 +1,123 @@
+//! The client for HTTP and HTTPS requests to external servers.
+//!
+//! - `proxies`: selects the proxy for a URL from the environment.
+//! - `connector`: opens connections, directly or through a proxy.
+//! - `url`: sends and hides the credentials in a URL.
+
+mod connector;
+mod proxies;
+#[cfg(test)]
+mod tests;
+mod url;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use connector::Connector;
+use http::header::{AUTHORIZATION, PROXY_AUTHORIZATION, RETRY_AFTER, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Request, Response, Uri};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+pub use proxies::Proxies;
+use roomcast_types::limits;
+use rustls::{ClientConfig, RootCertStore};
+pub use url::{is_loopback, redacted, uses_tls};
+
+use crate::logging::with_causes;
+
+const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
+
+/// An HTTP/1.1 client with a connection pool. It follows no redirects.
+#[derive(Debug)]
+pub struct Client {
+    http: legacy::Client<HttpsConnector<Connector>, Full<Bytes>>,
+    proxies: Arc<Proxies>,
+}
+
+impl Client {
+    /// Creates a client that trusts this machine's CAs and those in `ca_file`. Blocks.
+    ///
+    /// # Errors
+    /// `ca_file` is invalid, or `needs_tls` is set and there are no root certificates.
+    pub fn new(
+        needs_tls: bool,
+        ca_file: Option<&Path>,
+        proxies: Proxies,
+        connect_timeout: Duration,
+    ) -> io::Result<Self> {
+        let mut roots = match ca_file {
+            Some(path) => crate::tls::roots(path)
+                .map_err(|problem| io::Error::other(format!("`{}` {problem}", path.display())))?,
+            None => RootCertStore::empty(),
+        };
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if needs_tls && roots.is_empty() {
+            return Err(io::Error::other("this machine has no root certificates"));
+        }
+        let provider = rustls::crypto::ring::default_provider();
+        let tls = ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let (tls, proxies) = (Arc::new(tls), Arc::new(proxies));
+        let connector = Connector::new(Arc::clone(&tls), Arc::clone(&proxies), connect_timeout);
+        let http = legacy::Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(limits::WEBHOOK_IDLE_TIMEOUT)
+            .build(HttpsConnector::from((connector, tls)));
+        Ok(Self { http, proxies })
+    }
+
+    /// Sends a request. A user and password in its URL are sent as Basic authentication.
+    ///
+    /// # Errors
+    /// No response arrived. The message names the causes, and contains no credentials.
+    pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Incoming>, String> {
+        if let Some((url, credentials)) = url::split_credentials(request.uri()) {
+            *request.uri_mut() = url;
+            request.headers_mut().insert(AUTHORIZATION, credentials);
+        }
+        let agent = HeaderValue::from_static(AGENT);
+        request.headers_mut().insert(USER_AGENT, agent);
+        // Inside a tunnel, this header would reach the server instead of the proxy.
+        if !uses_tls(request.uri())
+            && let Some(proxy) = self.proxies.select(request.uri())
+            && let Some(credentials) = proxy.basic_auth()
+        {
+            let headers = request.headers_mut();
+            headers.insert(PROXY_AUTHORIZATION, credentials.clone());
+        }
+        let response = self.http.request(request.map(Full::new)).await;
+        response.map_err(|error| match with_causes(&error) {
+            causes if causes.contains("UnknownIssuer") => {
+                format!("{causes} (the certificate is not from a trusted CA)")
+            }
+            causes => causes,
+        })
+    }
+
+    /// Describes a destination for a log line: the URL without credentials, and its proxy.
+    pub fn describe(&self, url: &Uri) -> String {
+        match self.proxies.select(url) {
+            Some(proxy) => format!("{} (through the proxy {})", redacted(url), proxy.uri()),
+            None => redacted(url),
+        }
+    }
+}
+
+/// Parses `Retry-After` as seconds or as a date (RFC 9110, 10.2.3). Other values are ignored.
+pub fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let delay = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
+    if let Ok(seconds) = delay.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = httpdate::parse_http_date(delay).ok()?;
+    Some(date.duration_since(now).unwrap_or_default())
+}

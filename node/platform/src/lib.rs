@@ -1,0 +1,45 @@
+//! The node's access to its machine, and its telemetry. This crate contains no protocol logic.
+//!
+//! - `clock`: the wall clock.
+//! - `denials`: recently rejected clients, for diagnostics.
+//! - `edge`: sockets, threads and signals, which the simulation replaces.
+//! - `files`: atomic replacement of files, and files that are reloaded when they change.
+//! - `https`: the client for outgoing HTTP requests.
+//! - `late`: a cell that is filled after start-up.
+//! - `listener`: binding and accepting TCP connections.
+//! - `logging`: the server log, its filter and its throttle.
+//! - `metrics`: the table of all metrics.
+//! - `opaque`: a shared pointer that shortens compile times.
+//! - `os`: what only Linux has, with fallbacks for other Unix systems.
+//! - `printable`: escapes untrusted text for terminals and the server log.
+//! - `process`: signals, the open-file limit and resource usage.
+//! - `rates`: rate limiters.
+//! - `request`: one HTTP request on a connection of its own.
+//! - `shares`: each user's share of a common resource.
+//! - `shutdown`: cancellation and tracking of tasks.
+//! - `tls`: certificates and TLS for every port.
+//! - `traces`: OpenTelemetry traces of events.
+//! - `write_timeout`: the timeout for writes to a client that does not read.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod clock;
+pub mod denials;
+pub mod edge;
+pub mod files;
+pub mod https;
+pub mod late;
+pub mod listener;
+pub mod logging;
+pub mod metrics;
+pub mod opaque;
+pub mod os;
+pub mod printable;
+pub mod process;
+pub mod rates;
+pub mod request;
+pub mod shares;
+pub mod shutdown;
+pub mod tls;
+pub mod traces;
+pub mod write_timeout;

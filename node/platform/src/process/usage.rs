@@ -1,0 +1,43 @@
+//! The memory and CPU usage of this process, and its memory limit.
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+
+use crate::os;
+
+/// Returns the resident memory of this process, or 0 if it is unavailable.
+pub fn memory_bytes() -> u64 {
+    os::resident_bytes().unwrap_or(0)
+}
+
+/// Returns the container's memory limit or the machine's memory, whichever is less. Returns
+/// `u64::MAX` if both are unknown.
+pub fn memory_max_bytes() -> u64 {
+    os::memory_limit().unwrap_or(u64::MAX)
+}
+
+/// Returns the user and system CPU time of this process, in milliseconds.
+pub fn cpu_ms() -> u64 {
+    let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {
+        return 0;
+    };
+    let times = [usage.user_time(), usage.system_time()];
+    let ms = times.map(|time| time.num_milliseconds());
+    u64::try_from(ms.iter().sum::<i64>()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_and_cpu_usage_are_reported() {
+        let (used, max) = (memory_bytes(), memory_max_bytes());
+        assert!((1 << 20..max).contains(&used), "{used} of {max}");
+        let before = cpu_ms();
+        let start = std::time::Instant::now();
+        while cpu_ms() == before {
+            assert!(start.elapsed().as_secs() < 30, "this loop uses it");
+        }
+    }
+}

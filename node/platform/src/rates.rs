@@ -1,0 +1,301 @@
+//! Rate limiters and concurrency limiters, for one client or per key.
+//!
+//! Callers pass in the current time. Idle keys are forgotten, so a flood of new keys cannot exhaust
+//! memory.
+
+use std::collections::HashMap;
+use std::collections::hash_map::RandomState;
+use std::hash::{BuildHasher, Hash};
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use roomcast_types::limits;
+use tokio::time::Instant;
+
+/// The number of separately locked shards, to reduce contention.
+const SHARDS: usize = 16;
+
+/// A rate per second, with a burst allowance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rate {
+    count: NonZeroU64,
+    /// A burst may use this much time's worth of the rate.
+    burst: Duration,
+}
+
+impl Rate {
+    /// Creates a rate of `count` per second with a burst of [`limits::RATE_BURST`]. A count of 0 is
+    /// treated as 1.
+    #[must_use]
+    pub const fn per_second(count: u64) -> Self {
+        let count = match NonZeroU64::new(count) {
+            Some(count) => count,
+            None => NonZeroU64::MIN,
+        };
+        let burst = limits::RATE_BURST;
+        Self { count, burst }
+    }
+
+    /// Sets the burst allowance to `burst`'s worth of the rate.
+    #[must_use]
+    pub const fn at_once(self, burst: Duration) -> Self {
+        Self { burst, ..self }
+    }
+
+    /// Returns a fraction of the rate, of at least one per second.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn divided_by(self, divisor: u64) -> Self {
+        Self::per_second(self.count.get() / divisor).at_once(self.burst)
+    }
+
+    /// Returns the time needed to refill `amount` tokens.
+    fn refill_time(self, amount: u64) -> Duration {
+        let nanos = u128::from(amount) * 1_000_000_000 / u128::from(self.count.get());
+        Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX / 4))
+    }
+}
+
+/// A token bucket, stored as the time at which it will be full again.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Bucket(Option<Instant>);
+
+impl Bucket {
+    /// Takes `amount` tokens even if that overdraws the bucket. Returns how long the caller must
+    /// wait before taking more, which is zero within the rate.
+    pub fn take(&mut self, rate: Rate, amount: u64, now: Instant) -> Duration {
+        let full = self.0.map_or(now, |full| full.max(now)) + rate.refill_time(amount);
+        self.0 = Some(full);
+        full.saturating_duration_since(now + rate.burst)
+    }
+
+    /// Takes `amount` tokens if they are available.
+    ///
+    /// # Errors
+    /// The time until they will be available.
+    pub fn try_take(&mut self, rate: Rate, amount: u64, now: Instant) -> Result<(), Duration> {
+        let mut next = *self;
+        match next.take(rate, amount, now) {
+            Duration::ZERO => {
+                *self = next;
+                Ok(())
+            }
+            wait => Err(wait),
+        }
+    }
+
+    /// Whether the bucket is at least half full.
+    pub fn is_calm(&self, rate: Rate, now: Instant) -> bool {
+        self.0.is_none_or(|full| full <= now + rate.burst / 2)
+    }
+
+    fn is_full(&self, now: Instant) -> bool {
+        self.0.is_none_or(|full| full <= now)
+    }
+}
+
+/// A token bucket per key.
+#[derive(Debug)]
+pub struct Buckets {
+    /// The rate of each bucket.
+    rate: Rate,
+    /// Keys are stored as randomly seeded hashes, which have a fixed size and are unpredictable.
+    hasher: RandomState,
+    shards: [Mutex<Shard>; SHARDS],
+}
+
+#[derive(Debug, Default)]
+struct Shard {
+    /// The buckets by key hash.
+    buckets: HashMap<u64, Bucket>,
+    /// When full buckets were last evicted.
+    evicted_at: Option<Instant>,
+}
+
+impl Shard {
+    /// Whether another key fits, after evicting idle ones. Eviction runs at most once a second;
+    /// otherwise every new key in a flood would scan the whole shard.
+    fn has_room(&mut self, now: Instant) -> bool {
+        const ROOM: usize = limits::RATED_KEYS_MAX / SHARDS;
+        let is_due = |evicted_at| now >= evicted_at + Duration::from_secs(1);
+        if self.buckets.len() >= ROOM && self.evicted_at.is_none_or(is_due) {
+            self.buckets.retain(|_, bucket| !bucket.is_full(now));
+            self.evicted_at = Some(now);
+        }
+        self.buckets.len() < ROOM
+    }
+}
+
+impl Buckets {
+    /// Creates an empty set of buckets.
+    #[must_use]
+    pub fn new(rate: Rate) -> Self {
+        Self {
+            rate,
+            hasher: RandomState::new(),
+            shards: Default::default(),
+        }
+    }
+
+    /// Takes one token from the bucket of `key`.
+    ///
+    /// If [`limits::RATED_KEYS_MAX`] other keys are in use, the call succeeds without being
+    /// counted. Rejecting every new key would be worse.
+    ///
+    /// # Errors
+    /// The time until a token will be available.
+    pub fn try_take(&self, key: impl Hash, now: Instant) -> Result<(), Duration> {
+        let key = self.hasher.hash_one(key);
+        let mut shard = self.shards[key as usize % SHARDS].lock();
+        if !shard.buckets.contains_key(&key) && !shard.has_room(now) {
+            return Ok(());
+        }
+        let bucket = shard.buckets.entry(key).or_default();
+        bucket.try_take(self.rate, 1, now)
+    }
+
+    /// Whether the bucket of `key` is at least half full.
+    pub fn is_calm(&self, key: impl Hash, now: Instant) -> bool {
+        let key = self.hasher.hash_one(key);
+        let shard = self.shards[key as usize % SHARDS].lock();
+        shard
+            .buckets
+            .get(&key)
+            .is_none_or(|bucket| bucket.is_calm(self.rate, now))
+    }
+
+    /// Returns the rate per second of each key.
+    #[must_use]
+    pub fn rate(&self) -> u64 {
+        self.rate.count.get()
+    }
+}
+
+/// A semaphore per key. Only keys that hold a permit use memory.
+#[derive(Debug)]
+pub struct Places {
+    /// Maximum number of permits per key.
+    max: usize,
+    hasher: RandomState,
+    /// The number of permits held, by key hash. Counts are never 0.
+    taken: Mutex<HashMap<u64, usize>>,
+}
+
+/// A permit from [`Places`], which is released when dropped.
+#[derive(Debug)]
+pub struct Place {
+    places: Arc<Places>,
+    key: u64,
+}
+
+impl Places {
+    /// Creates a limiter that allows `max` permits per key.
+    #[must_use]
+    pub fn new(max: usize) -> Arc<Self> {
+        Arc::new(Self {
+            max,
+            hasher: RandomState::new(),
+            taken: Mutex::default(),
+        })
+    }
+
+    /// Takes a permit for `key`, or returns `None` if the key has reached its limit.
+    pub fn take(self: &Arc<Self>, key: impl Hash) -> Option<Place> {
+        let key = self.hasher.hash_one(key);
+        let mut taken = self.taken.lock();
+        let count = taken.entry(key).or_default();
+        if *count >= self.max {
+            return None;
+        }
+        *count += 1;
+        let places = Arc::clone(self);
+        Some(Place { places, key })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut taken = self.places.taken.lock();
+        if let Some(count) = taken.get_mut(&self.key) {
+            *count -= 1;
+            if *count == 0 {
+                taken.remove(&self.key);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const TWO: Rate = Rate::per_second(2);
+
+    #[test]
+    fn a_bucket_allows_a_ten_second_burst_and_then_the_steady_rate() {
+        let start = Instant::now();
+        let mut bucket = Bucket::default();
+        for _ in 0..20 {
+            assert_eq!(bucket.try_take(TWO, 1, start), Ok(()));
+        }
+        assert!(!bucket.is_calm(TWO, start));
+        assert_eq!(bucket.try_take(TWO, 1, start), Err(SECOND / 2));
+        assert_eq!(bucket.try_take(TWO, 1, start + SECOND / 2), Ok(()));
+        assert!(bucket.is_calm(TWO, start + 6 * SECOND));
+        assert!(bucket.is_full(start + 11 * SECOND));
+    }
+
+    #[test]
+    fn a_cost_above_the_burst_size_is_accepted_and_returns_a_delay() {
+        let start = Instant::now();
+        let mut bucket = Bucket::default();
+        assert_eq!(bucket.take(TWO, 60, start), 20 * SECOND);
+        assert_eq!(bucket.take(TWO, 0, start + 20 * SECOND), Duration::ZERO);
+        bucket.take(Rate::per_second(1), u64::MAX, start);
+    }
+
+    #[test]
+    fn each_key_has_its_own_bucket_and_idle_buckets_are_evicted() {
+        let start = Instant::now();
+        let buckets = Buckets::new(Rate::per_second(1));
+        for _ in 0..10 {
+            assert_eq!(buckets.try_take("a", start), Ok(()));
+        }
+        assert!(buckets.try_take("a", start).is_err());
+        assert_eq!(buckets.try_take("b", start), Ok(()));
+        let known = || {
+            let shards = buckets.shards.iter();
+            shards
+                .map(|shard| shard.lock().buckets.len())
+                .sum::<usize>()
+        };
+        for key in 0..2 * limits::RATED_KEYS_MAX {
+            assert_eq!(buckets.try_take(key, start), Ok(()));
+        }
+        assert!(known() <= limits::RATED_KEYS_MAX);
+        assert!(buckets.try_take("a", start).is_err(), "still in use");
+        for key in 0..limits::RATED_KEYS_MAX {
+            buckets
+                .try_take(("later", key), start + 20 * SECOND)
+                .unwrap();
+        }
+        assert!(known() <= limits::RATED_KEYS_MAX);
+        assert!(buckets.try_take("a", start + 20 * SECOND).is_ok());
+    }
+
+    #[test]
+    fn dropped_slots_are_reusable_and_unused_keys_are_removed() {
+        let places = Places::new(2);
+        let held = (places.take("a"), places.take("a"));
+        assert!(held.0.is_some() && held.1.is_some());
+        assert!(places.take("a").is_none());
+        assert!(places.take("b").is_some());
+        drop(held.0);
+        assert!(places.take("a").is_some());
+        drop(held.1);
+        assert!(places.taken.lock().is_empty());
+    }
+}

@@ -1,0 +1,217 @@
+//! The task that keeps one group current on a gateway. It follows one replica at a time, and
+//! switches to another one if that replica is silent or may be stale.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use roomcast_types::ids::NodeId;
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::{Code, Status};
+
+use super::followed::{FollowedGroup, SnapshotBuffer};
+use super::reports::REPORT_EVERY;
+use super::sources::Sources;
+use super::subscription::{Received, Subscription};
+use crate::api::Following;
+use crate::peers::{Peers, QUERY_TIMEOUT};
+
+/// A replica that is silent for this long is considered down.
+const SILENT_MAX: Duration = Duration::from_millis(2500);
+/// The timeout for a snapshot chunk, which shares the replica's rate limit for bulk data.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a replica is followed before the gateway leaves it for being stale or the leader.
+const PATIENCE: Duration = Duration::from_millis(1500);
+/// After a stream has lasted this long, replicas that failed earlier may be tried again.
+const RESET_AFTER: Duration = Duration::from_secs(30);
+/// The pause after all replicas have failed.
+const PAUSE: Duration = Duration::from_millis(200);
+/// A gateway that has heard from no replica for this long requests a new snapshot. An operator may
+/// have restored the cluster's disks, so the same indexes may now hold other entries. The gateway's
+/// clients must then resume, even if a long lease has not expired yet.
+const FORGET_AFTER: Duration = Duration::from_secs(5);
+
+const _: () = assert!(SILENT_MAX.as_millis() > 2 * REPORT_EVERY.as_millis());
+
+/// Runs until the task is dropped.
+pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
+    let mut sources = Sources::new(peers.node_id(), followed.id);
+    let mut pull = Pull {
+        followed,
+        peers,
+        heard: Instant::now(),
+        gap: Gap::None,
+        epoch: 0,
+    };
+    loop {
+        let leader = pull.followed.status().leader;
+        let nodes = pull.followed.replicas(&pull.peers);
+        let Some(node) = sources.next(nodes.into_keys(), leader) else {
+            match pull.gap {
+                Gap::Reported => pull.gap = Gap::Confirmed,
+                Gap::None | Gap::Confirmed => sleep(PAUSE).await,
+            }
+            continue;
+        };
+        let began = Instant::now();
+        let ended = pull.follow(node, &sources).await;
+        if began.elapsed() > RESET_AFTER {
+            sources.reset();
+        }
+        let group = pull.followed.id;
+        match ended {
+            Ok(()) => tracing::debug!(group, node, "switching to a better stream"),
+            Err(status) => {
+                tracing::debug!(group, node, %status, "switching to another replica");
+                roomcast_platform::metrics::follow_changes().increment(1);
+                let is_thin = pull.followed.following() == Following::Effects;
+                if is_thin && status.code() == Code::DataLoss && pull.gap == Gap::None {
+                    pull.gap = Gap::Reported;
+                    sources.reset();
+                }
+                sources.failed(node);
+            }
+        }
+    }
+}
+
+struct Pull {
+    followed: Arc<FollowedGroup>,
+    peers: Arc<Peers>,
+    /// When any replica last sent a message.
+    heard: Instant,
+    gap: Gap,
+    /// The last epoch that a replica has reported; 0 if none has.
+    epoch: u64,
+}
+
+/// Whether replicas lack a thin gateway's next effects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Gap {
+    None,
+    /// One replica lacks them, and the others are being tried.
+    Reported,
+    /// The gateway must start again: no replica has supplied them, or its state may belong to a log
+    /// that was rolled back. This also applies to a full gateway.
+    Confirmed,
+}
+
+impl Pull {
+    /// Follows a replica until it fails (`Err`) or a better one is available (`Ok`).
+    async fn follow(&mut self, node: NodeId, sources: &Sources) -> Result<(), Status> {
+        let mut stream = self.begin(node).await?;
+        let (began, followed) = (Instant::now(), Arc::clone(&self.followed));
+        followed.set_source(node);
+        let mut buffer = SnapshotBuffer::default();
+        loop {
+            let silent_max = match buffer.is_begun() {
+                true => CHUNK_TIMEOUT,
+                false => SILENT_MAX,
+            };
+            let deadline = self.heard.max(began) + silent_max;
+            let received = tokio::select! {
+                biased;
+                () = followed.hasten.notified() => {
+                    stream.hasten();
+                    continue;
+                }
+                received = timeout_at(deadline, stream.next()) => {
+                    received.map_err(|_| Status::deadline_exceeded("the replica is silent"))??
+                }
+                () = followed.suspect_source.notified() => {
+                    if began.elapsed() > PATIENCE && followed.has_caught_up() {
+                        return Err(Status::aborted("the replica may be partitioned"));
+                    }
+                    continue;
+                }
+            };
+            let mut has_better = false;
+            match received {
+                Received::Standing(standing) => {
+                    self.check_epoch(standing.epoch)?;
+                    for (member, address) in &standing.members {
+                        self.peers.learn(*member, address);
+                    }
+                    let leads = standing.leader == node;
+                    followed.set_status(standing);
+                    let may_be_thin = followed.following() == Following::Either
+                        && matches!(stream, Subscription::Entries(_))
+                        && !buffer.is_begun();
+                    has_better = may_be_thin || leads && self.has_better(node, sources);
+                }
+                Received::State(piece) => {
+                    followed.restore(&mut buffer, piece).await?;
+                    self.close_gap(&buffer);
+                }
+                Received::Entries(next) => followed.apply(next).await?,
+                Received::Effects(piece) => {
+                    followed.apply_effects(&mut buffer, piece).await?;
+                    self.close_gap(&buffer);
+                }
+            }
+            if has_better && began.elapsed() > PATIENCE {
+                return Ok(());
+            }
+            self.heard = Instant::now();
+        }
+    }
+
+    /// Requests effects if the gateway can use them and the replica serves them, otherwise entries.
+    async fn begin(&mut self, node: NodeId) -> Result<Subscription, Status> {
+        let (following, of) = (self.followed.following(), (node, self.followed.id));
+        if self.heard.elapsed() > FORGET_AFTER {
+            self.gap = Gap::Confirmed;
+        }
+        let mut applied = match self.gap == Gap::Confirmed {
+            true => 0,
+            false => self.followed.status().applied,
+        };
+        if following != Following::Entries {
+            match Subscription::effects(&self.peers, of, applied).await {
+                Err(status) => match (status.code(), following) {
+                    (Code::DataLoss, Following::Either) => {}
+                    (Code::Unimplemented | Code::FailedPrecondition, Following::Either) => {}
+                    // The cluster was rolled back to an earlier feature level.
+                    (Code::Unimplemented | Code::FailedPrecondition, _) => applied = 0,
+                    _ => return Err(status),
+                },
+                opened => return opened,
+            }
+        }
+        Subscription::entries(&self.peers, of, applied).await
+    }
+
+    /// Starts again if the epoch has changed, because the applied entries may have been discarded.
+    fn check_epoch(&mut self, epoch: u64) -> Result<(), Status> {
+        if epoch == 0 {
+            return Ok(());
+        }
+        let previous = std::mem::replace(&mut self.epoch, epoch);
+        if previous == 0 || previous == epoch || self.gap == Gap::Confirmed {
+            return Ok(());
+        }
+        self.gap = Gap::Confirmed;
+        Err(Status::aborted("the Raft log has a new epoch"))
+    }
+
+    /// Ends a gap after the last piece of a snapshot or page. The stream may break before that.
+    fn close_gap(&mut self, buffer: &SnapshotBuffer) {
+        if !buffer.is_begun() {
+            self.gap = Gap::None;
+        }
+    }
+
+    /// Whether a replica other than the leader responds and has not failed recently.
+    fn has_better(&self, leader: NodeId, sources: &Sources) -> bool {
+        let mut others = self.followed.members().into_keys();
+        others.any(|node| node != leader && !sources.has_failed(node) && is_up(&self.peers, node))
+    }
+}
+
+/// Whether a member of the gateway's cluster has responded recently.
+pub(super) fn is_up(peers: &Peers, node: NodeId) -> bool {
+    let contact = peers.contact(node);
+    let is_recent = contact
+        .silent
+        .is_some_and(|silent| silent < 2 * QUERY_TIMEOUT);
+    is_recent && contact.failure.is_none()
+}

@@ -1,0 +1,76 @@
+//! A gateway's cache of entries, for sockets that catch up.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+/// The entries that were most recently applied or fetched. The first inserted is evicted first.
+#[derive(Debug)]
+pub(super) struct Recent {
+    entries: BTreeMap<u64, Bytes>,
+    /// The indexes in insertion order.
+    order: VecDeque<u64>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Recent {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            order: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+        }
+    }
+
+    pub(super) fn keep(&mut self, index: u64, command: Bytes) {
+        let bytes = command.len();
+        if self.entries.insert(index, command).is_some() {
+            return;
+        }
+        self.order.push_back(index);
+        self.bytes += bytes;
+        while self.bytes > self.bytes_max
+            && let Some(oldest) = self.order.pop_front()
+        {
+            let gone = self.entries.remove(&oldest);
+            self.bytes -= gone.map_or(0, |command| command.len());
+        }
+    }
+
+    pub(super) fn get(&self, index: u64) -> Option<Bytes> {
+        self.entries.get(&index).cloned()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Empties the cache after a snapshot has replaced the state.
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(self.bytes_max);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cache_evicts_in_insertion_order_and_stays_within_its_byte_limit() {
+        let mut recent = Recent::new(100);
+        let of = |bytes: usize| Bytes::from(vec![7; bytes]);
+        for index in [5, 6, 2, 7] {
+            recent.keep(index, of(30));
+        }
+        assert_eq!(recent.bytes(), 90);
+        let here: Vec<u64> = (0..9).filter(|i| recent.get(*i).is_some()).collect();
+        assert_eq!(here, [2, 6, 7]);
+        recent.keep(2, of(30));
+        assert_eq!(recent.bytes(), 90, "it was here");
+        recent.keep(8, of(200));
+        assert_eq!(recent.bytes(), 0, "larger than all that may be kept");
+        assert_eq!(recent.get(8), None);
+    }
+}

@@ -1,0 +1,752 @@
+//! Takes a CONNECT packet to an attached socket.
+//!
+//! The steps are: authenticate the client, ask the handler, try to resume the previous session, and
+//! otherwise create a new one.
+//!
+//! A temporary failure is retried until a deadline, and then closes the transport. It never causes
+//! a CONNECT_ERROR, because a Socket.IO client does not retry after one
+//! (docs/internals/design.md, "How connections end").
+//!
+//! - `errors`: the rejections of a connect.
+//! - `payload`: parses the payload of a CONNECT packet.
+//! - `queue`: lets resuming clients go before new ones.
+//! - `admission`: the checks that a connect, a resume and a renewal share.
+
+pub(super) mod admission;
+pub(super) mod errors;
+pub(super) mod payload;
+pub(super) mod queue;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use roomcast_engine::{CloseReason, Handshake, SessionHandle};
+use roomcast_platform::clock::unix_time;
+use roomcast_platform::edge::is_planted;
+use roomcast_platform::metrics;
+use roomcast_proto::command::op::Kind;
+use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
+use roomcast_proto::peer::SenderRooms;
+use roomcast_state::queries::FindSession;
+use roomcast_state::{LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
+use roomcast_types::ids::{Pid, SocketId};
+use roomcast_types::limits;
+use serde_json::Value;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::connection::slot::Slot;
+use super::connection::token_renewal::enforce_expiry;
+use super::handler::catch_panic::catch_panic;
+use super::handler::{
+    Admission, CONNECTING, ChannelOptions, ConnectRequest, Decision, Known, Recovery, Rejection,
+    SharedHandler, Unadmitted,
+};
+use super::socket::Socket;
+use super::socket::extensions::ConnectionState;
+use crate::adapter::{
+    Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, NoReplica, Opening,
+};
+use crate::auth::{Authenticator, SessionToken};
+use admission::{data_claim, too_many_rooms};
+use errors::{full, invalid_subscriber, subscriber_error, token_revoked, too_many_sessions};
+use payload::{ConnectPayload, PreviousSession, Subscriber};
+use queue::ConnectQueue;
+
+/// The pause before a connect that found no leader is retried.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// One CONNECT packet in progress.
+pub(crate) struct Connecting {
+    pub(crate) adapter: Arc<Adapter>,
+    pub(crate) session: SessionHandle,
+    pub(crate) handshake: Arc<Handshake>,
+    /// Checks the client's token, if tokens are configured.
+    pub(crate) authenticator: Option<Authenticator>,
+    pub(crate) namespace: Arc<str>,
+    pub(crate) handler: SharedHandler,
+    pub(crate) slot: Arc<Slot>,
+    pub(super) connect_queue: Arc<ConnectQueue>,
+}
+
+/// The parameters of an admitted client that go into its `Connect` or `Resume` operation.
+#[derive(Default)]
+pub(super) struct ConnectParams {
+    pub(super) identity: Option<String>,
+    pub(super) data: Bytes,
+    /// Whether `data` is a claim of the token, and not the handler's choice.
+    pub(super) data_from_token: bool,
+    /// Set if the client receives event metadata.
+    pub(super) meta: Option<SenderRooms>,
+    /// Whether events carry offsets.
+    pub(super) recoverable: bool,
+    /// Whether the session outlives its transport.
+    pub(super) resumable: bool,
+    /// Whether CONNECT has a marker in place of a `pid`.
+    pub(super) has_marker: bool,
+    pub(super) subscriber: Option<Subscriber>,
+    pub(super) manual: bool,
+    /// The rooms that a new session starts in.
+    pub(super) rooms: Vec<String>,
+    /// Set if a backend with channels has admitted the client.
+    pub(super) channel: Option<ChannelOptions>,
+    /// The rooms that the client may be in, or `None` for any. A resume leaves the other rooms that
+    /// the client had joined.
+    pub(super) allowed: Option<Allowed>,
+    /// Identifies the client's token, so that it can be revoked.
+    pub(super) token: Option<Token>,
+    /// For a resume, the last entry that this node had applied when the client arrived.
+    pub(super) seen_index: Option<u64>,
+    /// The session of the client's `pid`, with its generation when the client arrived.
+    pub(super) seen_session: Option<(SocketId, u64)>,
+}
+
+impl ConnectParams {
+    pub(super) fn new(
+        decision: Decision,
+        recoverable: bool,
+        subscriber: Option<Subscriber>,
+        manual: bool,
+    ) -> Self {
+        let Admission { identity, data, .. } = decision.admission;
+        Self {
+            identity,
+            data: data.map_or_else(Bytes::new, |data| data.to_string().into()),
+            recoverable,
+            resumable: recoverable,
+            subscriber,
+            manual,
+            rooms: decision.rooms,
+            channel: decision.channel,
+            allowed: decision.may_stay.map(|rooms| Allowed {
+                rooms: rooms.names,
+                prefixes: rooms.beginnings,
+            }),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the client's token, and its data unless the handler has chosen some.
+    fn with_token(mut self, token: Option<&SessionToken>) -> Self {
+        self.token = token.map(SessionToken::revocation_key);
+        if let Some(token) = token.filter(|_| self.data.is_empty()) {
+            (self.data, self.data_from_token) = (data_claim(&token.claims()), true);
+        }
+        self
+    }
+
+    fn opening(&self, resume_rejection: Option<ResumeRefusal>) -> Opening {
+        Opening::Connect {
+            resume_rejection,
+            is_gated: self.channel.is_some(),
+            is_subscriber: self.subscriber_name().is_some(),
+            has_marker: self.has_marker,
+        }
+    }
+
+    /// Returns the rooms that a new session with this ID starts in.
+    fn first_rooms(&self, id: SocketId) -> Vec<String> {
+        let prefix = self.channel.as_ref().map(|channel| &channel.room_prefix);
+        let prefix = prefix.filter(|prefix| !prefix.is_empty());
+        let own = prefix.map(|prefix| format!("{prefix}{id}"));
+        self.rooms.iter().cloned().chain(own).collect()
+    }
+
+    /// Returns the name of the durable subscriber, unless the client asks to end it.
+    pub(super) fn subscriber_name(&self) -> Option<String> {
+        let subscriber = self.subscriber.as_ref().filter(|of| !of.end)?;
+        Some(subscriber.name.clone())
+    }
+}
+
+/// An attached socket, its group, and whether it recovered a previous session.
+pub(super) type AttachedSocket = (Arc<LocalSocket>, Arc<Group>, bool);
+
+/// Why an admitted client did not get a socket.
+enum AttachError {
+    /// A temporary failure. The transport is closed.
+    Failed(Failure),
+    /// The limit of this many namespaces has been reached.
+    NamespacesFull(u32),
+    /// The limit of this many durable subscribers has been reached.
+    SubscribersFull(u32),
+    /// The identity already has this many sessions.
+    TooManySessions(u32),
+    /// The token joins the client to more than this many rooms, or to a room whose name is too
+    /// long.
+    TooManyRooms(u32),
+    TokenRevoked,
+}
+
+impl From<Failure> for AttachError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+/// Returns those of `rooms` that the resume removed the session from.
+fn lost_rooms(
+    (local, group, recovered): &AttachedSocket,
+    mut rooms: Vec<Arc<str>>,
+) -> Vec<Arc<str>> {
+    group.with_state(|state| {
+        let session = state.own_session(&local.id).filter(|_| *recovered);
+        rooms.retain(|room| session.is_some_and(|of| !of.is_in(room)));
+    });
+    rooms
+}
+
+/// Returns the metric label for the outcome of an admitted connect.
+fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
+    match attached {
+        Ok((_, _, true)) => "recovered",
+        Ok((_, _, false)) => "new",
+        Err(AttachError::NamespacesFull(_)) => "namespaces_full",
+        Err(AttachError::SubscribersFull(_)) => "subscribers_full",
+        Err(AttachError::TooManySessions(_)) => "too_many_sessions",
+        Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
+        Err(AttachError::TokenRevoked) => "token_revoked",
+        Err(AttachError::Failed(Failure::Overloaded)) => "overloaded",
+        Err(AttachError::Failed(_)) => "unavailable",
+    }
+}
+
+impl Connecting {
+    /// Runs until the socket is attached and its queue is drained, or until the connect has failed.
+    pub(crate) async fn run(self, auth: Option<Bytes>) {
+        let payload = ConnectPayload::read(auth, &self.handshake);
+        let subscriber = match payload.subscriber.clone() {
+            Ok(subscriber) => subscriber,
+            Err(message) => return self.reject_unadmitted(&invalid_subscriber(message), None),
+        };
+        let new_id = self.adapter.entropy().socket_id();
+        let Ok((seen_index, seen)) = self.previous_session(&payload, new_id).await else {
+            metrics::connects("unavailable").increment(1);
+            return self.fail(&Failure::Unavailable.into(), None);
+        };
+        let seen_session = seen.as_ref().map(|of| (of.id, of.generation));
+        let id = seen_session.map_or(new_id, |(id, _)| id);
+        let (token, mut decision) = match self.admit(&payload.auth, id).await {
+            Ok(admitted) => admitted,
+            Err(Unadmitted::Rejected(rejection)) => {
+                return self.reject_unadmitted(&rejection, self.unverified_subject(&payload.auth));
+            }
+            Err(Unadmitted::Later) => {
+                metrics::connects("undecided").increment(1);
+                self.slot.fail();
+                return self.session.close(CloseReason::Overloaded);
+            }
+        };
+        let recovery = decision.admission.recovery;
+        let recoverable = self.is_recoverable(&payload, recovery);
+        let is_guest = self.authenticator.is_some() && token.is_none();
+        let problem = subscriber_error(recoverable, is_guest).filter(|_| subscriber.is_some());
+        let checked = match problem {
+            Some(message) => Err(invalid_subscriber(message.to_owned())),
+            None => self.check_decision(&decision, subscriber.as_ref(), seen.as_deref()),
+        };
+        if let Err(rejection) = checked {
+            return self.reject_unadmitted(&rejection, decision.admission.identity);
+        }
+        let served_by = decision.served_by.take();
+        let is_offered = payload.preference.is_granted(recovery, true);
+        let params = ConnectParams {
+            resumable: recoverable || is_offered && payload.meta,
+            has_marker: !recoverable && is_offered && self.is_browser(),
+            meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
+            seen_index,
+            seen_session,
+            ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
+        }
+        .with_token(token.as_ref());
+        let (attached, before) = self.enter(&params, payload.previous, seen, new_id).await;
+        metrics::connects(outcome(&attached)).increment(1);
+        match attached {
+            Ok(attached) => {
+                let mut connection =
+                    ConnectionState::of(payload.auth.to_string().as_bytes(), token);
+                drop(payload.auth);
+                connection.lost_rooms = lost_rooms(&attached, before).into();
+                if let Some(served_by) = served_by {
+                    connection.extensions.insert(served_by);
+                }
+                self.serve(attached, connection).await;
+            }
+            Err(error) => self.fail(&error, params.identity),
+        }
+    }
+
+    /// Resumes or creates the session of an admitted client. Also returns the result of
+    /// [`Self::rooms_before_resume`].
+    async fn enter(
+        &self,
+        params: &ConnectParams,
+        previous: Option<PreviousSession>,
+        seen: Option<Arc<Session>>,
+        new_id: SocketId,
+    ) -> (Result<AttachedSocket, AttachError>, Vec<Arc<str>>) {
+        let _share = self.connect_permit(params.identity.as_deref()).await;
+        let deadline = Instant::now() + limits::OPERATION_DEADLINE;
+        let before = match previous.is_some() && params.allowed.is_some() {
+            true => self.rooms_before_resume(params, seen).await,
+            false => Ok(Vec::new()),
+        };
+        let _queued = self.connect_queue.begin();
+        match before {
+            Ok(rooms) => (self.attach(params, previous, new_id, deadline).await, rooms),
+            Err(failure) => (Err(failure.into()), Vec::new()),
+        }
+    }
+
+    /// `seen` is the session to resume, if the client has presented its `pid`.
+    fn check_decision(
+        &self,
+        decision: &Decision,
+        subscriber: Option<&Subscriber>,
+        seen: Option<&Session>,
+    ) -> Result<(), Rejection> {
+        check_admission_size(&decision.admission)?;
+        let is_own_subscriber = |of: &Session| {
+            of.subscriber().is_some()
+                && of.identity.as_deref() == decision.admission.identity.as_deref()
+        };
+        let is_subscriber = match subscriber {
+            Some(subscriber) => !subscriber.end,
+            // A durable subscriber can resume by its `pid` alone.
+            None => seen.is_some_and(is_own_subscriber),
+        };
+        self.group()
+            .with_state(|state| decision.check(state.settings(), is_subscriber))
+    }
+
+    /// Returns the rooms of the resumed session that the client's new rights may remove.
+    async fn rooms_before_resume(
+        &self,
+        params: &ConnectParams,
+        seen: Option<Arc<Session>>,
+    ) -> Result<Vec<Arc<str>>, Failure> {
+        let session = match params.subscriber_name() {
+            Some(name) => self.find_subscriber(params, name).await?,
+            None => seen,
+        };
+        let rooms = session.iter().flat_map(|of| of.rooms_by_right());
+        Ok(rooms.cloned().collect())
+    }
+
+    async fn find_subscriber(
+        &self,
+        params: &ConnectParams,
+        name: String,
+    ) -> Result<Option<Arc<Session>>, Failure> {
+        let found = self.group().query(FindSession::Subscriber {
+            namespace: Arc::clone(&self.namespace),
+            identity: params.identity.clone(),
+            name,
+        });
+        Ok(found.await.or(Err(Failure::Unavailable))?.1)
+    }
+
+    fn group(&self) -> &Arc<Group> {
+        self.adapter.group_of(&self.namespace)
+    }
+
+    /// Flutter Web reconnects with the handshake of the JavaScript client, which gets offsets. Its
+    /// library sends back the `pid` of CONNECT, so a marker there identifies it.
+    fn is_browser(&self) -> bool {
+        let agent = self.handshake.header("user-agent");
+        agent.is_some_and(|agent| agent.starts_with("Mozilla/"))
+    }
+
+    /// Whether the client gets offsets. The application's setting and the client's preference
+    /// decide. Otherwise a returning client gets what it had, and a new one is detected.
+    fn is_recoverable(&self, payload: &ConnectPayload, recovery: Recovery) -> bool {
+        let client = self.session.client();
+        let uses_offsets = payload.had_offsets.unwrap_or(client.uses_offsets());
+        let recovery = match recovery {
+            // No Socket.IO 2 library uses offsets, so such a client must ask for them.
+            Recovery::Always if self.handshake.is_eio3() => Recovery::Offered,
+            recovery => recovery,
+        };
+        let granted = payload.preference.is_granted(recovery, uses_offsets);
+        let (sid, client) = (self.session.sid(), client.label());
+        tracing::debug!(?sid, client, wish = ?payload.preference, ?recovery, granted, "recovery");
+        granted
+    }
+
+    /// Authenticates the client, if tokens are configured, and then calls the handler. A panic in
+    /// the handler rejects the client.
+    async fn admit(
+        &self,
+        auth: &Value,
+        id: SocketId,
+    ) -> Result<(Option<SessionToken>, Decision), Unadmitted> {
+        let request = &ConnectRequest {
+            namespace: &self.namespace,
+            auth,
+            handshake: &self.handshake,
+        };
+        let mut session_token = None;
+        if let Some(authenticator) = &self.authenticator {
+            let token = authenticator.authenticate(
+                request.namespace,
+                request.auth,
+                request.handshake,
+                self.session.is_in_namespace(),
+            );
+            let token = Box::pin(token).await?;
+            session_token =
+                token.map(|token| SessionToken::new(authenticator.clone(), token, Duration::ZERO));
+        }
+        let claims = session_token.as_ref().map(SessionToken::claims);
+        let claims = claims.as_deref();
+        let known = Known {
+            claims,
+            socket: Some(id),
+        };
+        let _share = self.admission_permit(claims).await?;
+        let deciding = catch_panic("admit", self.handler.decide_with(request, known));
+        let decided = CONNECTING.scope(self.session.clone(), deciding).await;
+        let mut decision = decided.unwrap_or_else(|| Err(Rejection::internal().into()))?;
+        if let Some(claims) = claims {
+            let identity = &mut decision.admission.identity;
+            *identity = identity.take().or(claims.subject().map(str::to_owned));
+        }
+        Ok((session_token, decision))
+    }
+
+    /// Runs the connect handler of an attached socket, and then its queued events.
+    pub(super) async fn serve(
+        self,
+        (local, group, recovered): AttachedSocket,
+        connection: ConnectionState,
+    ) {
+        self.session.mark_in_namespace();
+        let slot = Arc::downgrade(&self.slot);
+        if let Some(session_token) = connection.session_token.clone() {
+            tokio::spawn(enforce_expiry(
+                session_token,
+                self.session.clone(),
+                slot.clone(),
+            ));
+        }
+        let socket = Socket {
+            local,
+            group,
+            adapter: self.adapter,
+            handshake: self.handshake,
+            recovered,
+            connection: Arc::new(connection),
+            slot,
+        };
+        self.slot.attached(socket).await;
+    }
+
+    /// For a client that resumes, returns the last applied entry and the session of its `pid`.
+    async fn previous_session(
+        &self,
+        payload: &ConnectPayload,
+        new_id: SocketId,
+    ) -> Result<(Option<u64>, Option<Arc<Session>>), NoReplica> {
+        let Some(previous) = &payload.previous else {
+            return Ok((None, None));
+        };
+        // No session has the new ID, so without a `pid` the query only reads the position.
+        let query = previous
+            .pid
+            .map_or(FindSession::Id(new_id), FindSession::Pid);
+        let (position, session) = self.group().query(query).await?;
+        Ok((Some(position.index), session))
+    }
+
+    /// Returns the generation of the client's session, or 0 if this node knows none. Admission can
+    /// be slow, so the generation from before it is used if the client has presented its `pid`.
+    async fn seen_generation(&self, params: &ConnectParams) -> Result<u64, Failure> {
+        let Some(subscriber) = &params.subscriber else {
+            return Ok(params.seen_session.map_or(0, |(_, generation)| generation));
+        };
+        let session = self.find_subscriber(params, subscriber.name.clone());
+        Ok(session
+            .await?
+            .map_or(0, |session| match params.seen_session {
+                Some((id, generation)) if id == session.id => generation,
+                _ => session.generation,
+            }))
+    }
+
+    async fn attach(
+        &self,
+        params: &ConnectParams,
+        previous: Option<PreviousSession>,
+        new_id: SocketId,
+        deadline: Instant,
+    ) -> Result<AttachedSocket, AttachError> {
+        let mut rejection = None;
+        if self.session.is_closed() {
+            return Err(Failure::Unavailable.into());
+        }
+        if let Some(previous) = previous.filter(|_| params.resumable) {
+            let generation = self.seen_generation(params).await?;
+            let _resuming = self.connect_queue.resuming();
+            match self.resume(params, &previous, generation, deadline).await? {
+                Ok(attached) => {
+                    metrics::resumes("recovered").increment(1);
+                    return Ok(attached);
+                }
+                Err(reason) => {
+                    metrics::resumes(reason.word()).increment(1);
+                    rejection = Some((reason, generation));
+                }
+            }
+        }
+        self.connect_queue.yield_to_resumes().await;
+        self.connect(params, rejection, new_id, deadline).await
+    }
+
+    async fn resume(
+        &self,
+        params: &ConnectParams,
+        previous: &PreviousSession,
+        seen_generation: u64,
+        deadline: Instant,
+    ) -> Result<Result<AttachedSocket, ResumeRefusal>, Failure> {
+        let subscriber = params.subscriber_name();
+        if previous.pid.is_none() && subscriber.is_none() {
+            return Ok(Err(ResumeRefusal::Unknown));
+        }
+        let group = self.adapter.group_of(&self.namespace);
+        if params.allowed.is_some() && group.feature_level() < LEVEL_OF_RIGHTS {
+            // An older node would keep the session in rooms that it may no longer be in.
+            return Ok(Err(ResumeRefusal::Unknown));
+        }
+        // A subscriber that resumes by name gets its real `pid` from the operation's result.
+        let pid = previous.pid.unwrap_or_else(|| self.adapter.entropy().pid());
+        let mut offset = previous.offset;
+        if is_planted("restore-says-recovered")
+            && let Some(resume::Offset::Known(known)) = &mut offset
+        {
+            let epoch = group.replica.epoch();
+            (known.epoch, known.index) = (epoch, known.index * u64::from(known.epoch == epoch));
+        }
+        let resume = Resume {
+            pid: pid.0.to_vec().into(),
+            namespace: self.namespace.to_string(),
+            identity: params.identity.clone(),
+            offset,
+            replayed: previous.replayed,
+            moved: false,
+            generation: seen_generation,
+            seen_index: params.seen_index,
+            subscriber,
+            manual: params.manual,
+            allowed: params.allowed.clone(),
+            now_s: unix_time().as_secs(),
+            token_data: params
+                .token
+                .as_ref()
+                .map(|_| params.data.clone())
+                .unwrap_or_default(),
+            token: params.token.clone(),
+        };
+        let opening = params.opening(None);
+        let attach = |reply| self.attach_request(params, pid, None, opening.clone(), reply);
+        match self
+            .submit_until(deadline, &Kind::Resume(resume), attach)
+            .await
+        {
+            (Attached::Socket { socket, recovered }, group) => Ok(Ok((socket, group, recovered))),
+            (Attached::NotRecovered(reason), _) => Ok(Err(reason)),
+            (Attached::Refused(Refusal::Stale), _) => {
+                tracing::debug!("a late resume would change the rooms or the token of a session");
+                Err(Failure::Unavailable)
+            }
+            (Attached::Refused(_), _) => Ok(Err(ResumeRefusal::Invalid)),
+            (Attached::Failed(failure), _) => Err(failure),
+        }
+    }
+
+    /// `rejection` says why a resume has failed, and has the subscriber's generation before it.
+    async fn connect(
+        &self,
+        params: &ConnectParams,
+        rejection: Option<(ResumeRefusal, u64)>,
+        id: SocketId,
+        deadline: Instant,
+    ) -> Result<AttachedSocket, AttachError> {
+        let (rejection, seen_generation) = rejection.unzip();
+        let pid = self.adapter.entropy().pid();
+        let connect = Connect {
+            id: id.0.to_vec().into(),
+            pid: pid.0.to_vec().into(),
+            namespace: self.namespace.to_string(),
+            identity: params.identity.clone(),
+            data: params.data.clone(),
+            data_from_token: params.data_from_token,
+            recoverable: params.resumable,
+            rooms: params.first_rooms(id),
+            subscriber: params.subscriber.as_ref().map(|of| of.name.clone()),
+            manual: params.manual,
+            end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),
+            token: params.token.clone(),
+            seen_index: rejection.and(params.seen_index),
+            seen_generation: seen_generation.unwrap_or_default(),
+        };
+        let kind = Kind::Connect(connect);
+        let opening = params.opening(rejection);
+        let attach = |reply| self.attach_request(params, pid, Some(id), opening.clone(), reply);
+        match self.submit_until(deadline, &kind, attach).await {
+            (Attached::Socket { socket, recovered }, group) => Ok((socket, group, recovered)),
+            (Attached::Failed(failure), _) => Err(failure.into()),
+            (Attached::Refused(Refusal::NamespacesFull), group) => {
+                let limit = group.with_state(|state| state.settings().namespaces_max);
+                Err(AttachError::NamespacesFull(limit))
+            }
+            (Attached::Refused(Refusal::SubscribersFull), group) => {
+                let limit = group.with_state(|state| state.settings().subscribers_max);
+                Err(AttachError::SubscribersFull(limit))
+            }
+            (Attached::Refused(Refusal::TooManySessions), group) => {
+                let limit = group.with_state(|state| state.settings().sessions_per_identity_max);
+                Err(AttachError::TooManySessions(limit))
+            }
+            (Attached::Refused(Refusal::Limit), group) => {
+                let limit = group.with_state(|state| state.settings().rooms_per_socket_max);
+                Err(AttachError::TooManyRooms(limit))
+            }
+            (Attached::Refused(Refusal::TokenRevoked), _) => Err(AttachError::TokenRevoked),
+            (Attached::Refused(Refusal::Stale), _) => {
+                tracing::debug!(
+                    "a newer connection has created or resumed this durable subscriber"
+                );
+                Err(Failure::Unavailable.into())
+            }
+            (Attached::NotRecovered(_), _) => Err(Failure::Unavailable.into()),
+            (Attached::Refused(refusal), _) => {
+                tracing::warn!(?refusal, "the state machine rejected a connect");
+                Err(Failure::Unavailable.into())
+            }
+        }
+    }
+
+    /// Submits an operation, and retries while there is no leader, until the deadline passes or the
+    /// client disconnects.
+    ///
+    /// A socket that has already been attached is always returned. Otherwise no task would ever
+    /// disconnect it.
+    pub(super) async fn submit_until(
+        &self,
+        deadline: Instant,
+        kind: &Kind,
+        attach: impl Fn(oneshot::Sender<Attached>) -> Attach,
+    ) -> (Attached, Arc<Group>) {
+        loop {
+            let group = Arc::clone(self.adapter.group_of(&self.namespace));
+            let (reply, mut attached) = oneshot::channel();
+            group.submit(kind.clone(), Completion::Attach(Box::new(attach(reply))));
+            let answered = tokio::select! {
+                biased;
+                answered = &mut attached => answered.ok(),
+                _ = self.session.closed() => None,
+                () = tokio::time::sleep_until(deadline) => None,
+            };
+            // Close before the last check, so that the fan-out knows that no receiver is waiting.
+            attached.close();
+            let attached = answered
+                .or_else(|| attached.try_recv().ok())
+                .unwrap_or(Attached::Failed(Failure::UnknownOutcome));
+            let retry = matches!(attached, Attached::Failed(Failure::Unavailable))
+                && Instant::now() + RETRY_PAUSE < deadline
+                && !self.session.is_closed();
+            if !retry {
+                return (attached, group);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    pub(super) fn attach_request(
+        &self,
+        params: &ConnectParams,
+        pid: Pid,
+        id: Option<SocketId>,
+        opening: Opening,
+        reply: oneshot::Sender<Attached>,
+    ) -> Attach {
+        Attach {
+            session: self.session.clone(),
+            namespace: Arc::clone(&self.namespace),
+            identity: params.identity.as_deref().map(Arc::from),
+            recoverable: params.recoverable,
+            resumable: params.resumable,
+            meta: params.meta.clone(),
+            pid,
+            id,
+            opening,
+            reply,
+        }
+    }
+
+    /// Returns the unverified `sub` of a rejected client's token.
+    fn unverified_subject(&self, auth: &Value) -> Option<String> {
+        self.authenticator
+            .as_ref()?
+            .unverified_subject(auth, &self.handshake)
+    }
+
+    /// Rejects the client or closes its transport, depending on the error.
+    fn fail(&self, error: &AttachError, identity: Option<String>) {
+        match *error {
+            AttachError::NamespacesFull(limit) => {
+                self.reject(
+                    &full("namespaces", "namespaces_max", limit, identity.is_some()),
+                    identity,
+                );
+            }
+            AttachError::SubscribersFull(limit) => {
+                self.reject(
+                    &full("subscribers", "subscribers_max", limit, identity.is_some()),
+                    identity,
+                );
+            }
+            AttachError::TooManySessions(limit) => self.reject(&too_many_sessions(limit), identity),
+            AttachError::TooManyRooms(limit) => self.reject(&too_many_rooms(limit), identity),
+            AttachError::TokenRevoked => self.reject(&token_revoked(), identity),
+            AttachError::Failed(Failure::Overloaded) => self.session.close(CloseReason::Overloaded),
+            AttachError::Failed(_) => self.session.close(CloseReason::NoQuorum),
+        }
+    }
+
+    fn reject_unadmitted(&self, rejection: &Rejection, identity: Option<String>) {
+        metrics::connects("rejected").increment(1);
+        self.reject(rejection, identity);
+    }
+
+    fn reject(&self, rejection: &Rejection, identity: Option<String>) {
+        rejection.note(&self.namespace, identity);
+        let messages = rejection.messages(self.adapter.parser(), &self.namespace);
+        self.slot.fail();
+        let frames = crate::adapter::connect_response(&self.session, messages);
+        if self.session.try_push(&frames).is_err() {
+            tracing::debug!("a rejected client disconnected before the error was sent");
+        }
+    }
+}
+
+/// Checks the size of the identity and the data, which are replicated with the session.
+fn check_admission_size(admission: &Admission) -> Result<(), Rejection> {
+    let identity = admission.identity.as_ref().map_or(0, String::len);
+    let data = admission.data.as_ref();
+    let data = data.map_or(0, |data| data.to_string().len());
+    if identity > limits::IDENTITY_BYTES_MAX || data > limits::MEMBER_DATA_BYTES_MAX {
+        tracing::error!(
+            identity,
+            data,
+            "the handler admitted a client with an identity or data above the size limit"
+        );
+        return Err(Rejection::internal());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,518 @@
+//! The Socket.IO side of one Engine.IO connection: reassembles packets and routes each to its
+//! namespace's socket.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::HeaderMap;
+use roomcast_engine::moving::{Adopted, Departed};
+use roomcast_engine::{
+    Acceptor, CloseReason, Denied, Handler, Handshake, Message, Refused, SessionHandle,
+};
+use roomcast_platform::late::Late;
+use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::metrics;
+use roomcast_platform::rates::{Bucket, Rate};
+use roomcast_proto::DecodeError;
+use roomcast_proto::socketio::{Assembled, Decoder, Limits, Packet, args, v2};
+use roomcast_types::limits;
+use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+
+use super::cursor::AckAllowance;
+use super::implicit_connect::MAIN;
+use super::slot::{Incoming, Slot, Slots};
+use crate::adapter::{Adapter, Answer, Application, Disconnection, connect_response};
+use crate::auth::namespace_query;
+use crate::socketio::connect::Connecting;
+use crate::socketio::connect::errors::connection_full;
+use crate::socketio::connect::queue::ConnectQueue;
+use crate::socketio::handler::gate::Gate;
+use crate::socketio::handler::namespaces::Namespaces;
+use crate::socketio::handler::{Event, Rejection, SharedHandler};
+use crate::socketio::refusal::{Code, Refusal};
+use crate::socketio::socket::Socket;
+use crate::socketio::socket::ack::Ack;
+
+static NOT_SERVED: LogThrottle = LogThrottle::new();
+
+/// How long a client should wait before it retries, when the node cannot serve it.
+const RETRY_AFTER_SECONDS: u32 = 1;
+
+/// The state that all Socket.IO connections of a node share.
+#[derive(Debug)]
+pub struct Clients {
+    adapter: Arc<Adapter>,
+    pub(crate) namespaces: Namespaces,
+    /// The maximum event size in this node's configuration. The cluster's limit may be larger.
+    event_bytes_max: usize,
+    /// The rate limit for CONNECT packets per connection, if any.
+    connects: Option<Rate>,
+    /// Prioritizes resumes when many clients connect at once.
+    connect_queue: Arc<ConnectQueue>,
+}
+
+impl Clients {
+    /// Serves `namespaces` through `adapter`.
+    #[must_use]
+    pub fn new(adapter: Arc<Adapter>, namespaces: Namespaces, event_bytes_max: usize) -> Arc<Self> {
+        Self::limited(adapter, namespaces, event_bytes_max, None)
+    }
+
+    /// Like [`Clients::new`], with a rate limit for the CONNECT packets of each connection.
+    pub(crate) fn limited(
+        adapter: Arc<Adapter>,
+        namespaces: Namespaces,
+        event_bytes_max: usize,
+        connects: Option<Rate>,
+    ) -> Arc<Self> {
+        let clients = Arc::new(Self {
+            adapter,
+            namespaces,
+            event_bytes_max,
+            connects,
+            connect_queue: Arc::default(),
+        });
+        let application: Arc<dyn Application> = Arc::<Self>::clone(&clients);
+        let events = clients.adapter.server_events();
+        events.serve(Arc::downgrade(&application));
+        clients
+    }
+
+    pub(crate) fn adapter(&self) -> Arc<Adapter> {
+        Arc::clone(&self.adapter)
+    }
+
+    /// The maximum size of a packet with its attachments: an event, plus the name, target and key
+    /// that a publish adds.
+    fn packet_bytes_max(&self) -> usize {
+        let event_bytes_max = self.adapter.event_bytes_max().max(self.event_bytes_max);
+        event_bytes_max + limits::PACKET_OVERHEAD_BYTES_MAX
+    }
+}
+
+/// The [`Acceptor`] for Engine.IO connections. It rejects all clients until the node has joined a
+/// cluster and calls [`Door::unlock`].
+#[derive(Debug, Default)]
+pub struct Door {
+    clients: Late<Arc<Clients>>,
+    gate: Option<Gate>,
+    /// Whether the maximum message size follows the cluster's maximum event size.
+    follows_events: bool,
+}
+
+impl Door {
+    /// Makes the maximum message size follow the cluster's current maximum event size.
+    #[must_use]
+    pub fn following_events(self) -> Self {
+        Self {
+            follows_events: true,
+            ..self
+        }
+    }
+
+    /// Creates an acceptor that passes each handshake to `gate`, if there is one.
+    #[must_use]
+    pub fn behind(gate: Option<Gate>) -> Self {
+        Self {
+            gate,
+            ..Self::default()
+        }
+    }
+
+    /// Starts to accept clients.
+    pub fn unlock(&self, clients: Arc<Clients>) {
+        self.clients.set(clients);
+    }
+}
+
+impl Acceptor for Door {
+    fn admit(&self) -> Result<(), Refused> {
+        let reason = match self.clients.get() {
+            None => "this node is waiting for its cluster",
+            Some(clients) if !clients.adapter.has_lease() => "no quorum",
+            Some(clients) if clients.connect_queue.is_full() => {
+                "too many clients are connecting at once"
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(Refused {
+            retry_after_s: RETRY_AFTER_SECONDS,
+            reason: reason.into(),
+        })
+    }
+
+    fn allow<'a>(&'a self, handshake: &'a Handshake) -> BoxFuture<'a, Result<HeaderMap, Denied>> {
+        match &self.gate {
+            None => ready(Ok(HeaderMap::new())).boxed(),
+            Some(gate) => gate.check(handshake).boxed(),
+        }
+    }
+
+    fn max_payload(&self, configured: usize) -> usize {
+        match self.clients.get() {
+            Some(clients) if self.follows_events => {
+                clients.adapter.event_bytes_max() + limits::MESSAGE_FRAMING_BYTES
+            }
+            _ => configured,
+        }
+    }
+
+    fn open(&self, handshake: Handshake, session: SessionHandle) -> Box<dyn Handler> {
+        let clients = self
+            .clients
+            .get()
+            .expect("`admit` accepts no client before `unlock`");
+        let mut client = Client::new(clients, handshake, session);
+        if client.session.sid().is_eio3()
+            && let Err(reason) = client.connect_implicitly()
+        {
+            client.session.close(reason);
+        }
+        Box::new(client)
+    }
+
+    fn adopt(&self, state: Bytes, session: SessionHandle) -> Option<Adopted> {
+        self.clients.get()?.adopt(state, session)
+    }
+}
+
+pub(crate) struct Client {
+    pub(crate) clients: Arc<Clients>,
+    pub(crate) session: SessionHandle,
+    pub(crate) handshake: Arc<Handshake>,
+    pub(crate) decoder: Decoder,
+    pub(crate) slots: Arc<Slots>,
+    /// One permit per CONNECT in progress.
+    connects_in_progress: Arc<Semaphore>,
+    /// This connection's token bucket for [`Clients::connects`].
+    connects: Bucket,
+    acks: AckAllowance,
+    /// Whether the client has left a namespace, or may have done so on another node.
+    pub(crate) has_left: bool,
+    /// Whether the main namespace was acknowledged without a socket.
+    pub(crate) is_main_deferred: bool,
+}
+
+#[async_trait]
+impl Handler for Client {
+    async fn on_message(&mut self, message: Message) -> Result<(), CloseReason> {
+        let assembled = match message {
+            Message::Text(text) if self.session.sid().is_eio3() => {
+                v2::request(text).and_then(|text| self.decoder.text(text))
+            }
+            Message::Text(text) => self.decoder.text(text),
+            Message::Binary(data) => self.decoder.binary(data),
+        };
+        match self.decoder.take_mended_count() {
+            0 => {}
+            count => metrics::json_mended().increment(count),
+        }
+        match assembled {
+            Ok(None) => Ok(()),
+            Ok(Some(Assembled::Whole {
+                packet,
+                attachments,
+            })) => self.packet(packet, attachments).await,
+            Ok(Some(Assembled::TooLarge { packet, .. })) => {
+                let bytes_max = self.clients.packet_bytes_max();
+                let message = format!("an event may have at most {bytes_max} bytes");
+                self.reject_event(&packet, &Refusal::new(Code::TooLarge, message))
+            }
+            Ok(Some(Assembled::Refused { packet, error })) => {
+                self.reject_event(&packet, &Refusal::new(Code::Invalid, error.to_string()))
+            }
+            Err(error) => {
+                tracing::debug!(%error, "closing a session that sent a malformed packet");
+                Err(violation())
+            }
+        }
+    }
+
+    fn take_exemption(&mut self) -> bool {
+        std::mem::take(&mut self.acks.is_exempt)
+    }
+
+    async fn on_arrived(&mut self, message_count: u64) -> Result<(), CloseReason> {
+        for socket in self.slots.all().iter().filter_map(|slot| slot.socket()) {
+            let progress = socket.group.fanned_out();
+            socket.local.ponged(message_count, progress);
+        }
+        Ok(())
+    }
+
+    async fn depart(&mut self) -> Option<Departed> {
+        self.leave().await
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.is_quiescent()
+    }
+
+    async fn on_close(&mut self, reason: CloseReason) {
+        for slot in self.slots.all() {
+            slot.end(disconnection(reason), reason.disconnect_reason());
+        }
+    }
+}
+
+impl Client {
+    pub(crate) fn new(
+        clients: &Arc<Clients>,
+        handshake: Handshake,
+        session: SessionHandle,
+    ) -> Self {
+        Self {
+            clients: Arc::clone(clients),
+            session,
+            handshake: Arc::new(handshake),
+            decoder: Decoder::new(
+                clients.adapter.parser(),
+                Limits::SERVER,
+                clients.packet_bytes_max(),
+            ),
+            slots: Arc::default(),
+            connects_in_progress: Arc::new(Semaphore::new(limits::NAMESPACES_PER_SESSION_MAX)),
+            connects: Bucket::default(),
+            acks: AckAllowance::default(),
+            has_left: false,
+            is_main_deferred: false,
+        }
+    }
+
+    async fn packet(&mut self, packet: Packet, attachments: Vec<Bytes>) -> Result<(), CloseReason> {
+        match packet {
+            Packet::Connect { namespace, auth } => self.connect(namespace.as_str(), auth).await,
+            Packet::Event {
+                ref namespace,
+                id,
+                ref data,
+                ..
+            } => {
+                if self.is_deferred(namespace.as_str()) {
+                    Box::pin(self.connect(MAIN, None)).await?;
+                }
+                let Some(slot) = self.slot(namespace.as_str())? else {
+                    return Ok(());
+                };
+                let name = args::event_name(data).map_err(|_| violation())?;
+                let mut args = match args::split(data) {
+                    Ok(args) => args,
+                    Err(error @ DecodeError::TooManyArguments { .. }) => {
+                        let refusal = Refusal::new(Code::Invalid, error.to_string());
+                        return self.reject_event(&packet, &refusal);
+                    }
+                    Err(_) => return Err(violation()),
+                };
+                let is_numeric = !args.remove(0).starts_with(b"\"");
+                let event = Event {
+                    name,
+                    args,
+                    attachments,
+                };
+                self.acks
+                    .examine(&event, id.is_some(), || self.session.pushed_count());
+                slot.dispatch(Incoming::Event {
+                    event,
+                    ack: id,
+                    is_numeric,
+                })
+                .await;
+                Ok(())
+            }
+            Packet::Ack {
+                namespace,
+                id,
+                data,
+                ..
+            } => {
+                self.acknowledged(namespace.as_str(), id, Answer { data, attachments })
+                    .await;
+                Ok(())
+            }
+            Packet::Disconnect { namespace } => {
+                // Some clients leave a namespace that never admitted them.
+                self.has_left = true;
+                if let Some(slot) = self.slots.remove(namespace.as_str()) {
+                    let reason = "client namespace disconnect";
+                    slot.end(Disconnection::ByClient { reason }, reason);
+                }
+                Ok(())
+            }
+            Packet::ConnectError { .. } => Err(violation()),
+        }
+    }
+
+    /// Passes on a client's acknowledgement, which may arrive after it has left the namespace. The
+    /// client controls the ID, so only an ID that it was sent counts, and only once. A backend
+    /// checks the IDs of its channel itself.
+    async fn acknowledged(&self, namespace: &str, id: u64, ack: Answer) {
+        let Some(slot) = self.slots.get(namespace) else {
+            return;
+        };
+        let Some(Socket { local, .. }) = slot.socket() else {
+            // A socket that is moving here may have a channel.
+            return slot.dispatch(Incoming::ChannelAck { id, ack }).await;
+        };
+        if let Some(request) = local.take_ack_request(id) {
+            self.clients.adapter.route_ack(request, local.id, ack);
+        } else if local.channel().is_some() {
+            slot.dispatch(Incoming::ChannelAck { id, ack }).await;
+        }
+    }
+
+    /// Rejects an event, and tells the client if it requested an acknowledgement.
+    fn reject_event(&self, packet: &Packet, refusal: &Refusal) -> Result<(), CloseReason> {
+        let slot = self.slot(packet.namespace().as_str())?;
+        let socket = slot.and_then(|slot| slot.socket());
+        if let (Packet::Event { id: Some(id), .. }, Some(socket)) = (packet, socket) {
+            Ack::new(socket.local, *id).refuse(refusal);
+        }
+        Ok(())
+    }
+
+    /// Returns the slot of a namespace that the client is connected to. A packet for any other
+    /// namespace is a protocol violation, unless the client may have sent it before it left.
+    fn slot(&self, namespace: &str) -> Result<Option<Arc<Slot>>, CloseReason> {
+        match self.slots.get(namespace) {
+            None if !self.has_left && !self.is_deferred(namespace) => Err(violation()),
+            slot => Ok(slot),
+        }
+    }
+
+    fn is_deferred(&self, namespace: &str) -> bool {
+        self.is_main_deferred && namespace == MAIN && self.slots.get(MAIN).is_none()
+    }
+
+    async fn connect(&mut self, namespace: &str, auth: Option<Bytes>) -> Result<(), CloseReason> {
+        self.throttle_connect().await;
+        let known = self.slots.get(namespace);
+        if let Some(slot) = known.filter(|slot| !slot.is_over()) {
+            repeat_connect_response(&slot);
+            return Ok(());
+        }
+        if self.slots.is_full() {
+            metrics::connects("connection_full").increment(1);
+            return self.reject(namespace, &connection_full());
+        }
+        // A connect keeps running even if the client leaves the namespace, so their number is
+        // bounded here. No packets are read while this waits.
+        let permit = Arc::clone(&self.connects_in_progress).acquire_owned().await;
+        self.start_connect(namespace, auth, permit.ok())
+    }
+
+    /// Spawns a connect that holds `permit`, or rejects it if nothing serves the namespace.
+    pub(crate) fn start_connect(
+        &mut self,
+        namespace: &str,
+        auth: Option<Bytes>,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<(), CloseReason> {
+        let Some(handler) = self.clients.namespaces.find(namespace) else {
+            NOT_SERVED.count(namespace, |namespace, count| {
+                tracing::warn!(
+                    namespace,
+                    count,
+                    "clients rejected: no handler or backend serves their namespace; see \
+                     --backend-policies"
+                );
+            });
+            metrics::connects("no_namespace").increment(1);
+            return self.reject(namespace, &Rejection::new("Invalid namespace"));
+        };
+        let connecting = self.connecting(namespace, handler);
+        let auth = auth.map(|auth| match self.session.sid().is_eio3() {
+            true => {
+                namespace_query::reconcile(auth, &self.handshake, connecting.authenticator.as_ref())
+            }
+            false => Ok(auth),
+        });
+        let auth = match auth.transpose() {
+            Ok(auth) => auth,
+            Err(conflict) => {
+                metrics::connects("rejected").increment(1);
+                connecting.slot.fail();
+                let data = json!({ "code": "token_invalid" });
+                let rejection = Rejection::new(conflict.to_string()).with_data(data);
+                return self.reject(namespace, &rejection);
+            }
+        };
+        tokio::spawn(async move {
+            connecting.run(auth).await;
+            drop(permit);
+        });
+        Ok(())
+    }
+
+    /// Delays a client that sends CONNECT packets too fast. No packets are read from it meanwhile.
+    async fn throttle_connect(&mut self) {
+        let Some(rate) = self.clients.connects else {
+            return;
+        };
+        let pause = self.connects.take(rate, 1, Instant::now());
+        if !pause.is_zero() {
+            metrics::limits_reached("connects_per_connection").increment(1);
+            sleep(pause).await;
+        }
+    }
+
+    /// Sends a CONNECT_ERROR for a namespace. The connection stays open.
+    fn reject(&self, namespace: &str, rejection: &Rejection) -> Result<(), CloseReason> {
+        rejection.note(namespace, None);
+        let messages = rejection.messages(self.clients.adapter.parser(), namespace);
+        let pushed = self
+            .session
+            .try_push(&connect_response(&self.session, messages));
+        pushed.map_err(|_| CloseReason::SlowConsumer)
+    }
+
+    /// Creates the slot for a socket that is about to connect.
+    pub(crate) fn connecting(&mut self, namespace: &str, handler: SharedHandler) -> Connecting {
+        let namespace: Arc<str> = namespace.into();
+        let slot = Slot::connecting(Arc::clone(&handler), &self.slots);
+        self.slots.insert(Arc::clone(&namespace), Arc::clone(&slot));
+        Connecting {
+            adapter: Arc::clone(&self.clients.adapter),
+            session: self.session.clone(),
+            handshake: Arc::clone(&self.handshake),
+            authenticator: self.clients.namespaces.authenticator().cloned(),
+            namespace,
+            handler,
+            slot,
+            connect_queue: Arc::clone(&self.clients.connect_queue),
+        }
+    }
+}
+
+/// Repeats the CONNECT response to a client that connects to the same namespace again.
+///
+/// The client may have missed the first response because its application disconnected and
+/// reconnected, as React's strict mode does. If the first connect is still in progress, its
+/// response serves both.
+fn repeat_connect_response(slot: &Slot) {
+    if let Some(Socket { local, group, .. }) = slot.socket() {
+        local.send_now(&local.connect_frames(None, false, group.epoch()));
+    }
+}
+
+/// Counts a violation of the Socket.IO protocol, and returns the reason to close with.
+fn violation() -> CloseReason {
+    metrics::protocol_errors("socketio").increment(1);
+    CloseReason::Violation
+}
+
+/// Maps a close reason to the fate of the sessions. A parse error ends them. After any other reason
+/// they can be recovered.
+fn disconnection(reason: CloseReason) -> Disconnection {
+    match reason {
+        CloseReason::ParseError | CloseReason::NotUtf8 => Disconnection::ByClient {
+            reason: "parse error",
+        },
+        _ => Disconnection::Away,
+    }
+}

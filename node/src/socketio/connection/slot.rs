@@ -1,0 +1,439 @@
+//! Passes one socket's incoming events to its handler, in order.
+//!
+//! An event runs inline while the handler keeps up. Otherwise it is queued, and a separate task
+//! drains the queue. Events that arrive before the socket is attached wait in the same queue, so an
+//! event sent right after CONNECT is never lost.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::future::Future;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use roomcast_engine::{CloseReason, Frames};
+use roomcast_platform::metrics;
+use roomcast_types::limits;
+use tokio::sync::Notify;
+
+use crate::adapter::{Answer, DisconnectListener, Disconnection, Kick, LocalSocket};
+use crate::socketio::handler::catch_panic::catch_panic;
+use crate::socketio::handler::{Event, SharedHandler};
+use crate::socketio::socket::Socket;
+use crate::socketio::socket::ack::Ack;
+use crate::socketio::socket::event_context::{self, EventContext};
+
+/// The disconnect reason when the server disconnects a socket.
+const KICKED: &str = "server namespace disconnect";
+
+/// An event or a disconnect that waits for the socket's handler.
+#[derive(Debug, Clone)]
+pub(crate) enum Incoming {
+    Event {
+        event: Event,
+        ack: Option<u64>,
+        is_numeric: bool,
+    },
+    /// The acknowledgement of a packet from a backend's channel.
+    ChannelAck {
+        id: u64,
+        ack: Answer,
+    },
+    Disconnected {
+        reason: &'static str,
+    },
+}
+
+impl Incoming {
+    /// Returns the memory that it holds while it is queued.
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Event { event, .. } => {
+                let parts = event.args.iter().chain(&event.attachments);
+                event.name.len() + parts.map(Bytes::len).sum::<usize>()
+            }
+            Self::ChannelAck { ack, .. } => {
+                ack.data.len() + ack.attachments.iter().map(Bytes::len).sum::<usize>()
+            }
+            Self::Disconnected { .. } => 0,
+        }
+    }
+}
+
+/// The state and event queue of one socket on a connection. It exists from the CONNECT packet on.
+pub(crate) struct Slot {
+    handler: SharedHandler,
+    inner: Mutex<Inner>,
+    /// Notified when the queue has space again.
+    space: Notify,
+    /// All slots of the connection, including this one. Weak, because they own this slot.
+    siblings: Weak<Slots>,
+}
+
+impl fmt::Debug for Slot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Slot").field(&self.inner).finish()
+    }
+}
+
+#[derive(Debug)]
+struct Inner {
+    queue: VecDeque<Incoming>,
+    queued_bytes: usize,
+    /// Whether a handler is running, or the socket is not attached yet.
+    busy: bool,
+    socket: Option<Socket>,
+    /// Whether the connect was rejected. Further events are dropped.
+    failed: bool,
+    /// How the socket ended, if it has. It can end before it is attached.
+    ended: Option<Disconnection>,
+}
+
+impl Inner {
+    /// Whether an event of this size may be queued. An empty queue accepts any event.
+    fn has_space(&self, bytes: usize) -> bool {
+        let fits = self.queued_bytes + bytes <= limits::SOCKET_EVENT_BYTES_QUEUED_MAX;
+        self.queue.len() < limits::SOCKET_EVENTS_QUEUED_MAX && (fits || self.queue.is_empty())
+    }
+
+    fn pop(&mut self) -> Option<Incoming> {
+        let next = self.queue.pop_front()?;
+        self.queued_bytes -= next.bytes();
+        Some(next)
+    }
+}
+
+impl Slot {
+    /// Creates a slot for a connecting socket. The caller must call [`Slot::attached`] or drop it.
+    pub(crate) fn connecting(handler: SharedHandler, siblings: &Arc<Slots>) -> Arc<Self> {
+        let inner = Inner {
+            queue: VecDeque::new(),
+            queued_bytes: 0,
+            busy: true,
+            socket: None,
+            failed: false,
+            ended: None,
+        };
+        Arc::new(Self {
+            handler,
+            inner: Mutex::new(inner),
+            space: Notify::new(),
+            siblings: Arc::downgrade(siblings),
+        })
+    }
+
+    /// Marks the connect as rejected. The client may try again on the same connection.
+    pub(crate) fn fail(&self) {
+        let mut inner = self.inner.lock();
+        inner.failed = true;
+        inner.queue.clear();
+        inner.queued_bytes = 0;
+        self.space.notify_one();
+    }
+
+    /// Whether the connect was rejected or the socket has ended, so that the client may connect to
+    /// the namespace again.
+    pub(crate) fn is_over(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.failed || inner.ended.is_some()
+    }
+
+    /// Whether no handler is running and the queue is empty.
+    pub(crate) fn is_idle(&self) -> bool {
+        let inner = self.inner.lock();
+        !inner.busy && inner.queue.is_empty()
+    }
+
+    /// Returns the socket, after it has been attached.
+    pub(crate) fn socket(&self) -> Option<Socket> {
+        self.inner.lock().socket.clone()
+    }
+
+    /// Stores the attached socket, and runs the connect handler and then the queued events. If the
+    /// socket has already ended, its disconnect is submitted here, because `end` could not do so.
+    pub(crate) async fn attached(self: Arc<Self>, socket: Socket) {
+        {
+            let mut inner = self.inner.lock();
+            inner.socket = Some(socket.clone());
+            if let Some(how) = &inner.ended {
+                stop(&socket, how);
+            }
+        }
+        let listener: Arc<dyn DisconnectListener> = Arc::<Self>::clone(&self);
+        socket
+            .local
+            .set_disconnect_listener(Arc::downgrade(&listener));
+        if panicked("connect", self.handler.on_connect(&socket)).await {
+            // The handler's setup, such as joining rooms, may be incomplete.
+            self.disconnect();
+        }
+        socket.local.open_gate();
+        self.drain(socket).await;
+    }
+
+    /// Handles or queues an event. Waits while the queue or the user's share of operations is full,
+    /// which stops reading from the client.
+    pub(crate) async fn dispatch(self: &Arc<Self>, incoming: Incoming) {
+        let bytes = incoming.bytes();
+        let socket = loop {
+            let space = self.space.notified();
+            let backlogged = {
+                let mut inner = self.inner.lock();
+                if inner.failed || inner.ended.is_some() {
+                    return;
+                }
+                if let (false, Some(socket)) = (inner.busy, inner.socket.clone()) {
+                    if !socket.has_operations_backlog() {
+                        inner.busy = true;
+                        break socket;
+                    }
+                    // Not queued, because the client's disconnect would overtake a queued event.
+                    Some(socket)
+                } else if inner.has_space(bytes) {
+                    inner.queue.push_back(incoming);
+                    inner.queued_bytes += bytes;
+                    return;
+                } else {
+                    None
+                }
+            };
+            match backlogged {
+                Some(socket) => Box::pin(socket.wait_for_operations()).await,
+                None => space.await,
+            }
+        };
+        let handler = Arc::clone(&self.handler);
+        let running = socket.clone();
+        let mut work: BoxFuture<'static, ()> =
+            Box::pin(async move { handle(&handler, &running, incoming).await });
+        if futures_util::poll!(&mut work).is_ready() {
+            if !self.finish() {
+                return;
+            }
+            tokio::spawn(Arc::clone(self).drain(socket));
+        } else {
+            let slot = Arc::clone(self);
+            tokio::spawn(async move {
+                work.await;
+                slot.drain(socket).await;
+            });
+        }
+    }
+
+    /// Ends the socket, at most once. The disconnect is submitted to the log immediately, and
+    /// reaches the handler after the queued events. This never waits for queue space, because
+    /// nothing follows it.
+    pub(crate) fn end(self: &Arc<Self>, how: Disconnection, reason: &'static str) {
+        let mut inner = self.inner.lock();
+        if inner.failed || inner.ended.is_some() {
+            return;
+        }
+        metrics::disconnects(reason).increment(1);
+        if let Some(socket) = &inner.socket {
+            stop(socket, &how);
+        }
+        inner.ended = Some(how);
+        inner.queue.push_back(Incoming::Disconnected { reason });
+        self.space.notify_one();
+        if let (false, Some(socket)) = (inner.busy, inner.socket.clone()) {
+            inner.busy = true;
+            tokio::spawn(Arc::clone(self).drain(socket));
+        }
+    }
+
+    /// Ends the session permanently and notifies the client. Does nothing if the socket is not
+    /// attached.
+    pub(crate) fn disconnect(self: &Arc<Self>) {
+        let reason = KICKED;
+        if let Some(socket) = self.socket() {
+            socket.local.open_gate();
+            let messages = socket.local.parser.disconnect(socket.namespace());
+            socket.local.send_now(&Frames::of(messages));
+            self.end(Disconnection::ByServer { reason }, reason);
+        }
+    }
+
+    /// Disconnects every socket of the connection, like `disconnect(true)` in Socket.IO.
+    pub(crate) fn disconnect_all(&self) {
+        let slots = self.siblings.upgrade();
+        for slot in slots.iter().flat_map(|slots| slots.all()) {
+            slot.disconnect();
+        }
+    }
+
+    async fn drain(self: Arc<Self>, socket: Socket) {
+        loop {
+            let next = self.inner.lock().pop();
+            self.space.notify_one();
+            match next {
+                Some(incoming) => {
+                    if socket.has_operations_backlog() {
+                        Box::pin(socket.wait_for_operations()).await;
+                    }
+                    handle(&self.handler, &socket, incoming).await;
+                }
+                None if self.finish() => {}
+                None => return,
+            }
+        }
+    }
+
+    /// Marks the slot as idle, unless more events have arrived. Returns whether it is still busy.
+    fn finish(&self) -> bool {
+        let mut inner = self.inner.lock();
+        inner.busy = !inner.queue.is_empty();
+        if !inner.busy {
+            // Most sockets are idle, so free the capacity that a burst left behind.
+            inner.queue = VecDeque::new();
+        }
+        inner.busy
+    }
+}
+
+impl Socket {
+    /// Returns copies of the next queued packets, up to the first one that the slot handles itself.
+    /// Only the running handler may call this and [`Self::skip_queued`].
+    pub(crate) fn peek_queued(&self) -> Vec<Incoming> {
+        let Some(slot) = self.slot.upgrade() else {
+            return Vec::new();
+        };
+        let (inner, mut bytes) = (slot.inner.lock(), 0);
+        let next = inner.queue.iter().take(limits::CHANNEL_BATCH_PACKETS_MAX);
+        let next = next.take_while(|incoming| {
+            bytes += incoming.bytes();
+            let is_renewal =
+                matches!(incoming, Incoming::Event { event, .. } if self.is_renewed_by(event));
+            bytes <= limits::CHANNEL_BATCH_BYTES_MAX && !is_renewal
+        });
+        next.cloned().collect()
+    }
+
+    /// Removes queued packets that the running handler has handled too.
+    pub(crate) fn skip_queued(&self, count: usize) {
+        if let Some(slot) = self.slot.upgrade().filter(|_| count > 0) {
+            let mut inner = slot.inner.lock();
+            for _ in 0..count {
+                inner.pop();
+            }
+            slot.space.notify_one();
+        }
+    }
+}
+
+impl DisconnectListener for Slot {
+    fn kicked(self: Arc<Self>, kick: Kick) {
+        let reason = match kick {
+            Kick::Socket | Kick::Connection => KICKED,
+            Kick::Takeover => CloseReason::Fenced.disconnect_reason(),
+        };
+        self.end(Disconnection::ByServer { reason }, reason);
+        if let (Kick::Connection, Some(socket)) = (kick, self.socket()) {
+            self.disconnect_all();
+            socket.local.session.close(CloseReason::ServerClosed);
+        }
+    }
+
+    fn connection_sockets(&self) -> Vec<Arc<LocalSocket>> {
+        let slots = self.siblings.upgrade();
+        let slots = slots.iter().flat_map(|slots| slots.all());
+        slots
+            .filter_map(|slot| Some(slot.socket()?.local))
+            .collect()
+    }
+}
+
+/// Stops delivery and submits the disconnect. Does nothing for a socket that was taken over or lost
+/// its lease, because its session's fate has already been decided.
+fn stop(socket: &Socket, how: &Disconnection) {
+    if !socket.local.is_stopped() {
+        socket.local.stop();
+        socket.group.disconnect(&socket.local, how);
+    }
+}
+
+async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
+    match incoming {
+        Incoming::Event {
+            event,
+            ack,
+            is_numeric,
+        } => {
+            let ack = ack.map(|id| Ack::new(Arc::clone(&socket.local), id));
+            let mut context = EventContext::new(&socket.local, &event.name);
+            context.is_numeric = is_numeric;
+            if socket.is_renewed_by(&event) {
+                // Boxed, so that this rare and large future does not enlarge that of every event.
+                let renewing = Box::pin(socket.renew(handler, &event, ack));
+                panicked("renewal", event_context::scope(context, renewing)).await;
+            } else {
+                let handling = handler.on_event(socket, event, ack);
+                panicked("event", event_context::scope(context, handling)).await;
+            }
+        }
+        Incoming::ChannelAck { id, ack } => handler.on_channel_ack(socket, id, ack).await,
+        Incoming::Disconnected { reason } => {
+            panicked("disconnect", handler.on_disconnect(socket, reason)).await;
+        }
+    }
+}
+
+/// Runs a handler and returns whether it panicked. After a panic in an event handler, the dropped
+/// `Ack` replies with an error and the socket stays connected.
+async fn panicked(handler: &'static str, running: impl Future<Output = ()>) -> bool {
+    catch_panic(handler, running).await.is_none()
+}
+
+/// The slots of one connection, by namespace. The packet reader shares them with handlers, which
+/// may disconnect them all.
+///
+/// They are sorted, so that a connection is always torn down in the same order. A `Vec` is used
+/// because most connections have one socket, and a `BTreeMap` allocates room for at least eleven.
+#[derive(Debug, Default)]
+pub(crate) struct Slots(Mutex<Vec<Named>>);
+
+type Named = (Arc<str>, Arc<Slot>);
+
+fn find(slots: &[Named], namespace: &str) -> Result<usize, usize> {
+    slots.binary_search_by(|(name, _)| (**name).cmp(namespace))
+}
+
+impl Slots {
+    pub(crate) fn get(&self, namespace: &str) -> Option<Arc<Slot>> {
+        let slots = self.0.lock();
+        let at = find(&slots, namespace).ok()?;
+        Some(Arc::clone(&slots[at].1))
+    }
+
+    pub(crate) fn insert(&self, namespace: Arc<str>, slot: Arc<Slot>) {
+        let mut slots = self.0.lock();
+        match find(&slots, &namespace) {
+            Ok(at) => slots[at].1 = slot,
+            Err(at) => {
+                slots.reserve_exact(1);
+                slots.insert(at, (namespace, slot));
+            }
+        }
+    }
+
+    pub(crate) fn remove(&self, namespace: &str) -> Option<Arc<Slot>> {
+        let mut slots = self.0.lock();
+        let at = find(&slots, namespace).ok()?;
+        Some(slots.remove(at).1)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Slot>> {
+        let slots = self.0.lock();
+        slots.iter().map(|(_, slot)| Arc::clone(slot)).collect()
+    }
+
+    /// Whether the connection has reached its limit of namespaces. Rejected and ended slots are
+    /// removed first.
+    pub(crate) fn is_full(&self) -> bool {
+        let mut slots = self.0.lock();
+        if slots.len() >= limits::NAMESPACES_PER_SESSION_MAX {
+            slots.retain(|(_, slot)| !slot.is_over());
+        }
+        slots.len() >= limits::NAMESPACES_PER_SESSION_MAX
+    }
+}

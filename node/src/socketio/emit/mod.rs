@@ -1,0 +1,11 @@
+//! Sends and deletes events.
+//!
+//! - `broadcast`: emits to and operates on a selection of sockets.
+//! - `target`: the recipients and the origin of an event.
+//! - `server_side`: events between the application's instances.
+//! - `deletion`: deletes published events.
+
+pub(super) mod broadcast;
+pub(super) mod deletion;
+pub(super) mod server_side;
+pub(super) mod target;

@@ -1,0 +1,254 @@
+//! The registry that maps namespace names to handlers.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use roomcast_types::limits;
+
+use super::{Handler, SharedHandler};
+use crate::auth::Authenticator;
+
+/// A predicate on namespace names.
+type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// Provides handlers for namespaces that are opened while the node runs.
+pub trait Opener: Send + Sync + 'static {
+    /// Returns the handler of a namespace that is being served, or will be again shortly.
+    fn open(&self, name: &str) -> Option<SharedHandler>;
+
+    /// Returns a fallback handler for a namespace that nothing else has opened, because a backend
+    /// may still come to serve it.
+    fn open_at_last(&self, name: &str) -> Option<SharedHandler>;
+
+    /// Whether [`Opener::open_at_last`] opens a namespace because it is known to be in use.
+    #[doc(hidden)]
+    fn knows(&self, name: &str) -> bool {
+        self.open_at_last(name).is_some()
+    }
+}
+
+/// The handlers of a node, by namespace. A namespace is closed unless it is opened explicitly.
+#[derive(Clone, Default)]
+pub struct Namespaces {
+    exact: BTreeMap<String, SharedHandler>,
+    opener: Option<Arc<dyn Opener>>,
+    /// Patterns in the order of registration, which is the order in which they are tried.
+    matching: Vec<(Pattern, SharedHandler)>,
+    every_other: Option<SharedHandler>,
+    /// The application state that all handlers share.
+    state: http::Extensions,
+    /// Checks clients' tokens, if tokens are configured.
+    authenticator: Option<Authenticator>,
+}
+
+impl fmt::Debug for Namespaces {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Namespaces")
+            .field("exact", &self.exact.keys())
+            .field("opener", &self.opener.is_some())
+            .field("matching", &self.matching.len())
+            .field("every_other", &self.every_other.is_some())
+            .finish()
+    }
+}
+
+impl Namespaces {
+    /// Creates a registry with no open namespace.
+    #[must_use]
+    pub fn closed() -> Self {
+        Self::default()
+    }
+
+    /// Opens one namespace. `name` must start with a slash.
+    #[must_use]
+    pub fn open(mut self, name: impl Into<String>, handler: impl Handler) -> Self {
+        self.exact.insert(name.into(), Arc::new(handler));
+        self
+    }
+
+    /// Opens every namespace for whose name, including the leading slash, `matches` returns true.
+    ///
+    /// Exact names take precedence, and patterns are tried in the order of these calls. A cluster
+    /// setting limits the number of namespaces.
+    #[must_use]
+    pub fn open_matching(
+        mut self,
+        matches: impl Fn(&str) -> bool + Send + Sync + 'static,
+        handler: impl Handler,
+    ) -> Self {
+        self.matching.push((Arc::new(matches), Arc::new(handler)));
+        self
+    }
+
+    /// Opens every namespace that is not opened by name or pattern.
+    #[must_use]
+    pub fn open_every_other(mut self, handler: impl Handler) -> Self {
+        self.every_other = Some(Arc::new(handler));
+        self
+    }
+
+    /// Sets the state that [`crate::Socket::state`] and [`crate::Io::state`] return.
+    #[must_use]
+    pub fn with_state(mut self, state: http::Extensions) -> Self {
+        self.state = state;
+        self
+    }
+
+    /// Authenticates the clients of all namespaces, whichever handler serves them.
+    #[must_use]
+    pub(crate) fn with_authenticator(mut self, authenticator: Option<Authenticator>) -> Self {
+        self.authenticator = authenticator;
+        self
+    }
+
+    /// Whether a namespace was opened by its exact name.
+    pub(crate) fn serves_by_name(&self, name: &str) -> bool {
+        self.exact.contains_key(name)
+    }
+
+    pub(crate) fn authenticator(&self) -> Option<&Authenticator> {
+        self.authenticator.as_ref()
+    }
+
+    pub(crate) fn state(&self) -> &http::Extensions {
+        &self.state
+    }
+
+    /// Consults `opener` for namespaces that are not opened by name: once before the patterns, and
+    /// again if nothing else matches.
+    #[must_use]
+    pub fn open_from(mut self, opener: Arc<dyn Opener>) -> Self {
+        self.opener = Some(opener);
+        self
+    }
+
+    /// Whether a namespace is open, and not only because a new node expects any backend.
+    pub(crate) fn is_in_use(&self, name: &str) -> bool {
+        let opener = self.opener.as_ref();
+        self.serves_by_name(name)
+            || self.every_other.is_some()
+            || self.matching.iter().any(|(matches, _)| matches(name))
+            || opener.is_some_and(|opener| opener.open(name).is_some() || opener.knows(name))
+    }
+
+    /// Returns the handler of a namespace, if it is open.
+    pub(crate) fn find(&self, name: &str) -> Option<SharedHandler> {
+        if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
+            return None;
+        }
+        let matching = || {
+            let mut patterns = self.matching.iter();
+            patterns.find(|(matches, _)| matches(name))
+        };
+        if let Some(exact) = self.exact.get(name) {
+            return Some(Arc::clone(exact));
+        }
+        let opener = self.opener.as_ref();
+        opener
+            .and_then(|opener| opener.open(name))
+            .or_else(|| matching().map(|(_, handler)| Arc::clone(handler)))
+            .or_else(|| self.every_other.clone())
+            .or_else(|| opener?.open_at_last(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+
+    use super::*;
+    use crate::socketio::{
+        Ack, Admission, ConnectRequest, Decision, Event, Known, Socket, Unadmitted,
+    };
+
+    /// Admits every client with the handler's own name as the identity.
+    struct Named(&'static str);
+
+    #[async_trait]
+    impl Handler for Named {
+        async fn decide_with(
+            &self,
+            _: &ConnectRequest<'_>,
+            _: Known<'_>,
+        ) -> Result<Decision, Unadmitted> {
+            Ok(Admission {
+                identity: Some(self.0.to_owned()),
+                ..Admission::default()
+            }
+            .into())
+        }
+
+        async fn on_connect(&self, _: &Socket) {}
+        async fn on_event(&self, _: &Socket, _: Event, _: Option<Ack>) {}
+        async fn on_disconnect(&self, _: &Socket, _: &str) {}
+    }
+
+    struct OnlyRoomSevenAndEight;
+
+    impl Opener for OnlyRoomSevenAndEight {
+        fn open(&self, name: &str) -> Option<SharedHandler> {
+            let opened: SharedHandler = Arc::new(Named("opened"));
+            ["/room-7", "/room-8"].contains(&name).then_some(opened)
+        }
+
+        fn open_at_last(&self, name: &str) -> Option<SharedHandler> {
+            let opened: SharedHandler = Arc::new(Named("opened at last"));
+            ["/room-x", "/other"].contains(&name).then_some(opened)
+        }
+    }
+
+    async fn served(namespaces: &Namespaces, name: &str) -> Option<String> {
+        let remote = ([127, 0, 0, 1], 1).into();
+        let handshake =
+            roomcast_engine::Handshake::new(Vec::new(), &http::HeaderMap::new(), remote).into();
+        let request = ConnectRequest {
+            namespace: name,
+            auth: &serde_json::Value::Null,
+            handshake: &handshake,
+        };
+        let handler = namespaces.find(name)?;
+        let decision = handler.decide_with(&request, Known::default()).await;
+        decision
+            .expect("every client is admitted")
+            .admission
+            .identity
+    }
+
+    #[tokio::test]
+    async fn a_name_wins_over_patterns_and_the_first_pattern_over_later_ones() {
+        let is_number = |name: &str| {
+            name.strip_prefix("/room-")
+                .is_some_and(|rest| !rest.is_empty() && rest.bytes().all(|b| b.is_ascii_digit()))
+        };
+        let closed = Namespaces::closed()
+            .open_matching(is_number, Named("number"))
+            .open_matching(|name| name.starts_with("/room-"), Named("room"))
+            .open("/room-7", Named("seven"));
+        let open = closed.clone().open_every_other(Named("rest"));
+        for (name, expected) in [
+            ("/room-7", Some("seven")),
+            ("/room-8", Some("number")),
+            ("/room-x", Some("room")),
+            ("/room-", Some("room")),
+            ("/other", None),
+            ("room-8", None),
+        ] {
+            assert_eq!(served(&closed, name).await.as_deref(), expected, "{name}");
+            let expected = expected.or(Some("rest"));
+            assert_eq!(served(&open, name).await.as_deref(), expected, "{name}");
+        }
+        let both = open.open_from(Arc::new(OnlyRoomSevenAndEight));
+        for (name, expected) in [("/room-7", "seven"), ("/room-8", "opened"), ("/x", "rest")] {
+            let served = served(&both, name).await;
+            assert_eq!(served.as_deref(), Some(expected), "{name}");
+        }
+        let at_last = closed.open_from(Arc::new(OnlyRoomSevenAndEight));
+        for (name, expected) in [("/room-x", "room"), ("/other", "opened at last")] {
+            let served = served(&at_last, name).await;
+            assert_eq!(served.as_deref(), Some(expected), "{name}");
+        }
+        let long = format!("/room-{}", "1".repeat(limits::NAMESPACE_NAME_BYTES_MAX));
+        assert_eq!(served(&both, &long).await, None);
+    }
+}

@@ -1,0 +1,365 @@
+//! Streams a namespace's events and socket lifecycle records, exactly once and in log order.
+//!
+//! The stream is read from the replicated state and the log, at the pace of the consumer.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roomcast_platform::metrics;
+use roomcast_proto::offset::Offset;
+use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
+use roomcast_state::{Event, FollowCursor, FollowItem, FollowPage, LifecycleRecord};
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::Instant;
+
+use crate::adapter::{Group, Source};
+use crate::socketio::io::Io;
+use crate::socketio::operation::OperationError;
+
+/// The pause after an empty page on a thin gateway, where each page costs a call to a replica.
+const THIN_PAUSE: Duration = Duration::from_millis(25);
+
+/// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FollowOptions {
+    /// Restricts the stream to these rooms. An empty list means the whole namespace. At most
+    /// [`limits::FOLLOW_ROOMS_MAX`] rooms are allowed.
+    ///
+    /// The stream then contains:
+    /// - events published to one of the rooms, but not events published to the whole namespace;
+    /// - joins and leaves of the rooms;
+    /// - the lifecycle of sockets while they are members;
+    /// - everything about a socket whose private room is listed.
+    pub rooms: Vec<String>,
+    /// Start after this offset. `None` starts now.
+    pub after: Option<Offset>,
+    /// Whether to include logged events. Events that request acknowledgements are never included.
+    pub events: bool,
+    /// Whether to include the lifecycle records of sockets.
+    pub lifecycle: bool,
+}
+
+impl Default for FollowOptions {
+    fn default() -> Self {
+        Self {
+            rooms: Vec::new(),
+            after: None,
+            events: true,
+            lifecycle: true,
+        }
+    }
+}
+
+/// One item of a [`Follow`] stream.
+#[derive(Debug, Clone)]
+pub struct Followed {
+    /// The item's offset in the log.
+    ///
+    /// Several items can share an offset, because one log entry can end many sessions. Resuming
+    /// after this offset misses nothing only if `last` is true.
+    pub offset: Offset,
+    /// Whether this is the last item with this offset.
+    pub last: bool,
+    /// The item's content.
+    pub what: What,
+}
+
+/// The content of a [`Followed`] item.
+#[derive(Debug, Clone)]
+pub enum What {
+    /// A published event.
+    Event(Event),
+    /// A change in a socket's lifecycle.
+    Lifecycle(Arc<LifecycleRecord>),
+    /// Some items before this offset are no longer retained.
+    ///
+    /// A consumer that maintains a list should read it again (`fetch_sockets`, `members`) and
+    /// continue from here. The next items may repeat changes that the new list already has. A gap
+    /// comes as the first item, or later if the consumer falls behind.
+    Gap,
+    /// A progress marker: everything up to this offset has been delivered. It comes as the first
+    /// item unless a gap does, and periodically after that.
+    Mark,
+}
+
+/// A stream of a namespace's events and lifecycle records, created by [`Io::follow`].
+///
+/// It buffers at most one page. Until it is dropped, it counts towards the node's limit of
+/// [`limits::FOLLOWERS_MAX`] streams.
+#[derive(Debug)]
+pub struct Follow {
+    group: Arc<Group>,
+    namespace: Arc<str>,
+    options: FollowOptions,
+    /// The epoch of the log that `cursor` points into.
+    epoch: u64,
+    /// The read position, including the buffered `items`. `None` before the stream has started.
+    cursor: Option<FollowCursor>,
+    /// The rest of the current page.
+    items: VecDeque<(Followed, Source)>,
+    /// The index of the last applied entry.
+    applied: watch::Receiver<u64>,
+    /// When the next progress marker is due.
+    mark_at: Instant,
+    _permit: FollowPermit,
+}
+
+/// Counts one stream towards the node's limit.
+#[derive(Debug)]
+struct FollowPermit(
+    #[expect(dead_code, reason = "dropping it releases the permit")] OwnedSemaphorePermit,
+);
+
+impl FollowPermit {
+    fn new(permit: OwnedSemaphorePermit) -> Self {
+        metrics::followers().increment(1.0);
+        Self(permit)
+    }
+}
+
+impl Drop for FollowPermit {
+    fn drop(&mut self) {
+        metrics::followers().decrement(1.0);
+    }
+}
+
+impl Io {
+    /// Streams the namespace's events and socket lifecycle records in log order.
+    ///
+    /// Call [`Follow::next`] for each item. Every node yields the same items, so a stream can
+    /// resume on any node from an offset that another node returned.
+    ///
+    /// ```no_run
+    /// # async fn example(io: roomcast::Io) -> Result<(), roomcast::OperationError> {
+    /// use roomcast::{FollowOptions, What};
+    ///
+    /// let mut follow = io.of("/chat").follow(FollowOptions::default())?;
+    /// loop {
+    ///     let followed = follow.next().await?;
+    ///     if let What::Lifecycle(record) = followed.what {
+    ///         println!("{}: {} {:?}", followed.offset, record.socket, record.kind);
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// `Overloaded` if this node has reached its limit of streams. `Invalid` if the options list
+    /// too many rooms.
+    pub fn follow(&self, options: FollowOptions) -> Result<Follow, OperationError> {
+        if options.rooms.len() > limits::FOLLOW_ROOMS_MAX {
+            return Err(OperationError::Invalid);
+        }
+        let Some(permit) = self.adapter.reserve_stream_slot() else {
+            metrics::followers_refused().increment(1);
+            return Err(OperationError::Overloaded);
+        };
+        let group = Arc::clone(self.group());
+        Ok(Follow {
+            applied: group.applied(),
+            group,
+            namespace: Arc::clone(&self.namespace),
+            options,
+            epoch: 0,
+            cursor: None,
+            items: VecDeque::new(),
+            mark_at: Instant::now() + limits::FOLLOW_MARK_EVERY,
+            _permit: FollowPermit::new(permit),
+        })
+    }
+}
+
+impl Follow {
+    /// Waits for the next item. This method is cancel safe: dropping its future loses no item.
+    ///
+    /// # Errors
+    /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
+    /// peer can read the next events. Retry on another node from the last offset received.
+    pub async fn next(&mut self) -> Result<Followed, OperationError> {
+        Ok(self.next_with_source().await?.0)
+    }
+
+    /// Like `next`, with the publisher of an event. The server is the source of all other items.
+    pub(crate) async fn next_with_source(&mut self) -> Result<(Followed, Source), OperationError> {
+        loop {
+            if let Some(followed) = self.items.pop_front() {
+                return Ok(followed);
+            }
+            let Some(cursor) = self.cursor else {
+                self.start().await?;
+                continue;
+            };
+            self.applied.mark_unchanged();
+            let found = self.find(StreamFrom::Cursor(cursor)).await?;
+            match found.page {
+                FollowPage::Gap(_) => self.gap(found.cursor),
+                FollowPage::Told {
+                    items,
+                    next,
+                    is_split,
+                } => {
+                    if items.is_empty() && next.after < cursor.after {
+                        self.catch_up(cursor.after).await?;
+                    } else if items.is_empty() {
+                        self.cursor = Some(next);
+                        self.wait(next.after).await?;
+                    } else if let Some(read) = self.read(items, is_split, cursor).await? {
+                        self.items = read;
+                        self.cursor = Some(next);
+                        self.mark_at = Instant::now() + limits::FOLLOW_MARK_EVERY;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn find(&self, from: StreamFrom) -> Result<StreamPage, OperationError> {
+        let query = Stream {
+            namespace: Arc::clone(&self.namespace),
+            rooms: self.options.rooms.clone(),
+            events: self.options.events,
+            lifecycle: self.options.lifecycle,
+            from,
+        };
+        let (_, found) = self.group.query(query).await?;
+        if self.group.epoch() != self.epoch {
+            // The log was rolled back, so the cursor may name a discarded position.
+            return Err(OperationError::Unavailable);
+        }
+        Ok(found)
+    }
+
+    /// Finds the start position, and queues the initial marker or gap.
+    async fn start(&mut self) -> Result<(), OperationError> {
+        let group = &self.group;
+        let bootstrapped = self.applied.wait_for(|_| group.epoch() != 0);
+        let bootstrapped = tokio::time::timeout(limits::READ_WAIT_DEADLINE, bootstrapped);
+        if !bootstrapped.await.is_ok_and(|waited| waited.is_ok()) {
+            return Err(OperationError::Unavailable);
+        }
+        self.epoch = self.group.epoch();
+        let has_offset = |at: Offset| group.with_state(|it| it.has_offset(at.epoch, at.index));
+        let (from, is_known) = match self.options.after {
+            Some(after) if has_offset(after) => {
+                if !group.history.reaches(after.index).await {
+                    return Err(OperationError::Unavailable);
+                }
+                (
+                    StreamFrom::After(Position::new(after.index, after.op)),
+                    true,
+                )
+            }
+            // This node may not have applied the entry that starts the offset's epoch.
+            Some(_) if !group.holds_lease() => return Err(OperationError::Unavailable),
+            // The offset belongs to another log, or is later than the backup that this log was
+            // restored from.
+            Some(_) => {
+                let restored = group.with_state(|state| state.restore_point());
+                (StreamFrom::After(restored.unwrap_or_default()), false)
+            }
+            None => (StreamFrom::Now, true),
+        };
+        let StreamPage { cursor, page } = self.find(from).await?;
+        match page {
+            FollowPage::Told { .. } if is_known => {
+                self.cursor = Some(cursor);
+                self.push(cursor.after, What::Mark);
+            }
+            _ => self.gap(cursor),
+        }
+        Ok(())
+    }
+
+    /// Reports a gap, after which the stream continues at `cursor`.
+    fn gap(&mut self, cursor: FollowCursor) {
+        metrics::follower_gaps().increment(1);
+        self.cursor = Some(cursor);
+        self.push(cursor.after, What::Gap);
+    }
+
+    fn push(&mut self, at: Position, what: What) {
+        let offset = self.group.replica.event_offset(self.epoch, at);
+        let last = true;
+        self.items
+            .push_back((Followed { offset, last, what }, Source::SERVER));
+    }
+
+    /// Waits for a gateway that has started again behind the cursor. Until then it cannot tell
+    /// whether the cursor's position has further items, so it must send no marker.
+    async fn catch_up(&self, cursor: Position) -> Result<(), OperationError> {
+        tokio::time::sleep(THIN_PAUSE).await;
+        let has_reached = self.group.history.reaches(cursor.index).await;
+        has_reached.then_some(()).ok_or(OperationError::Unavailable)
+    }
+
+    /// Waits for entries after `delivered`, or queues a progress marker when one is due.
+    async fn wait(&mut self, delivered: Position) -> Result<(), OperationError> {
+        // Unrelated entries may arrive continuously, and must not delay the marker.
+        if Instant::now() < self.mark_at {
+            if self.group.history.consensus.is_thin(self.group.id) {
+                tokio::time::sleep(THIN_PAUSE).await;
+            }
+            let more = tokio::time::timeout_at(self.mark_at, self.applied.changed());
+            match more.await {
+                Ok(Ok(())) => return Ok(()),
+                Ok(Err(_)) => return Err(OperationError::Unavailable),
+                Err(_) => {}
+            }
+        }
+        self.mark_at = Instant::now() + limits::FOLLOW_MARK_EVERY;
+        self.push(delivered, What::Mark);
+        Ok(())
+    }
+
+    /// Loads the events of a page. Returns `None` if they are no longer retained, which is a gap.
+    async fn read(
+        &self,
+        items: Vec<FollowItem>,
+        is_split: bool,
+        cursor: FollowCursor,
+    ) -> Result<Option<VecDeque<(Followed, Source)>>, OperationError> {
+        let positions: Vec<Position> = items.iter().filter_map(event_position).collect();
+        let mut events = Vec::with_capacity(positions.len());
+        for chunk in positions.chunks(limits::REPLAY_READ_ENTRIES) {
+            match self.group.history.events(chunk).await {
+                Ok(read) => events.extend(read),
+                Err(error) => {
+                    let now = self.find(StreamFrom::Cursor(cursor)).await?;
+                    if matches!(now.page, FollowPage::Gap(_)) {
+                        return Ok(None);
+                    }
+                    tracing::warn!(group = self.group.id, %error,
+                        "cannot read events for a follow stream");
+                    return Err(OperationError::Unavailable);
+                }
+            }
+        }
+        let mut events = events.into_iter();
+        let mut followed = VecDeque::with_capacity(items.len());
+        let mut items = items.into_iter().peekable();
+        while let Some(item) = items.next() {
+            let at = item.position();
+            let last = items.peek().map_or(!is_split, |next| next.position() != at);
+            let (what, source) = match item {
+                FollowItem::Record(record) => (What::Lifecycle(record), Source::SERVER),
+                FollowItem::Event(_) => {
+                    let (event, source) = events.next().expect("one event per position");
+                    (What::Event(event), source)
+                }
+            };
+            let offset = self.group.replica.event_offset(self.epoch, at);
+            followed.push_back((Followed { offset, last, what }, source));
+        }
+        Ok(Some(followed))
+    }
+}
+
+fn event_position(item: &FollowItem) -> Option<Position> {
+    match item {
+        FollowItem::Event(position) => Some(*position),
+        FollowItem::Record(_) => None,
+    }
+}

@@ -1,0 +1,332 @@
+//! Reads a room's history in pages, forward or backward.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_proto::offset::{Offset, ResumeOffset};
+use roomcast_state::Event;
+use roomcast_state::queries::{FindSession, History, HistoryBefore};
+use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::limits;
+
+use super::boundary;
+use crate::adapter::{MetaView, Source, offset};
+use crate::socketio::io::Io;
+use crate::socketio::operation::OperationError;
+use crate::socketio::refusal::Refusal;
+use crate::socketio::socket::Socket;
+
+/// Where a page of history starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HistoryFrom {
+    /// At the oldest retained event.
+    Oldest,
+    /// At the first event after this offset.
+    After(Offset),
+    /// At the newest `n` events.
+    Last(usize),
+}
+
+/// A page of a room's history, oldest event first.
+#[derive(Debug, Clone)]
+pub struct HistoryPage {
+    /// The events, each with its offset.
+    pub events: Vec<(String, Event)>,
+    /// False if and only if an event of this room after the start is no longer retained.
+    pub complete: bool,
+    /// Whether a limit cut the page short, so that more events follow.
+    pub more: bool,
+    /// The offset after which the next page or a live stream starts.
+    pub offset: String,
+}
+
+/// Selects a page of history.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HistoryQuery {
+    from: HistoryFrom,
+    /// If set, the page has the newest events before this offset, and `from` is ignored.
+    before: Option<ResumeOffset>,
+    limit: usize,
+}
+
+impl HistoryQuery {
+    /// Combines the options of a request. With `before`, `last` and `limit` both bound the page.
+    pub(crate) fn new(
+        from: HistoryFrom,
+        before: Option<ResumeOffset>,
+        limit: usize,
+    ) -> Result<Self, Refusal> {
+        let limit = match (from, before) {
+            (HistoryFrom::After(_), Some(_)) => {
+                return Err(Refusal::invalid("after and before cannot be used together"));
+            }
+            (HistoryFrom::Last(last), Some(_)) => last.min(limit),
+            _ => limit,
+        };
+        Ok(Self {
+            from,
+            before,
+            limit,
+        })
+    }
+
+    fn offset(&self) -> Option<Offset> {
+        match self.from {
+            HistoryFrom::After(after) => Some(after),
+            _ => self.before.map(ResumeOffset::event),
+        }
+    }
+
+    /// Finds the positions of the page.
+    async fn locate(
+        &self,
+        io: &Io,
+        room: &str,
+    ) -> Result<roomcast_state::HistoryPage, OperationError> {
+        use roomcast_state::HistoryFrom as Start;
+
+        // An offset of another log has no meaning in this one. After a restore, it is later than
+        // everything that the backup had.
+        let mut is_discarded = false;
+        let mut position = |at: Offset| {
+            io.group().with_state(|state| {
+                if state.has_offset(at.epoch, at.index) {
+                    return Position::new(at.index, at.op);
+                }
+                is_discarded = state.restore_point().is_some() || self.before.is_some();
+                state.restore_point().unwrap_or(Position::ZERO)
+            })
+        };
+        let (namespace, room, limit) = (Arc::clone(&io.namespace), room.to_owned(), self.limit);
+        let end = self.before.map(boundary::page_end);
+        let (_, mut page) = if let Some(before) = end.map(&mut position) {
+            io.query(HistoryBefore {
+                namespace,
+                room,
+                before,
+                limit,
+            })
+            .await?
+        } else {
+            let from = match self.from {
+                HistoryFrom::After(after) => Start::After(position(after)),
+                HistoryFrom::Oldest => Start::Oldest,
+                HistoryFrom::Last(count) => Start::Last(count),
+            };
+            io.query(History {
+                namespace,
+                room,
+                from,
+                limit,
+            })
+            .await?
+        };
+        page.complete &= !is_discarded;
+        Ok(page)
+    }
+}
+
+/// A [`HistoryPage`] with the publisher of each event.
+#[derive(Debug)]
+pub(crate) struct HistoryEntries {
+    /// Oldest first, in both directions.
+    pub(crate) entries: Vec<(Offset, Event, Source)>,
+    pub(crate) complete: bool,
+    pub(crate) more: bool,
+    /// The `after` or the `before` of the next page.
+    pub(crate) offset: Offset,
+    is_backward: bool,
+}
+
+impl HistoryEntries {
+    /// Keeps events, in the direction of reading, while they fit. The first one is always kept.
+    pub(crate) fn keep_while(&mut self, mut fits: impl FnMut(&Event, &Source) -> bool) {
+        let fits = |(_, event, source): &&(Offset, Event, Source)| fits(event, source);
+        let kept = match self.is_backward {
+            true => self.entries.iter().rev().take_while(fits).count(),
+            false => self.entries.iter().take_while(fits).count(),
+        };
+        let (kept, count) = (kept.max(1), self.entries.len());
+        if kept >= count {
+            return;
+        }
+        self.more = true;
+        if self.is_backward {
+            self.entries.drain(..count - kept);
+            self.offset = self.entries[0].0;
+        } else {
+            self.entries.truncate(kept);
+            self.offset = self.entries[kept - 1].0;
+        }
+    }
+}
+
+impl Io {
+    /// Returns a page of a room's history.
+    ///
+    /// The page has at most `limit` events. It stays within [`limits::PAGE_BYTES_MAX`], except that
+    /// it always includes its first event. If this node has not applied the start offset yet, the
+    /// call waits for it, so the page never ends before what the caller has already seen.
+    ///
+    /// # Errors
+    /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
+    /// peer can read the events.
+    pub async fn history(
+        &self,
+        room: &str,
+        from: HistoryFrom,
+        limit: usize,
+    ) -> Result<HistoryPage, OperationError> {
+        let query = HistoryQuery {
+            from,
+            before: None,
+            limit,
+        };
+        let page = self.read_history(room, query).await?;
+        let entries = page.entries.into_iter();
+        Ok(HistoryPage {
+            events: entries
+                .map(|(at, event, _)| (at.to_string(), event))
+                .collect(),
+            complete: page.complete,
+            more: page.more,
+            offset: page.offset.to_string(),
+        })
+    }
+
+    /// Like [`Io::history`], in either direction and with the publishers.
+    pub(crate) async fn read_history(
+        &self,
+        room: &str,
+        query: HistoryQuery,
+    ) -> Result<HistoryEntries, OperationError> {
+        let group = self.group();
+        let epoch = group.epoch();
+        if let Some(at) = query.offset()
+            && group.with_state(|state| state.has_offset(at.epoch, at.index))
+            && !group.history.reaches(at.index).await
+        {
+            return Err(OperationError::Unavailable);
+        }
+        let located = query.locate(self, room).await?;
+        let is_backward = query.before.is_some();
+        let mut chunks = located.positions.chunks(limits::HISTORY_READ_EVENTS);
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        // Stop only after an event that does not fit, so that `keep_while` cuts the page.
+        while (bytes <= limits::PAGE_BYTES_MAX || entries.len() < 2)
+            && let Some(chunk) = if is_backward {
+                chunks.next_back()
+            } else {
+                chunks.next()
+            }
+        {
+            let read = group.history.events(chunk).await.map_err(|error| {
+                tracing::warn!(group = group.id, %error, "a history page cannot be read");
+                OperationError::Unavailable
+            })?;
+            for (event, source) in read {
+                bytes += entry_bytes(&event, &source);
+                let at = group.replica.event_offset(epoch, event.position);
+                entries.push((at, event, source));
+            }
+        }
+        // Check the lease last, so that it covers the read even if the process was paused.
+        if !group.holds_lease() || group.epoch() != epoch {
+            return Err(OperationError::Unavailable);
+        }
+        entries.sort_by_key(|(_, event, _)| event.position);
+        let mut page = HistoryEntries {
+            entries,
+            complete: located.complete,
+            more: located.more,
+            offset: group.replica.event_offset(epoch, located.through),
+            is_backward,
+        };
+        if let Some(before) = query.before
+            && let end = boundary::page_end(before)
+            && located.through == Position::new(end.index, end.op)
+            && !page.more
+        {
+            // The page is empty. Its end may be the position of an event, which `after` would skip.
+            page.offset = before.event();
+        }
+        let mut bytes = 0;
+        page.keep_while(|event, source| {
+            bytes += entry_bytes(event, source);
+            bytes <= limits::PAGE_BYTES_MAX
+        });
+        Ok(page)
+    }
+}
+
+fn entry_bytes(event: &Event, source: &Source) -> usize {
+    let payload = event.event.len() + event.attachments.iter().map(Bytes::len).sum::<usize>();
+    let names = event
+        .rooms
+        .iter()
+        .chain(&event.except)
+        .map(|room| room.len());
+    payload + source.sender.len() + names.sum::<usize>()
+}
+
+impl Socket {
+    /// Reads a page of history as this socket's client sees it.
+    pub(crate) async fn read_history(
+        &self,
+        room: &str,
+        mut query: HistoryQuery,
+    ) -> Result<HistoryEntries, OperationError> {
+        // One offset stands for the starting points of all rooms of a join.
+        if let Some(at) = query.before.and_then(boundary::preceding)
+            && let (_, Some(session)) = self.group.query(FindSession::Id(self.local.id)).await?
+            && let Some(start) = session.replay_start(room, Position::new(at.index, at.op))
+        {
+            query.before = Some(boundary::after(offset(at.epoch, start)));
+        }
+        let mut page = self.io().read_history(room, query).await?;
+        self.hide_excluded(&mut page).await?;
+        Ok(page)
+    }
+
+    /// Removes the events that exclude a room which this socket is in, or was in at the time. A
+    /// client that excluded itself to avoid an echo still reads its own events.
+    async fn hide_excluded(&self, page: &mut HistoryEntries) -> Result<(), OperationError> {
+        if page
+            .entries
+            .iter()
+            .all(|(_, event, _)| event.except.is_empty())
+        {
+            return Ok(());
+        }
+        // A thin gateway's copy of the session lacks its past memberships.
+        let (_, session) = self.group.query(FindSession::Id(self.local.id)).await?;
+        let session = session.as_deref();
+        page.entries.retain(|(_, event, source)| {
+            let excludes = |room: &str| {
+                session.is_none_or(|of| of.is_in(room) || of.was_in(room, event.position))
+            };
+            let is_own = || {
+                source.sender().is_some_and(|sender| {
+                    SocketId::parse(&sender.id) == Some(self.local.id)
+                        || sender.identity.is_some()
+                            && sender.identity.as_deref() == self.identity()
+                })
+            };
+            !event.except.iter().any(|room| excludes(room)) || is_own()
+        });
+        Ok(())
+    }
+
+    /// Formats the metadata fields of an event in the history of `room`, each after a comma. The
+    /// text is empty if the client has not asked for metadata.
+    pub(crate) fn history_meta(&self, room: &str, event: &Event, source: &Source) -> String {
+        let own_rooms = || {
+            let is_in = |target: &str| self.with_session(|of| of.is_in(target)) == Some(true);
+            let mut rooms = event.rooms.clone();
+            rooms.retain(|target| **target == *room || is_in(target));
+            rooms
+        };
+        let view = MetaView::of(&self.local, event, own_rooms);
+        view.map_or_else(String::new, |view| view.fields(&event.rooms, source))
+    }
+}

@@ -1,0 +1,83 @@
+//! Joins that first replay the events of their rooms after an offset.
+
+use roomcast_platform::edge::is_planted;
+use roomcast_proto::command;
+use roomcast_proto::offset::{Offset, ResumeOffset};
+use roomcast_state::JoinOutcome;
+
+use crate::adapter::offset;
+use crate::socketio::emit::target::Rooms;
+use crate::socketio::operation::OperationError;
+use crate::socketio::refusal::Refusal;
+use crate::socketio::socket::Socket;
+
+/// The result of a join with a starting point.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Joined {
+    /// The socket now receives the events of the rooms after this offset.
+    pub offset: Offset,
+    /// Whether all events after the starting point were still retained.
+    pub complete: bool,
+}
+
+impl Joined {
+    pub(crate) fn new(epoch: u64, outcome: &JoinOutcome) -> Self {
+        Self {
+            offset: offset(epoch, outcome.start),
+            complete: outcome.complete
+                || is_planted("join-hides-gap") && !outcome.replaying.is_empty(),
+        }
+    }
+}
+
+impl Socket {
+    /// Joins rooms. The socket first gets their retained events after `after`, and then live ones.
+    ///
+    /// A join after a leave replays the events again. If events are missing, the client gets the
+    /// event `roomcast:gap` before the replay.
+    ///
+    /// # Errors
+    /// As for [`Socket::join`].
+    pub async fn join_after(
+        &self,
+        rooms: impl Rooms,
+        after: Offset,
+    ) -> Result<Joined, OperationError> {
+        let request = command::ReplayRequest {
+            after: Some(command_offset(after)),
+            last: 0,
+        };
+        let (result, joined) = self
+            .join(rooms)
+            .replaying(Some(request))
+            .start_detailed()
+            .await;
+        result.and(joined.ok_or(OperationError::UnknownOutcome))
+    }
+}
+
+/// Parses the option `after`. An empty text means that the client has no starting point yet.
+pub(crate) fn replay_request(
+    after: Option<&str>,
+) -> Result<Option<command::ReplayRequest>, Refusal> {
+    let Some(text) = after else { return Ok(None) };
+    let after = (!text.is_empty())
+        .then(|| text.parse::<ResumeOffset>())
+        .transpose();
+    let after = after.map_err(|_| Refusal::invalid("after is not a valid offset"))?;
+    let after = after.map(|after| command_offset(after.event()));
+    Ok(Some(command::ReplayRequest { after, last: 0 }))
+}
+
+/// Splits an offset into the two fields that a command has for it.
+pub(crate) fn to_command(at: ResumeOffset) -> (command::Offset, Option<command::Position>) {
+    let replayed = at
+        .replayed
+        .map(|(index, op)| command::Position { index, op });
+    (command_offset(at.offset), replayed)
+}
+
+pub(crate) fn command_offset(Offset { epoch, index, op }: Offset) -> command::Offset {
+    command::Offset { epoch, index, op }
+}

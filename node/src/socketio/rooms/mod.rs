@@ -1,0 +1,17 @@
+//! Reads the members and events of rooms, and joins rooms with a starting point or a token.
+//!
+//! - `query`: reads sockets, rooms and members.
+//! - `history`: reads a room's events in pages.
+//! - `join_replay`: joins with a starting point.
+//! - `boundary`: offsets that lie between two events.
+//! - `follow`: streams events and lifecycle records.
+//! - `roster`: room snapshots for presence.
+//! - `room_token`: joins a room with a room token.
+
+pub(crate) mod boundary;
+pub(super) mod follow;
+pub(super) mod history;
+pub(super) mod join_replay;
+pub(super) mod query;
+pub(super) mod room_token;
+pub(super) mod roster;

@@ -1,0 +1,77 @@
+//! Joins a room with a room token, and reads the grants that the session has from such tokens
+//! (docs/internals/design.md, "Room tokens").
+
+use std::time::Duration;
+
+use roomcast_platform::clock::unix_time;
+use roomcast_proto::command::Join;
+use roomcast_proto::command::op::Kind;
+use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+
+use crate::adapter::socket_ref;
+use crate::auth::policy::Rights;
+use crate::socketio::connection::token_renewal::refusal;
+use crate::socketio::operation::Operation;
+use crate::socketio::refusal::{Code, Refusal};
+use crate::socketio::socket::Socket;
+
+impl Socket {
+    /// Verifies a room token. Returns the operation that joins the room and stores the grant, and
+    /// the token's rights.
+    pub(crate) async fn join_with_token(
+        &self,
+        room: String,
+        token: &str,
+    ) -> Result<(Operation, Rights), Refusal> {
+        let Some(login) = &self.connection.session_token else {
+            return Err(Refusal::forbidden("a guest cannot use a room token"));
+        };
+        if self.group.feature_level() < LEVEL_OF_UNTRUSTED_USERS {
+            let message = "room tokens need feature level 6; finish the cluster's upgrade";
+            return Err(Refusal::new(Code::Unavailable, message));
+        }
+        let grant = login
+            .verify_room_token(token, self.namespace(), &room)
+            .await;
+        let grant = grant.map_err(refusal)?;
+        if let Some(key) = &grant.token {
+            self.check_not_revoked(key).await?;
+        }
+        if let Some(access) = &self.local.meta {
+            access.expect_room_grants();
+        }
+        let rights = Rights::parse_known(&grant.permissions);
+        let join = Join {
+            socket: Some(socket_ref(&self.local)),
+            rooms: vec![room],
+            by_server: false,
+            grant: Some(grant),
+            replay: None,
+        };
+        Ok((self.operation(Kind::Join(join)), rights))
+    }
+
+    /// Returns the rights that a room token currently gives the client in a room.
+    pub(crate) fn room_token_rights(&self, room: &str) -> Rights {
+        let rights = self.group.with_state(|state| {
+            let session = state.own_session(&self.local.id)?;
+            let grant = session.room_grant(room, unix_time().as_secs())?;
+            Some(Rights::parse_known(&grant.permissions))
+        });
+        rights.unwrap_or_default()
+    }
+
+    /// Returns the time until the next of the client's room tokens expires.
+    pub(crate) fn next_room_token_expiry(&self) -> Option<Duration> {
+        self.group.with_state(|state| {
+            let (grants, now) = (
+                state.own_session(&self.local.id)?.room_grants(),
+                unix_time(),
+            );
+            grants
+                .iter()
+                .filter_map(|grant| Duration::from_secs(grant.expires_s).checked_sub(now))
+                .min()
+        })
+    }
+}

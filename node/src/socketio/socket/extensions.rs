@@ -1,0 +1,124 @@
+//! Values that an application stores by type, per connection or for all handlers.
+//!
+//! They stay in this process and are never written to the log.
+
+use std::any::type_name;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use roomcast_types::limits;
+use serde_json::Value;
+
+use super::move_notice::MoveNotices;
+use crate::adapter::Adapter;
+use crate::auth::SessionToken;
+
+/// A type map that holds one value per type for one connection of a socket. See
+/// [`crate::Socket::extensions`].
+#[derive(Default)]
+pub struct Extensions(Mutex<http::Extensions>);
+
+impl fmt::Debug for Extensions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Extensions")
+    }
+}
+
+impl Extensions {
+    /// Stores a value, and returns the previous value of that type.
+    ///
+    /// [`Extensions::get`] returns a clone, so wrap mutable state in an `Arc` with a lock or an
+    /// atomic.
+    pub fn insert<T: Clone + Send + Sync + 'static>(&self, value: T) -> Option<T> {
+        self.0.lock().insert(value)
+    }
+
+    /// Returns a clone of the value of type `T`.
+    #[must_use]
+    pub fn get<T: Clone + Send + Sync + 'static>(&self) -> Option<T> {
+        self.0.lock().get().cloned()
+    }
+
+    /// Removes and returns the value of type `T`.
+    pub fn remove<T: Clone + Send + Sync + 'static>(&self) -> Option<T> {
+        self.0.lock().remove()
+    }
+}
+
+/// A socket's local state for the lifetime of its connection. `Debug` hides it, because it may
+/// contain tokens.
+#[derive(Default)]
+pub(crate) struct ConnectionState {
+    /// The client's `auth` without `pid` and `offset`, or empty if it was too long. It is stored as
+    /// JSON text, which can be twenty times smaller than a `Value`.
+    auth: Bytes,
+    /// `auth`, parsed on first use.
+    read: OnceLock<Value>,
+    /// The client's token, if the node checks tokens.
+    pub(crate) session_token: Option<Arc<SessionToken>>,
+    /// The rooms that this resume removed the session from.
+    pub(crate) lost_rooms: Box<[Arc<str>]>,
+    pub(crate) move_notices: MoveNotices,
+    /// The application's values.
+    pub(crate) extensions: Extensions,
+}
+
+impl ConnectionState {
+    pub(crate) fn of(auth: &[u8], session_token: Option<SessionToken>) -> Self {
+        let mut connection = Self {
+            session_token: session_token.map(Arc::new),
+            ..Self::default()
+        };
+        if auth.len() <= limits::AUTH_BYTES_KEPT_MAX {
+            connection.auth = Bytes::copy_from_slice(auth);
+        } else {
+            tracing::debug!(
+                bytes = auth.len(),
+                "a client's auth is too long to be stored"
+            );
+        }
+        connection
+    }
+
+    pub(crate) fn auth(&self) -> &Value {
+        let read = || serde_json::from_slice(&self.auth).unwrap_or_default();
+        self.read.get_or_init(read)
+    }
+
+    pub(crate) fn auth_text(&self) -> Bytes {
+        self.auth.clone()
+    }
+}
+
+impl fmt::Debug for ConnectionState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ConnectionState")
+    }
+}
+
+/// Returns the application state of type `T`.
+pub(crate) fn state<T: Clone + Send + Sync + 'static>(adapter: &Adapter) -> T {
+    let application = adapter.server_events().application();
+    let state = application.and_then(|application| application.state().get().cloned());
+    state.unwrap_or_else(|| {
+        let name = type_name::<T>();
+        panic!("no `{name}` was given to `ServerBuilder::state`")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn auth_is_stored_only_if_it_fits_the_size_limit() {
+        let connection = |length| {
+            let auth = serde_json::json!({ "token": "t".repeat(length) });
+            ConnectionState::of(auth.to_string().as_bytes(), None)
+        };
+        assert_eq!(connection(3).auth()["token"], "ttt");
+        assert_eq!(connection(limits::AUTH_BYTES_KEPT_MAX).auth(), &Value::Null);
+    }
+}

@@ -1,0 +1,80 @@
+//! Decides which user a socket belongs to, and makes the socket wait for that user's shares.
+
+use std::hash::Hash;
+use std::net::IpAddr;
+
+use roomcast_platform::shares::{Charge, User};
+
+use super::Socket;
+use crate::auth::jwt::Claims;
+use crate::client_port::{is_public, network_of};
+use crate::socketio::connect::Connecting;
+use crate::socketio::handler::Unadmitted;
+
+/// A user is an identity. A guest is counted by its IP address, or by its connection if the address
+/// is private and may therefore belong to a load balancer.
+fn user_of(identity: Option<&str>, address: IpAddr, connection: impl Hash) -> User {
+    match identity {
+        Some(identity) => User::new(("identity", identity)),
+        None if is_public(address) => User::new(("address", network_of(address))),
+        None => User::new(("connection", connection)),
+    }
+}
+
+impl Connecting {
+    /// Waits until the handler may be asked about one more connect of a token's identity. A client
+    /// without a token does not wait, because only the handler can identify it.
+    pub(crate) async fn admission_permit(
+        &self,
+        claims: Option<&Claims>,
+    ) -> Result<Option<Charge>, Unadmitted> {
+        let Some(identity) = claims.and_then(Claims::subject) else {
+            return Ok(None);
+        };
+        tokio::select! {
+            biased;
+            share = self.connect_queue.admissions.take(User::new(identity)) => Ok(Some(share)),
+            _ = self.session.closed() => Err(Unadmitted::Later),
+        }
+    }
+
+    /// Waits until the user may add one more connect to the node's queue.
+    pub(crate) async fn connect_permit(&self, identity: Option<&str>) -> Charge {
+        let user = user_of(identity, self.handshake.remote.ip(), self.session.sid());
+        self.connect_queue.shares.take(user).await
+    }
+}
+
+impl Socket {
+    /// Returns the user whose shares this socket uses.
+    pub(crate) fn user(&self) -> User {
+        let (address, session) = (self.handshake.remote.ip(), &self.local.session);
+        *self
+            .local
+            .user
+            .get_or_init(|| user_of(self.identity(), address, session.sid()))
+    }
+
+    /// Whether the user's operations fill the user's share of the queue before the log.
+    pub(crate) fn has_operations_backlog(&self) -> bool {
+        self.group.operation_shares().is_used_up(self.user())
+    }
+
+    /// Waits until [`Self::has_operations_backlog`] is false.
+    pub(crate) async fn wait_for_operations(&self) {
+        drop(self.group.operation_shares().take(self.user()).await);
+    }
+
+    /// Waits until the user may read one more page of history or members.
+    pub(crate) async fn history_permit(&self) -> Charge {
+        self.adapter.shares.history.take(self.user()).await
+    }
+
+    /// Waits until the user may make one more call to a backend or a webhook.
+    pub(crate) async fn call_permit(&self) -> Charge {
+        self.adapter.shares.calls.take(self.user()).await
+    }
+}
+
+#[cfg(test)]
+mod tests;
