@@ -33,10 +33,8 @@
 //! internal. Those that an earlier release documented keep working, but new programs should not
 //! use them. ARCHITECTURE.md describes the internal modules and crates.
 
-#![cfg_attr(test, allow(clippy::unwrap_used))]
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::disallowed_methods))]
 
-#[doc(hidden)]
-pub mod adapter;
 #[doc(hidden)]
 pub mod api;
 #[doc(hidden)]
@@ -52,7 +50,6 @@ pub mod client_port;
 mod compat;
 pub mod config;
 mod diagnostics;
-mod json_object;
 mod kubernetes;
 pub mod pubsub;
 pub mod socketio;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
-use roomcast::api::http::NodeReport;
+use roomcast::api::NodeReport;
 use roomcast_platform::edge::TcpStream;
 use serde_json::Value;
 use tokio::time::timeout;

@@ -57,12 +57,6 @@ pub mod sid;
 pub mod counters;
 pub mod registry;
 
-/// The first release's path for `Engine` and `WebSocketConnection`.
-#[doc(hidden)]
-pub mod open {
-    pub use super::engine::*;
-}
-
 #[cfg(test)]
 mod tests;
 

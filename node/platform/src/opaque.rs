@@ -1,7 +1,7 @@
 //! A shared pointer that hides its contents from the compiler's `Send` and `Sync` proofs.
 //!
 //! To prove that a future is `Send`, the compiler visits every type that the future can reach. It
-//! repeats that work for each `async_trait` method. Most futures of the node reach the adapter, and
+//! repeats that work for each `async_trait` method. Most futures of the node reach the cluster, and
 //! through it all of openraft. A trait object ends the search, at the cost of one indirect call
 //! per access.
 

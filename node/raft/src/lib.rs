@@ -62,8 +62,6 @@ pub use api::{
 pub use consensus::Consensus;
 pub use gateways::{StatusReports, gateway_id};
 pub use history::Backfilled;
-#[doc(hidden)]
-pub use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX;
 pub use settings::ENTRY_BYTES_MAX;
 pub use storage::identity::stored_groups;
 

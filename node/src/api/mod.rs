@@ -5,10 +5,10 @@
 //! - `http`: the HTTP routes, their access control and the listener.
 //! - `grpc`: the gRPC service.
 
-pub mod grpc;
-pub mod http;
+pub(crate) mod grpc;
+pub(crate) mod http;
 pub(crate) mod messages;
-pub mod operations;
+pub(crate) mod operations;
 
 // Released paths.
 #[doc(hidden)]

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::adapter::Answer;
 use crate::backend::{BackendHandler, Backends, Routed};
+use crate::socketio::Answer;
 use crate::socketio::{
     Ack, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known, Namespaces, Opener,
     SharedHandler, Socket, Unadmitted,

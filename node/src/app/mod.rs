@@ -14,7 +14,7 @@
 
 mod api_port;
 mod clients;
-pub mod demo;
+pub(crate) mod demo;
 mod dispatch;
 pub(crate) mod logging;
 mod observing;
@@ -41,7 +41,6 @@ use roomcast_types::limits;
 pub use server::{Server, ServerBuilder};
 use tls::PortTls;
 
-use crate::adapter::{Adapter, Forwarder, OwnSettings, Start};
 use crate::api::http::NodeHandle;
 use crate::api::http::{self, ApiListener, ForwardedRequests};
 use crate::api::operations::Operations;
@@ -53,6 +52,8 @@ use crate::diagnostics::sampler;
 use crate::diagnostics::{self, Diagnostics};
 use crate::pubsub::{Authorizer, Pubsub};
 use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
+use roomcast_cluster::Startup;
+use roomcast_cluster::{Cluster, Forwarder, OwnSettings};
 
 /// The reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -193,28 +194,28 @@ impl ClientSide {
         &self,
         config: &ServeConfig,
         node: &Node,
-        adapter: &Arc<Adapter>,
+        cluster: &Arc<Cluster>,
         namespaces: Namespaces,
     ) {
-        self.forwarder.connect(adapter.consensus().clone());
-        adapter.serve_sessions(self.port.engine());
-        adapter.acknowledge(config.engine.ping_interval);
+        self.forwarder.connect(cluster.consensus().clone());
+        cluster.serve_sessions(self.port.engine());
+        cluster.acknowledge(config.engine.ping_interval);
         let event_bytes_max = config.cluster.event_bytes_max as usize;
-        let (adapter_of, connects) = (Arc::clone(adapter), config.rates.connects_per_connection);
-        let clients = Clients::limited(adapter_of, namespaces, event_bytes_max, connects);
+        let connects = config.rates.connects_per_connection;
+        let clients = Clients::limited(Arc::clone(cluster), namespaces, event_bytes_max, connects);
         if config.role != Role::Core {
             self.client_acceptor.unlock(clients);
         }
         let (engine, metrics) = (Arc::clone(self.port.engine()), node.metrics.clone());
         let report = sampler::run(
-            Arc::clone(adapter),
+            Arc::clone(cluster),
             engine,
             metrics,
             config.peer_round_trip(),
         );
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(report));
-        let watch = Arc::clone(&node.diagnostics).watch_gateways(Arc::clone(adapter));
+        let watch = Arc::clone(&node.diagnostics).watch_gateways(Arc::clone(cluster));
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(watch));
     }
@@ -249,16 +250,16 @@ impl Node {
     }
 
     /// Connects status and diagnostics to the cluster, and starts serving forwarded API requests.
-    fn joined_cluster(&self, adapter: &Arc<Adapter>, clients: &ClientAccess) {
-        self.handle.adapter_started(adapter);
-        let sampled = Arc::clone(adapter);
+    fn joined_cluster(&self, cluster: &Arc<Cluster>, clients: &ClientAccess) {
+        self.handle.cluster_started(cluster);
+        let sampled = Arc::clone(cluster);
         self.diagnostics
-            .unlock(adapter, move || sampler::sample_health(&sampled));
+            .unlock(cluster, move || sampler::sample_health(&sampled));
         let forwarded = provider_keys::Responder {
             tokens: clients.tokens.clone(),
             next: ForwardedRequests(api_port::services(self).for_forwarded()),
         };
-        adapter.serve_api_requests(self.diagnostics.responder(forwarded));
+        cluster.serve_api_requests(self.diagnostics.responder(forwarded));
     }
 }
 
@@ -292,12 +293,13 @@ fn advertised(config: &ServeConfig, chosen: Option<&String>) -> Vec<String> {
     addresses
 }
 
-fn adapter_start(
+fn cluster_startup(
     config: &ServeConfig,
     peer: TcpListener,
     entropy: Entropy,
     node: &Node,
-) -> (Start, Outside) {
+    has_application: bool,
+) -> Startup {
     let members = config.initial_cluster.members().iter();
     // With port 0 the system chose the port, so the configured member list cannot contain it.
     let chosen = (config.peer_addr.port() == 0).then(|| peer.local_addr().ok());
@@ -333,16 +335,17 @@ fn adapter_start(
         waits: node.handle.waits(),
         tls: node.tls.members.clone(),
     };
-    let start = Start {
+    Startup {
         consensus,
         peer,
         snapshot_every_entries: edge::tuned("snapshot_entries", config.snapshot_every_entries),
         settings: config.cluster.to_proto(),
-        propose_settings: false,
+        outside,
+        supported_level: config.supported_level(),
+        has_application,
         parser: config.engine.parser,
         entropy,
-    };
-    (start, outside)
+    }
 }
 
 fn own_settings(config: &ServeConfig) -> OwnSettings {
@@ -363,7 +366,7 @@ fn cors(config: &ServeConfig) -> Cors {
 
 /// Starts serving backends. In development, the default fallback for a namespace without a backend
 /// is the built-in handler.
-fn backends(config: &ServeConfig, adapter: &Arc<Adapter>, clients: &ClientAccess) -> Backends {
+fn backends(config: &ServeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess) -> Backends {
     let permits = clients.permits.clone();
     let builtin: SharedHandler = match config.mode {
         Mode::Production => {
@@ -385,7 +388,7 @@ fn backends(config: &ServeConfig, adapter: &Arc<Adapter>, clients: &ClientAccess
         },
         builtin,
     };
-    Backends::start_with_policy(Arc::clone(adapter), settings, clients.listed())
+    Backends::start_with_policy(Arc::clone(cluster), settings, clients.listed())
 }
 
 fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
@@ -402,7 +405,7 @@ fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
 /// closes sessions gradually, ends the backend streams, and stops Raft.
 async fn shut_down(
     config: &ServeConfig,
-    adapter: &Arc<Adapter>,
+    cluster: &Arc<Cluster>,
     port: &ClientPort,
     backends: Option<&Backends>,
 ) {
@@ -410,7 +413,7 @@ async fn shut_down(
     if let Some(backends) = backends {
         backends.begin_drain();
     }
-    adapter.hand_over().await;
+    cluster.hand_over().await;
     let pace = DrainPace {
         sessions_per_second: config.engine.drain_pace,
     };
@@ -423,8 +426,8 @@ async fn shut_down(
     if let Some(backends) = backends {
         backends.drain().await;
     }
-    tokio::join!(adapter.settle(), diagnostics::announce_shutdown(adapter));
+    tokio::join!(cluster.settle(), diagnostics::announce_shutdown(cluster));
     roomcast_platform::logging::hush_consensus();
-    adapter.consensus().shutdown().await;
+    cluster.consensus().shutdown().await;
     tracing::info!("node stopped");
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
+use roomcast_cluster::{ApiRequestHandler, Cluster, NodeRequestError};
 use roomcast_platform::edge;
 use roomcast_platform::files::replace_json;
 use roomcast_proto::peer::AskResponse;
@@ -15,7 +16,6 @@ use roomcast_types::limits::ASK_ALL_TIMEOUT;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::adapter::{Adapter, ApiRequestHandler, NodeRequestError};
 use crate::auth::tokens::{FoundCopies, KeyCopy, KeyStore, TokenVerifier};
 use crate::config::{Role, ServeConfig};
 
@@ -29,15 +29,15 @@ const CLUSTER_POLL: Duration = Duration::from_millis(100);
 
 /// This node's data directory and the cluster's other members.
 pub(super) struct DiskAndPeers {
-    adapter: Arc<Adapter>,
+    cluster: Arc<Cluster>,
     /// A gateway has no data directory.
     directory: Option<PathBuf>,
 }
 
 impl DiskAndPeers {
-    pub(super) fn new(config: &ServeConfig, adapter: &Arc<Adapter>) -> Self {
+    pub(super) fn new(config: &ServeConfig, cluster: &Arc<Cluster>) -> Self {
         Self {
-            adapter: Arc::clone(adapter),
+            cluster: Arc::clone(cluster),
             directory: (config.role != Role::Gateway).then(|| config.data_dir.clone()),
         }
     }
@@ -80,18 +80,26 @@ impl KeyStore for DiskAndPeers {
     }
 
     async fn ask_peers(&self) -> FoundCopies {
-        let adapter = &self.adapter;
+        let cluster = &self.cluster;
         // A node that has just started may not know or reach its peers yet.
         let connected = timeout(CLUSTER_TIMEOUT, async {
-            while adapter.ready().is_err() {
+            while cluster.ready().is_err() {
                 sleep(CLUSTER_POLL).await;
             }
         });
         let mut is_partial = connected.await.is_err();
-        let members = adapter.consensus().members().into_iter();
+        let members = cluster.consensus().members().into_iter();
         let requests = members
-            .filter(|member| member.id != adapter.consensus().node_id())
-            .map(|member| adapter.request_node(member.id, PATH.to_owned(), None, ASK_ALL_TIMEOUT));
+            .filter(|member| member.id != cluster.consensus().node_id())
+            .map(|member| {
+                roomcast_cluster::request_node(
+                    cluster.consensus(),
+                    member.id,
+                    PATH.to_owned(),
+                    None,
+                    ASK_ALL_TIMEOUT,
+                )
+            });
         let mut copies = Vec::new();
         for response in join_all(requests).await {
             match response.map(|it| serde_json::from_slice::<Vec<KeyCopy>>(&it.body)) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Extensions, HeaderMap};
+use roomcast_cluster::{Cluster, SettingsMemory};
 use roomcast_engine::{Forbidden, Handshake};
 use roomcast_platform::edge::{Signal, TcpListener};
 use roomcast_platform::process::{self, EndSignals};
@@ -17,10 +18,9 @@ use roomcast_types::limits;
 use super::clients::ClientAccess;
 use super::provider_keys::DiskAndPeers;
 use super::{
-    ClientSide, Node, PortTls, ServeError, adapter_start, backends, listen, observing,
+    ClientSide, Node, PortTls, ServeError, backends, cluster_startup, listen, observing,
     own_settings, secrets, serve_api, shut_down,
 };
-use crate::adapter::{Adapter, SettingsMemory};
 use crate::backend::Backends;
 use crate::backend::webhook;
 use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
@@ -241,31 +241,30 @@ impl ServerBuilder {
             tasks.child(),
         )?;
         let remembered = remembered(&config);
-        let start = adapter_start(&config, peer, entropy, &node);
-        let level = config.supported_level();
-        let adapter = Adapter::start_for_server(start, level, self.has_application).await?;
+        let start = cluster_startup(&config, peer, entropy, &node, self.has_application);
+        let cluster = Cluster::join(start).await?;
         // A node that joined through seeds learns its ID only now.
-        config.node_id = adapter.consensus().node_id();
+        config.node_id = cluster.consensus().node_id();
         client_side.port.engine().set_node(config.node_id);
         observing::trace(&config, &tasks)?;
-        adapter.keep_settings(own_settings(&config), remembered);
-        node.joined_cluster(&adapter, &clients);
-        clients.start(DiskAndPeers::new(&config, &adapter), &tasks);
-        let backends = backends(&config, &adapter, &clients);
+        cluster.keep_settings(own_settings(&config), remembered);
+        node.joined_cluster(&cluster, &clients);
+        clients.start(DiskAndPeers::new(&config, &cluster), &tasks);
+        let backends = backends(&config, &cluster, &clients);
         let opened = open_to(&backends, opened, opens_all);
         node.backends.unlock(&backends);
         let opened = observing::open_admin_ui(&config, &node, opened, auth);
         let opened = opened.with_state(state).with_authenticator(clients.guard());
-        client_side.accept_clients(&config, &node, &adapter, opened);
+        client_side.accept_clients(&config, &node, &cluster, opened);
         node.operations
-            .unlock(Io::new(Arc::clone(&adapter), "/".into()));
-        let cluster = adapter.consensus().cluster_id();
-        tracing::info!(node = config.node_id, cluster, "node serving");
+            .unlock(Io::new(Arc::clone(&cluster), "/".into()));
+        let cluster_id = cluster.consensus().cluster_id();
+        tracing::info!(node = config.node_id, cluster = cluster_id, "node serving");
         Ok(Server {
             config,
             node,
             client_side,
-            adapter,
+            cluster,
             api_addr,
             tasks,
             reload: self.reload,
@@ -395,7 +394,7 @@ pub struct Server {
     config: ServeConfig,
     node: Node,
     client_side: ClientSide,
-    adapter: Arc<Adapter>,
+    cluster: Arc<Cluster>,
     api_addr: SocketAddr,
     tasks: Tasks,
     reload: Option<Reload>,
@@ -431,7 +430,7 @@ impl Server {
     /// Returns the cluster-wide handle of the namespace `/`. Use [`Io::of`] for other namespaces.
     #[must_use]
     pub fn io(&self) -> Io {
-        Io::new(Arc::clone(&self.adapter), "/".into())
+        Io::new(Arc::clone(&self.cluster), "/".into())
     }
 
     /// Returns the address of the client port.
@@ -448,7 +447,7 @@ impl Server {
 
     /// Waits until the node is ready: every group has a leader, and this node holds a lease for it.
     pub async fn ready(&self) {
-        while self.adapter.serves().is_err() {
+        while self.cluster.serves().is_err() {
             tokio::time::sleep(READY_STEP).await;
         }
     }
@@ -470,7 +469,7 @@ impl Server {
         let backends = self.node.backends.backends();
         shut_down(
             &self.config,
-            &self.adapter,
+            &self.cluster,
             &self.client_side.port,
             backends,
         )
@@ -487,15 +486,15 @@ impl Server {
         };
         tokio::select! {
             () = reload => {}
-            () = statefulset::remove_leftovers(&self.adapter) => {}
+            () = statefulset::remove_leftovers(&self.cluster) => {}
             signal = signals.next() => tracing::info!(signal, "draining"),
             () = self.node.handle.drain_requested() => {
                 tracing::info!("draining at the request of the API");
             }
-            () = self.adapter.consensus().removed() => tracing::info!(
+            () = self.cluster.consensus().removed() => tracing::info!(
                 "draining: this node was removed from the cluster"),
         }
-        statefulset::finish_scale_down(&self.adapter).await;
+        statefulset::finish_scale_down(&self.cluster).await;
         self.shutdown().await;
     }
 
@@ -507,7 +506,7 @@ impl Server {
             Ok(config) => {
                 let needs_restart = self.config.needs_restart_for(&config);
                 tracing::info!(needs_restart, "SIGHUP: configuration reloaded");
-                self.adapter.change_settings(own_settings(&config));
+                self.cluster.change_settings(own_settings(&config));
             }
             Err(errors) => tracing::error!(%errors,
                 "SIGHUP: the configuration is invalid and was not applied"),

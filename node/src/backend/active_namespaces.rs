@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use roomcast_cluster::{Cluster, Group};
 use roomcast_state::MembersQuery;
 use roomcast_state::queries::Inhabited;
 use roomcast_state::thin::LocalState;
@@ -15,7 +16,6 @@ use roomcast_types::limits;
 use tokio::time::sleep;
 
 use super::hub::Hub;
-use crate::adapter::{Adapter, Group};
 
 /// How often a gateway asks which namespaces have sessions.
 const RELEARN_EVERY: Duration = Duration::from_secs(30);
@@ -27,7 +27,7 @@ pub(super) struct ActiveNamespaces(RwLock<BTreeSet<Arc<str>>>);
 
 impl ActiveNamespaces {
     /// Whether a namespace has sessions, or has had any since this node started.
-    pub(super) fn knows(&self, adapter: &Adapter, namespace: &str) -> bool {
+    pub(super) fn knows(&self, cluster: &Cluster, namespace: &str) -> bool {
         if self.0.read().contains(namespace) {
             return true;
         }
@@ -40,7 +40,7 @@ impl ActiveNamespaces {
         };
         // A thin gateway knows only the namespaces that `learn` has found.
         let count = |state: &LocalState| Some(state.whole()?.members(&sessions).count);
-        let has_sessions = adapter.group_of(namespace).with_state(count) > Some(0);
+        let has_sessions = cluster.group_of(namespace).with_state(count) > Some(0);
         if has_sessions {
             self.learn([namespace.into()]);
         }
@@ -62,10 +62,10 @@ impl ActiveNamespaces {
 /// only later. A gateway repeats this, because a thin one does not see other nodes' sessions.
 pub(super) async fn learn(hub: Arc<Hub>) {
     loop {
-        for group in hub.adapter.groups() {
+        for group in hub.cluster.groups() {
             learn_group(&hub, group).await;
         }
-        if !hub.adapter.consensus().is_gateway() {
+        if !hub.cluster.consensus().is_gateway() {
             return;
         }
         sleep(RELEARN_EVERY).await;
@@ -110,7 +110,7 @@ mod tests {
             builtin: Arc::new(Pubsub::default()),
         };
         let backends = Backends::start(
-            Arc::clone(&node.adapter),
+            Arc::clone(&node.cluster),
             settings(Duration::from_millis(1)),
         );
         let namespaces = backends.open(Namespaces::closed());
@@ -119,7 +119,7 @@ mod tests {
         assert!(!is_open("/other"), "the grace is over");
         assert!(is_open("/chat"));
         client.send("41/chat,").await;
-        let has_ended = |node: &Node| node.adapter.groups()[0].view().inhabited().is_empty();
+        let has_ended = |node: &Node| node.cluster.groups()[0].view().inhabited().is_empty();
         node.until("end of the session", has_ended).await;
         assert!(is_open("/chat"), "others may still come back");
         node.end().await;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use prost::Message as _;
+use roomcast_cluster::{ChangedChannels, offset};
 use roomcast_engine::WriteScope;
 use roomcast_proto::api::{Channel, Packet, Report, Reports, to_backend};
 use roomcast_proto::offset::Offset;
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep};
 
 use super::hub::Hub;
 use super::registry::{Backend, Transport};
-use crate::adapter::{ChangedChannels, offset};
 use crate::socketio::{Socket, WeakSocket};
 
 /// This node's sockets that have a channel to one backend.
@@ -59,7 +59,7 @@ pub(super) fn open(
         socket.local.drop_channel();
         return None;
     };
-    let new_id = hub.adapter.entropy().bits64() as u32;
+    let new_id = hub.cluster.entropy().bits64() as u32;
     let id = socket
         .local
         .bind_channel(&backend.key, new_id, &channels.changed);

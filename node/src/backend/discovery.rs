@@ -25,7 +25,7 @@ pub(super) async fn run(hub: Arc<Hub>) {
     loop {
         every.tick().await;
         followed.retain(|_, task| !task.is_finished());
-        for node in hub.adapter.other_nodes() {
+        for node in hub.cluster.other_nodes() {
             let start = || tokio::spawn(follow(Arc::clone(&hub), node));
             followed.entry(node).or_insert_with(start);
         }
@@ -34,7 +34,7 @@ pub(super) async fn run(hub: Arc<Hub>) {
 
 /// Resubscribes until the node has left the cluster. A gateway has a new ID after each start.
 async fn follow(hub: Arc<Hub>, node: NodeId) {
-    while hub.adapter.other_nodes().contains(&node) {
+    while hub.cluster.other_nodes().contains(&node) {
         if let Err(status) = sync_backends(&hub, node).await {
             tracing::debug!(node, %status, "the subscription to a node's backend list failed");
         }
@@ -48,7 +48,8 @@ async fn follow(hub: Arc<Hub>, node: NodeId) {
 
 async fn sync_backends(hub: &Arc<Hub>, node: NodeId) -> Result<(), Status> {
     let (seen, versions) = mpsc::channel(1);
-    let mut lists = hub.adapter.follow_backends(node, versions).await?;
+    let mut lists =
+        roomcast_cluster::follow_backends(hub.cluster.consensus(), node, versions).await?;
     while let Some(list) = lists.message().await? {
         let version = list.version;
         replace(hub, node, list);

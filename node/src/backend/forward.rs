@@ -14,8 +14,8 @@ use super::channels;
 use super::executor::Executor;
 use super::handler::is_unread;
 use super::registry::Binding;
-use crate::adapter::Answer;
 use crate::api::messages;
+use crate::socketio::Answer;
 use crate::socketio::{Ack, Code, Event, Incoming, Socket, has_numeric_name};
 
 impl LockedSocket<'_> {

@@ -94,7 +94,7 @@ impl BackendHandler {
         let hub = &self.0;
         let namespace = request.namespace;
         let latest = Instant::now() + hub.config.wait.max(hub.config.call_timeout);
-        let new_id = || hub.adapter.entropy().socket_id();
+        let new_id = || hub.cluster.entropy().socket_id();
         let socket: SocketId = known.socket.unwrap_or_else(new_id);
         let mut busy = Vec::new();
         while Instant::now() < latest {
@@ -405,10 +405,10 @@ async fn ask_to_admit(
     known: &Known<'_>,
     socket: SocketId,
 ) -> Result<from_backend::Message, CallError> {
-    let io = Io::new(Arc::clone(&hub.adapter), request.namespace.into());
+    let io = Io::new(Arc::clone(&hub.cluster), request.namespace.into());
     let executor = Executor::for_server(hub, io, backend);
     let session = CONNECTING.try_with(SessionHandle::clone).ok();
-    let id = hub.adapter.entropy().bits64() as u32;
+    let id = hub.cluster.entropy().bits64() as u32;
     let admit = to_backend::Message::Admit(Admit {
         namespace: request.namespace.to_owned(),
         auth: convert::auth(request.auth),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use roomcast_cluster::{BackendPeers, Cluster};
 use roomcast_platform::late::Late;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
@@ -21,7 +22,6 @@ use super::handler::BackendHandler;
 use super::registry::{Backend, Registry, Transport};
 use super::service::Service;
 use super::{channels, discovery};
-use crate::adapter::{Adapter, BackendPeers};
 use crate::api::messages::BackendReport;
 use crate::config::{BackendConfig, Policy};
 use crate::pubsub::Presence;
@@ -56,7 +56,7 @@ pub(crate) type Listed = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// All backend state of this node. It is created after the node has joined its cluster.
 pub(super) struct Hub {
-    pub(super) adapter: Arc<Adapter>,
+    pub(super) cluster: Arc<Cluster>,
     pub(super) config: BackendConfig,
     /// The route by which backends reach this node's sockets.
     pub(super) route: Route,
@@ -85,7 +85,7 @@ impl std::fmt::Debug for Hub {
 
 impl Hub {
     pub(super) fn node(&self) -> NodeId {
-        self.adapter.consensus().node_id()
+        self.cluster.consensus().node_id()
     }
 
     /// Returns the fallback policy that applies while no backend serves `namespace`. Unless one is
@@ -119,7 +119,7 @@ impl Hub {
         // A zero grace period means that no backend can connect.
         (self.is_listed)(namespace)
             || self.registry.has_seen(namespace)
-            || !self.start_grace.is_zero() && self.active_namespaces.knows(&self.adapter, namespace)
+            || !self.start_grace.is_zero() && self.active_namespaces.knows(&self.cluster, namespace)
     }
 
     fn recently_lost(&self, namespace: &str) -> bool {
@@ -139,7 +139,7 @@ impl Hub {
     /// know its backends before that.
     pub(super) async fn wait_until_discovered(&self) {
         while self.started.elapsed() < limits::BACKEND_ANNOUNCE_DEADLINE
-            && !self.announcement.reaches(self.adapter.other_nodes())
+            && !self.announcement.reaches(self.cluster.other_nodes())
         {
             tokio::time::sleep(limits::BACKEND_RETRY_PAUSE).await;
         }
@@ -215,24 +215,24 @@ pub struct Backends(Arc<Hub>);
 impl Backends {
     /// Starts exchanging backend lists with the other nodes.
     #[must_use]
-    pub fn start(adapter: Arc<Adapter>, settings: BackendSettings) -> Self {
-        Self::start_with_policy(adapter, settings, Arc::new(|_| false))
+    pub fn start(cluster: Arc<Cluster>, settings: BackendSettings) -> Self {
+        Self::start_with_policy(cluster, settings, Arc::new(|_| false))
     }
 
     /// Like [`Self::start`], with a permission policy. The built-in handler serves the namespaces
     /// that the policy lists, unless a backend serves them or another fallback is configured.
     pub(crate) fn start_with_policy(
-        adapter: Arc<Adapter>,
+        cluster: Arc<Cluster>,
         settings: BackendSettings,
         is_listed: Listed,
     ) -> Self {
         let hub = Arc::new(Hub {
             route: Route {
-                id: adapter.entropy().bits64() as u32,
-                node_id: adapter.consensus().node_id(),
+                id: cluster.entropy().bits64() as u32,
+                node_id: cluster.consensus().node_id(),
                 up: true,
             },
-            adapter,
+            cluster,
             config: settings.config,
             policy: settings.policy,
             started: Instant::now(),
@@ -248,7 +248,7 @@ impl Backends {
             draining: AtomicBool::new(false),
         });
         let peers: Arc<dyn BackendPeers> = Arc::<Hub>::clone(&hub);
-        hub.adapter.serve_backends(peers);
+        hub.cluster.serve_backends(peers);
         tokio::spawn(discovery::run(Arc::clone(&hub)));
         tokio::spawn(rebind_on_changes(Arc::clone(&hub)));
         tokio::spawn(active_namespaces::learn(Arc::clone(&hub)));

@@ -49,7 +49,7 @@ mod routes;
 mod service;
 mod stream;
 mod tunnel;
-pub mod webhook;
+pub(crate) mod webhook;
 
 pub(crate) use handler::{BackendHandler, Routed};
 pub use hub::{BackendDoor, BackendSettings, Backends};

@@ -11,6 +11,7 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use prost::Message as _;
+use roomcast_cluster::BackendPeers;
 use roomcast_proto::api::{FromBackend, Route, ToBackend, to_backend};
 use roomcast_proto::peer::{
     BackendLost, BackendRequest, BackendResponse, BackendsSeen, backend_request, backend_response,
@@ -28,7 +29,6 @@ use super::hub::Hub;
 use super::registry::Transport;
 use super::stream::BackendStream;
 use super::tunnel::renumbered;
-use crate::adapter::BackendPeers;
 
 #[async_trait]
 impl BackendPeers for Hub {

@@ -84,7 +84,7 @@ async fn serve(
     description: Description,
     incoming: Streaming<FromBackend>,
 ) -> Result<(), Status> {
-    let id = hub.adapter.entropy().socket_id().to_string();
+    let id = hub.cluster.entropy().socket_id().to_string();
     let window = description.window;
     let transport = Transport::Local(Arc::clone(stream));
     let backend = Backend::new(id, hub.node(), description, transport);
@@ -116,12 +116,12 @@ async fn serve(
 
 /// Whether all nodes support a feature level. Calls come from all of them.
 fn has_level(hub: &Hub, level: u32) -> bool {
-    let mut groups = hub.adapter.groups().iter();
+    let mut groups = hub.cluster.groups().iter();
     groups.all(|group| group.feature_level() >= level)
 }
 
 fn limits(hub: &Hub) -> Limits {
-    hub.adapter.groups()[0].with_state(|state| {
+    hub.cluster.groups()[0].with_state(|state| {
         let settings = state.settings();
         Limits {
             event_bytes_max: settings.event_bytes_max,
@@ -246,7 +246,7 @@ async fn operate(
         }
         Err(refusal) => return Err(messages::refusal_status(&refusal)),
     };
-    let io = Io::new(Arc::clone(&hub.adapter), namespace.into());
+    let io = Io::new(Arc::clone(&hub.cluster), namespace.into());
     let executor = Executor::for_server(hub, io, backend);
     executor.run(operation).await;
     Ok(())

@@ -137,9 +137,12 @@ impl OpenTunnel {
             gone.cancelled().await;
             open.settled().await;
         }));
-        let answers = hub
-            .adapter
-            .reach_backend(to.node, to.backend_id.clone(), taken);
+        let answers = roomcast_cluster::reach_backend(
+            hub.cluster.consensus(),
+            to.node,
+            to.backend_id.clone(),
+            taken,
+        );
         let answers = answers.await?;
         let tunnel = Arc::new(Self { steps, calls });
         tokio::spawn(read(

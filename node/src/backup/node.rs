@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use roomcast_cluster::{Cluster, PinnedEvents};
 use roomcast_platform::edge;
 use roomcast_proto::backup as pb;
 use roomcast_state::GroupState;
@@ -20,19 +21,18 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::events;
 use super::file::{Encoder, Part, new_header};
-use crate::adapter::{Adapter, PinnedEvents};
 
 /// Starts a backup of everything that was acknowledged before this call.
 ///
 /// # Errors
 /// A human-readable reason why a backup is not possible now.
 pub(crate) async fn stream(
-    adapter: &Arc<Adapter>,
+    cluster: &Arc<Cluster>,
 ) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + use<>, String> {
-    let held = adapter.pin_events().await?;
+    let held = cluster.pin_events().await?;
     let (parts, receiver) = mpsc::channel(limits::BACKUP_PARTS_QUEUED_MAX);
     let sender = Sender {
-        adapter: Arc::clone(adapter),
+        cluster: Arc::clone(cluster),
         encoder: Encoder::default(),
         parts,
     };
@@ -41,7 +41,7 @@ pub(crate) async fn stream(
 }
 
 struct Sender {
-    adapter: Arc<Adapter>,
+    cluster: Arc<Cluster>,
     encoder: Encoder,
     parts: mpsc::Sender<Bytes>,
 }
@@ -56,7 +56,7 @@ enum Aborted {
 
 impl Sender {
     async fn run(mut self, held: PinnedEvents) {
-        let node = self.adapter.consensus().node_id();
+        let node = self.cluster.consensus().node_id();
         tracing::info!(node, "backup started");
         match self.send_all(&held).await {
             Ok(()) => tracing::info!(node, "backup complete"),
@@ -83,11 +83,11 @@ impl Sender {
     }
 
     fn header(&self, views: &[GroupState]) -> pb::Header {
-        let consensus = self.adapter.consensus();
+        let consensus = self.cluster.consensus();
         let (cluster_id, node_id) = (consensus.cluster_id(), consensus.node_id());
         pb::Header {
             groups: views.iter().map(events::summary).collect(),
-            ..new_header(self.adapter.entropy(), cluster_id, node_id)
+            ..new_header(self.cluster.entropy(), cluster_id, node_id)
         }
     }
 
@@ -106,7 +106,7 @@ impl Sender {
         let needed = blocking(move || needed.needed_entries()).await?;
         let mut rest = needed.as_slice();
         if let Some(last) = rest.last()
-            && !self.adapter.groups()[group as usize]
+            && !self.cluster.groups()[group as usize]
                 .history
                 .reaches(*last)
                 .await
@@ -114,7 +114,7 @@ impl Sender {
             return Err(Aborted::Node(format!("group {group} has stopped")));
         }
         while !rest.is_empty() {
-            let consensus = self.adapter.consensus();
+            let consensus = self.cluster.consensus();
             let page = consensus.read_first(group, rest, limits::BACKUP_PAGE_BYTES);
             let page = page.await.map_err(|error| unreadable(group, &error))?;
             rest = &rest[page.len()..];
@@ -131,7 +131,7 @@ impl Sender {
     async fn send(&mut self, part: &Part) -> Result<(), Aborted> {
         let bytes = self.encoder.encode(part);
         let len = bytes.len();
-        self.adapter.consensus().peers().bulk.take(len).await;
+        self.cluster.consensus().peers().bulk.take(len).await;
         let sent = timeout(limits::BACKUP_STALL_TIMEOUT, self.parts.send(bytes));
         match sent.await {
             Ok(Ok(())) => {

@@ -53,7 +53,6 @@ mod room_rules;
 mod sections;
 
 mod overrides;
-mod replicated;
 
 mod http;
 mod proxies;
@@ -93,7 +92,6 @@ pub(crate) use proxies::ForwardedHeader;
 pub use proxies::TrustedProxies;
 pub use rates::{CountedAddresses, RatesConfig};
 pub(crate) use reader::host_port;
-pub(crate) use replicated::{SETTINGS, Setting};
 pub use role::Role;
 pub(crate) use scopes::Scope;
 pub use sections::{ClusterSettings, EngineConfig};

@@ -1,14 +1,12 @@
 //! Parses and formats `retention-by-room`.
 
-use std::time::Duration;
-
 use roomcast_proto::command::RoomRetention;
 use roomcast_state::is_namespace_pattern;
 use roomcast_types::limits;
 
 use super::overrides::duration;
+use super::pairs;
 use super::reader::Invalid;
-use super::{pairs, parse};
 
 const FORM: &str = "NAMESPACE#ROOM=TIME, NAMESPACE#ROOM=last:COUNT or \
     NAMESPACE#ROOM=TIME/last:COUNT, separated by commas, for example /#inbox:*=7d,/#gauge=last:1";
@@ -29,18 +27,6 @@ pub(super) fn parse(text: &str) -> Result<Vec<RoomRetention>, Invalid> {
         return Err((format!("lists {} rules", rules.len()), expected));
     }
     Ok(rules)
-}
-
-/// Formats rules in the syntax that [`parse`] reads.
-pub(super) fn show(rules: &[RoomRetention]) -> String {
-    let show_rule = |rule: &RoomRetention| {
-        let time = Duration::from_millis(rule.retention_ms);
-        let time = (!time.is_zero()).then(|| parse::show_duration(time));
-        let last = (rule.last > 0).then(|| format!("last:{}", rule.last));
-        let value: Vec<String> = time.into_iter().chain(last).collect();
-        format!("{}#{}={}", rule.namespaces, rule.rooms, value.join("/"))
-    };
-    rules.iter().map(show_rule).collect::<Vec<_>>().join(",")
 }
 
 fn patterns(rule: &RoomRetention) -> (&str, &str) {
@@ -91,6 +77,15 @@ fn count(name: &str, text: &str) -> Result<u32, Invalid> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn show(rules: &[RoomRetention]) -> String {
+        let mut settings = roomcast_proto::command::Settings::default();
+        settings.room_retentions.get_or_insert_default().rules = rules.to_vec();
+        let mut keys = roomcast_cluster::SETTINGS.iter();
+        keys.find(|key| key.flag == "retention-by-room")
+            .unwrap()
+            .text(&settings)
+    }
 
     #[test]
     fn rules_are_shown_as_the_state_stores_them() {

@@ -11,6 +11,7 @@ use super::*;
 
 mod invalid;
 mod paths;
+mod replicated;
 mod tls;
 mod typed;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use roomcast_cluster::Cluster;
 use roomcast_state::{Event, Fate, GroupState, Presence, Session};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
@@ -11,7 +12,6 @@ use serde::Deserialize;
 use super::explain::{Line, Severity};
 use super::local_sockets::{self, SocketProgress};
 use super::remote;
-use crate::adapter::Adapter;
 
 /// Counting of undelivered events stops here, and the text says "at least".
 const MISSING_COUNTED_MAX: usize = 1_000;
@@ -30,11 +30,11 @@ struct SlowResponse {
 impl ProgressReports {
     /// Queries the nodes of the first connected sessions. The queries run concurrently, so that an
     /// unresponsive node does not hold up the others.
-    pub(super) async fn of(adapter: &Adapter, view: &GroupState, sessions: &[Session]) -> Self {
+    pub(super) async fn of(cluster: &Cluster, view: &GroupState, sessions: &[Session]) -> Self {
         let connected = sessions.iter().filter(|session| view.is_connected(session));
         let queries = connected.take(limits::EXPLAINED_ASKED_MAX);
         let queries = queries
-            .map(|session| async { (session.id, query_progress(adapter, view, session).await) });
+            .map(|session| async { (session.id, query_progress(cluster, view, session).await) });
         Self(join_all(queries).await.into_iter().collect())
     }
 
@@ -48,18 +48,18 @@ impl ProgressReports {
 
 /// Queries the node of a connected session for the socket's delivery progress.
 async fn query_progress(
-    adapter: &Adapter,
+    cluster: &Cluster,
     view: &GroupState,
     session: &Session,
 ) -> Result<SocketProgress, String> {
     let node = view
         .node_of(session)
         .ok_or("the socket's node is not registered")?;
-    let socket = if node == adapter.consensus().node_id() {
-        local_sockets::socket(adapter, session.id).await
+    let socket = if node == cluster.consensus().node_id() {
+        local_sockets::socket(cluster, session.id).await
     } else {
         let path = format!("/v1/slow?socket={}", session.id);
-        let response = remote::query_one::<SlowResponse>(adapter, node, &path).await;
+        let response = remote::query_one::<SlowResponse>(cluster, node, &path).await;
         response.map_err(|unreached| unreached.message)?.slow.pop()
     };
     socket.ok_or_else(|| format!("node {node} no longer has the socket"))

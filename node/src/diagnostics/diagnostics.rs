@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use roomcast_cluster::{ApiRequestHandler, Cluster};
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::late::Late;
 use roomcast_platform::metrics::Metrics;
@@ -23,7 +24,6 @@ use super::remote;
 use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
 use super::totals::Totals;
-use crate::adapter::{Adapter, ApiRequestHandler};
 
 /// The number of readings retained for the rules: five minutes' worth, plus one.
 const READINGS_MAX: usize = 31;
@@ -34,7 +34,7 @@ pub(crate) struct Diagnostics {
     /// The configured node id.
     node: NodeId,
     metrics: Metrics,
-    adapter: Late<Arc<Adapter>>,
+    cluster: Late<Arc<Cluster>>,
     refresh: Late<Box<dyn Fn() + Send + Sync>>,
     history: Mutex<History>,
     gateways: Arc<GatewayWatch>,
@@ -62,7 +62,7 @@ impl Diagnostics {
         Self {
             node,
             metrics,
-            adapter: Late::new(),
+            cluster: Late::new(),
             refresh: Late::new(),
             history: Mutex::default(),
             gateways: Arc::default(),
@@ -73,11 +73,11 @@ impl Diagnostics {
     /// Gives access to the cluster. `refresh` updates the metrics that describe this node's status.
     pub(crate) fn unlock(
         &self,
-        adapter: &Arc<Adapter>,
+        cluster: &Arc<Cluster>,
         refresh: impl Fn() + Send + Sync + 'static,
     ) {
         self.refresh.set(Box::new(refresh));
-        self.adapter.set(Arc::clone(adapter));
+        self.cluster.set(Arc::clone(cluster));
     }
 
     /// Wraps the handler of requests from other nodes, to receive the shutdowns of gateways.
@@ -87,8 +87,8 @@ impl Diagnostics {
     }
 
     /// Watches the gateways until the node stops.
-    pub(crate) async fn watch_gateways(self: Arc<Self>, adapter: Arc<Adapter>) {
-        self.gateways.run(&adapter).await;
+    pub(crate) async fn watch_gateways(self: Arc<Self>, cluster: Arc<Cluster>) {
+        self.gateways.run(&cluster).await;
     }
 
     /// Samples the metrics until the node stops.
@@ -114,15 +114,15 @@ impl Diagnostics {
         if let Some(refresh) = self.refresh.get() {
             refresh();
         }
-        if let Some(adapter) = self.adapter.get() {
-            self.gateways.observe(adapter);
+        if let Some(cluster) = self.cluster.get() {
+            self.gateways.observe(cluster);
         }
         Reading::of(&self.metrics.render(), Instant::now())
     }
 
     fn node(&self) -> NodeId {
-        let adapter = self.adapter.get();
-        adapter.map_or(self.node, |adapter| adapter.consensus().node_id())
+        let cluster = self.cluster.get();
+        cluster.map_or(self.node, |cluster| cluster.consensus().node_id())
     }
 
     /// This node's time series of the last hour, limited to the `last` most recent samples.
@@ -137,8 +137,8 @@ impl Diagnostics {
     pub(crate) async fn totals(&self) -> Vec<(NodeId, Totals)> {
         let own = Totals::of(&self.read(), self.started.elapsed().as_secs_f64());
         let mut all = vec![(self.node(), own)];
-        if let Some(adapter) = self.adapter.get() {
-            let (others, _) = remote::query_all::<NodeTotals>(adapter, "/v1/series?last=0").await;
+        if let Some(cluster) = self.cluster.get() {
+            let (others, _) = remote::query_all::<NodeTotals>(cluster, "/v1/series?last=0").await;
             all.extend(others.into_iter().map(|of| (of.node, of.totals)));
         }
         all
@@ -165,16 +165,16 @@ impl Diagnostics {
 
     /// What this node knows about a problem in addition to the metric of its rule.
     fn details(&self, rule: &str, round_trips: &[RoundTrip]) -> Vec<String> {
-        let Some(adapter) = self.adapter.get() else {
+        let Some(cluster) = self.cluster.get() else {
             return Vec::new();
         };
         match rule {
-            "NotReady" => Vec::from_iter(adapter.ready().err()),
-            "DiskInDoubt" => Vec::from_iter(adapter.consensus().doubt()),
+            "NotReady" => Vec::from_iter(cluster.ready().err()),
+            "DiskInDoubt" => Vec::from_iter(cluster.consensus().doubt()),
             "OtherCluster" | "OtherClusterIsOlder" => {
-                Vec::from_iter(adapter.consensus().other_cluster())
+                Vec::from_iter(cluster.consensus().other_cluster())
             }
-            "MembershipChangePending" => Vec::from_iter(adapter.consensus().pending_change()),
+            "MembershipChangePending" => Vec::from_iter(cluster.consensus().pending_change()),
             "GatewayDown" => self.gateways.lost(),
             "SlowPeer" => round_trips.iter().filter_map(RoundTrip::excess).collect(),
             _ => Vec::new(),
@@ -184,10 +184,10 @@ impl Diagnostics {
     /// What is wrong anywhere in the cluster: each root cause, followed by its consequences.
     pub(crate) async fn problems(&self) -> Problems {
         let (mut others, mut unreached, mut members) = (Vec::new(), Vec::new(), Vec::new());
-        if let Some(adapter) = self.adapter.get() {
-            members = adapter.consensus().members();
+        if let Some(cluster) = self.cluster.get() {
+            members = cluster.consensus().members();
             let path = "/v1/problems?own=true";
-            (others, unreached) = remote::query_all::<Problems>(adapter, path).await;
+            (others, unreached) = remote::query_all::<Problems>(cluster, path).await;
         }
         let mut all = self.own_problems();
         for other in others {
@@ -206,21 +206,21 @@ impl Diagnostics {
 
     /// This node's slow sockets. With `only`, that one socket, whether it is slow or not.
     pub(crate) async fn slow(&self, only: Option<SocketId>) -> Vec<SocketProgress> {
-        let Some(adapter) = self.adapter.get() else {
+        let Some(cluster) = self.cluster.get() else {
             return Vec::new();
         };
         match only {
-            Some(id) => Vec::from_iter(local_sockets::socket(adapter, id).await),
+            Some(id) => Vec::from_iter(local_sockets::socket(cluster, id).await),
             // Listing the sockets costs the fan-outs time, so skip it if none is slow.
             None if self.read().sum("roomcast_catching_up_sockets") == Some(0.0) => Vec::new(),
-            None => local_sockets::slow(adapter).await,
+            None => local_sockets::slow(cluster).await,
         }
     }
 
     /// All namespaces of the cluster, or the reason why they cannot be read.
     pub(crate) async fn namespaces(&self) -> Result<Vec<NamespaceStats>, String> {
-        match self.adapter.get() {
-            Some(adapter) => namespaces::all(adapter).await.map_err(|it| it.to_string()),
+        match self.cluster.get() {
+            Some(cluster) => namespaces::all(cluster).await.map_err(|it| it.to_string()),
             None => Ok(Vec::new()),
         }
     }
@@ -228,6 +228,6 @@ impl Diagnostics {
     /// Explains a socket or an event, or returns the reason why that is not possible now.
     pub(crate) async fn explain(&self, query: ExplainQuery) -> Result<Explanation, String> {
         let waiting = || "this node is waiting for its cluster".to_owned();
-        explain::explain(self.adapter.get().ok_or_else(waiting)?, query).await
+        explain::explain(self.cluster.get().ok_or_else(waiting)?, query).await
     }
 }

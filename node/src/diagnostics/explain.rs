@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use roomcast_cluster::{Cluster, Group, NoReplica, offset};
 use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use super::delivery_status::{DeliveryStatus, Finding, ProgressReports};
 use super::paths::explain_path;
 use super::session_history;
-use crate::adapter::{Adapter, Group, NoReplica, offset};
 
 /// The socket, identity or event to explain.
 #[derive(Debug, Clone, Default)]
@@ -91,11 +91,17 @@ impl ExplainQuery {
 
 /// Builds the explanation for a query from this node's view of the namespace's group. A thin
 /// gateway asks a member for it.
-pub(super) async fn explain(adapter: &Adapter, query: ExplainQuery) -> Result<Explanation, String> {
-    let group = adapter.group_of(&query.namespace);
+pub(super) async fn explain(cluster: &Cluster, query: ExplainQuery) -> Result<Explanation, String> {
+    let group = cluster.group_of(&query.namespace);
     let Some(view) = group.replica.whole_view() else {
-        for node in adapter.consensus().replicas_to_read(group.id) {
-            let response = adapter.request_node(node, query.path(), None, limits::ASK_NODE_TIMEOUT);
+        for node in cluster.consensus().replicas_to_read(group.id) {
+            let response = roomcast_cluster::request_node(
+                cluster.consensus(),
+                node,
+                query.path(),
+                None,
+                limits::ASK_NODE_TIMEOUT,
+            );
             let response = response.await.ok().filter(|it| it.status == 200);
             if let Some(Ok(explanation)) = response.map(|it| serde_json::from_slice(&it.body)) {
                 return Ok(explanation);
@@ -104,7 +110,7 @@ pub(super) async fn explain(adapter: &Adapter, query: ExplainQuery) -> Result<Ex
         return Err(NoReplica.to_string());
     };
     let explainer = Explainer {
-        adapter,
+        cluster,
         group,
         view: &view,
         query: &query,
@@ -116,7 +122,7 @@ pub(super) async fn explain(adapter: &Adapter, query: ExplainQuery) -> Result<Ex
 
 /// Collects the lines of an explanation.
 struct Explainer<'a> {
-    adapter: &'a Adapter,
+    cluster: &'a Cluster,
     group: &'a Arc<Group>,
     view: &'a GroupState,
     query: &'a ExplainQuery,
@@ -142,14 +148,14 @@ impl Explainer<'_> {
         if self.query.subject.names_client() {
             let lines = session_history::lifecycle(self.view, self.query, self.now_ms);
             self.lines.extend(lines);
-            let refusals = session_history::refusals(self.adapter, self.query).await;
+            let refusals = session_history::refusals(self.cluster, self.query).await;
             let last = refusals.iter().filter(|line| line.level == Severity::Error);
             if let Some(last) = last.max_by_key(|line| line.at_ms) {
                 verdict = format!("{verdict}; however, {}", last.text);
             }
             self.lines.extend(refusals);
         }
-        if self.adapter.consensus().leader(self.group.id).is_none() {
+        if self.cluster.consensus().leader(self.group.id).is_none() {
             verdict.push_str("; the group has no known leader, so this may be out of date");
         }
         self.lines
@@ -195,7 +201,7 @@ impl Explainer<'_> {
     /// Reports the location and delivery status of the named sockets. Returns the verdict.
     async fn explain_sockets(&mut self) -> String {
         let sessions = self.sessions();
-        let reports = ProgressReports::of(self.adapter, self.view, &sessions).await;
+        let reports = ProgressReports::of(self.cluster, self.view, &sessions).await;
         let mut findings = Vec::new();
         for session in &sessions {
             let delivery_status = self.delivery_status(session, &reports);
@@ -231,7 +237,7 @@ impl Explainer<'_> {
         let namespace = &self.query.namespace;
         let Offset { epoch, index, .. } = requested;
         if !self.group.with_state(|it| it.has_offset(epoch, index)) {
-            let mut groups = self.adapter.groups().iter();
+            let mut groups = self.cluster.groups().iter();
             return match groups.any(|group| group.epoch() == requested.epoch) {
                 true => "this offset belongs to another namespace: specify that namespace",
                 false => "this offset belongs to another cluster, or a restore discarded it",
@@ -240,7 +246,7 @@ impl Explainer<'_> {
         }
         let position = Position::new(requested.index, requested.op);
         if position > self.view.position() {
-            let node = self.adapter.consensus().node_id();
+            let node = self.cluster.consensus().node_id();
             return format!("this offset is unknown: node {node} has not reached it yet");
         }
         if !self.view.is_kept(namespace, position) {
@@ -276,7 +282,7 @@ impl Explainer<'_> {
                 false => "no current session was a recipient of the event".to_owned(),
             };
         }
-        let reports = ProgressReports::of(self.adapter, self.view, &targets).await;
+        let reports = ProgressReports::of(self.cluster, self.view, &targets).await;
         let event_delivery = |session| {
             self.delivery_status(session, &reports)
                 .event_delivery(&event)

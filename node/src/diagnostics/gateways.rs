@@ -12,12 +12,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roomcast_cluster::{ApiRequestHandler, Cluster, NodeRequestError};
 use roomcast_proto::peer::AskResponse;
 use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
-
-use crate::adapter::{Adapter, ApiRequestHandler, NodeRequestError};
 
 /// A request between nodes. The request and the response are JSON lists of gateways that have shut
 /// down. API clients cannot send it, because every request that a node forwards has a query.
@@ -98,13 +97,13 @@ impl Gateways {
 
 impl GatewayWatch {
     /// Brings the list of lost gateways and its metric up to date. Only members keep the list.
-    pub(super) fn observe(&self, adapter: &Adapter) {
-        if adapter.consensus().is_gateway() {
+    pub(super) fn observe(&self, cluster: &Cluster) {
+        if cluster.consensus().is_gateway() {
             return;
         }
-        let registered = adapter.consensus().peers().gateways();
+        let registered = cluster.consensus().peers().gateways();
         // A node that replays its log sees gateways that left long ago.
-        let is_current = adapter.has_lease();
+        let is_current = cluster.has_lease();
         let mut gateways = self.0.lock();
         if is_current {
             gateways.watch(&registered);
@@ -128,17 +127,17 @@ impl GatewayWatch {
     }
 
     /// Runs until the node stops.
-    pub(super) async fn run(&self, adapter: &Adapter) {
+    pub(super) async fn run(&self, cluster: &Cluster) {
         let observe = async {
             loop {
-                self.observe(adapter);
+                self.observe(cluster);
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
         let poll = async {
             loop {
-                self.probe_new_gateways(adapter).await;
-                self.poll_members(adapter).await;
+                self.probe_new_gateways(cluster).await;
+                self.poll_members(cluster).await;
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
@@ -146,14 +145,14 @@ impl GatewayWatch {
     }
 
     /// A gateway of an earlier version never announces its shutdown, and must not count as lost.
-    async fn probe_new_gateways(&self, adapter: &Adapter) {
+    async fn probe_new_gateways(&self, cluster: &Cluster) {
         let new: Vec<NodeId> = {
             let gateways = self.0.lock();
             let watched = gateways.watched.iter();
             let new = watched.filter(|(_, of)| of.announces.is_none() && of.lost_at.is_none());
             new.map(|(id, _)| *id).collect()
         };
-        let responses = join_all(new.iter().map(|id| exchange(adapter, *id, &[]))).await;
+        let responses = join_all(new.iter().map(|id| exchange(cluster, *id, &[]))).await;
         let mut gateways = self.0.lock();
         for (id, response) in new.iter().zip(responses) {
             if let (Some(watched), Ok(response)) = (gateways.watched.get_mut(id), response) {
@@ -163,14 +162,14 @@ impl GatewayWatch {
     }
 
     /// Another member may have received an announcement that this node has missed.
-    async fn poll_members(&self, adapter: &Adapter) {
+    async fn poll_members(&self, cluster: &Cluster) {
         if self.0.lock().lost().next().is_none() {
             return;
         }
-        let own = adapter.consensus().node_id();
-        let members = adapter.consensus().members().into_iter();
+        let own = cluster.consensus().node_id();
+        let members = cluster.consensus().members().into_iter();
         let others = members.filter(|member| member.id != own);
-        let responses = join_all(others.map(|member| exchange(adapter, member.id, &[]))).await;
+        let responses = join_all(others.map(|member| exchange(cluster, member.id, &[]))).await;
         for response in responses.into_iter().flatten() {
             self.0.lock().depart(ids(&response.body));
         }
@@ -178,23 +177,28 @@ impl GatewayWatch {
 }
 
 /// Tells the other nodes that this node shuts down gracefully, if it is a gateway.
-pub(crate) async fn announce_shutdown(adapter: &Adapter) {
-    if adapter.consensus().is_gateway() {
-        let own = [adapter.consensus().node_id()];
-        let others = adapter.other_nodes().into_iter();
-        join_all(others.map(|node| exchange(adapter, node, &own))).await;
+pub(crate) async fn announce_shutdown(cluster: &Cluster) {
+    if cluster.consensus().is_gateway() {
+        let own = [cluster.consensus().node_id()];
+        let others = cluster.other_nodes().into_iter();
+        join_all(others.map(|node| exchange(cluster, node, &own))).await;
     }
 }
 
 async fn exchange(
-    adapter: &Adapter,
+    cluster: &Cluster,
     node: NodeId,
     departed: &[NodeId],
 ) -> Result<AskResponse, NodeRequestError> {
     let (path, body) = (DEPARTED_PATH.to_owned(), Some(json(departed)));
-    adapter
-        .request_node(node, path, body, limits::ASK_ALL_TIMEOUT)
-        .await
+    roomcast_cluster::request_node(
+        cluster.consensus(),
+        node,
+        path,
+        body,
+        limits::ASK_ALL_TIMEOUT,
+    )
+    .await
 }
 
 fn json(ids: &[NodeId]) -> Bytes {

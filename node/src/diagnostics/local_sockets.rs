@@ -1,11 +1,10 @@
 //! The delivery progress of this node's sockets, which only this node knows.
 
+use roomcast_cluster::{Cluster, Group, LocalSocket, offset};
 use roomcast_proto::offset::Offset;
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 use serde::{Deserialize, Serialize};
-
-use crate::adapter::{Adapter, Group, LocalSocket, offset};
 
 /// The delivery progress of one socket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,8 +50,8 @@ impl SocketProgress {
 }
 
 /// The progress of one socket, if it is on this node.
-pub(super) async fn socket(adapter: &Adapter, id: SocketId) -> Option<SocketProgress> {
-    for group in adapter.groups() {
+pub(super) async fn socket(cluster: &Cluster, id: SocketId) -> Option<SocketProgress> {
+    for group in cluster.groups() {
         if let Some(socket) = group.socket(id).await {
             return Some(SocketProgress::of(group, &socket));
         }
@@ -61,9 +60,9 @@ pub(super) async fn socket(adapter: &Adapter, id: SocketId) -> Option<SocketProg
 }
 
 /// The sockets of this node that are catching up.
-pub(super) async fn slow(adapter: &Adapter) -> Vec<SocketProgress> {
+pub(super) async fn slow(cluster: &Cluster) -> Vec<SocketProgress> {
     let mut found = Vec::new();
-    for group in adapter.groups() {
+    for group in cluster.groups() {
         let Some(owned) = group.owned_sockets().await else {
             continue;
         };

@@ -1,10 +1,9 @@
 //! Counts the sessions, rooms and events of each namespace in the cluster.
 
+use roomcast_cluster::{Cluster, NoReplica};
 use roomcast_state::queries::NamespaceSizes;
 use roomcast_types::ids::{GroupId, NodeId};
 use serde::Serialize;
-
-use crate::adapter::{Adapter, NoReplica};
 
 /// The counts of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -24,10 +23,10 @@ pub(crate) struct NamespaceStats {
 }
 
 /// All namespaces, sorted by name.
-pub(super) async fn all(adapter: &Adapter) -> Result<Vec<NamespaceStats>, NoReplica> {
+pub(super) async fn all(cluster: &Cluster) -> Result<Vec<NamespaceStats>, NoReplica> {
     let mut lines = Vec::new();
-    for group in adapter.groups() {
-        let leader = adapter.consensus().leader(group.id);
+    for group in cluster.groups() {
+        let leader = cluster.consensus().leader(group.id);
         let (_, sizes) = group.query(NamespaceSizes).await?;
         lines.extend(sizes.into_iter().map(|of| NamespaceStats {
             name: of.name.to_string(),

@@ -1,20 +1,20 @@
 //! Sends an API request to other nodes and decodes their JSON responses.
 
 use futures_util::future::join_all;
+use roomcast_cluster::Cluster;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use serde::de::DeserializeOwned;
 
 use super::problems::Unreached;
-use crate::adapter::Adapter;
 
 /// Queries every other node. Returns the responses, and the nodes that did not respond.
 pub(super) async fn query_all<T: DeserializeOwned>(
-    adapter: &Adapter,
+    cluster: &Cluster,
     path: &str,
 ) -> (Vec<T>, Vec<Unreached>) {
-    let nodes = adapter.other_nodes();
-    let responses = nodes.into_iter().map(|node| query_one(adapter, node, path));
+    let nodes = cluster.other_nodes();
+    let responses = nodes.into_iter().map(|node| query_one(cluster, node, path));
     let (mut decoded, mut unreached) = (Vec::new(), Vec::new());
     for response in join_all(responses).await {
         match response {
@@ -27,12 +27,18 @@ pub(super) async fn query_all<T: DeserializeOwned>(
 
 /// Queries one other node.
 pub(super) async fn query_one<T: DeserializeOwned>(
-    adapter: &Adapter,
+    cluster: &Cluster,
     node: NodeId,
     path: &str,
 ) -> Result<T, Unreached> {
     let unreached = |message: String| Unreached { node, message };
-    let request = adapter.request_node(node, path.to_owned(), None, limits::ASK_ALL_TIMEOUT);
+    let request = roomcast_cluster::request_node(
+        cluster.consensus(),
+        node,
+        path.to_owned(),
+        None,
+        limits::ASK_ALL_TIMEOUT,
+    );
     let response = request
         .await
         .map_err(|error| unreached(error.to_string()))?;

@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_cluster::Cluster;
 use roomcast_engine::{CloseReason, CounterValues, Engine};
 use roomcast_platform::metrics::{self, Metrics};
 use roomcast_platform::process;
 use roomcast_types::ids::NodeId;
-
-use crate::adapter::Adapter;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// The number of ticks between samples of the replicated state, which may have many namespaces.
@@ -18,31 +17,31 @@ const STATE_TICKS: u32 = 5;
 
 /// Runs until the node stops. `round_trip_max` is the `peer-round-trip` setting.
 pub(crate) async fn run(
-    adapter: Arc<Adapter>,
+    cluster: Arc<Cluster>,
     engine: Arc<Engine>,
     recorder: Metrics,
     round_trip_max: Duration,
 ) {
     // Gateways take no part in elections, so the setting does not limit their round trips.
-    metrics::peer_round_trip_max_seconds().set(match adapter.consensus().is_gateway() {
+    metrics::peer_round_trip_max_seconds().set(match cluster.consensus().is_gateway() {
         true => f64::NAN,
         false => round_trip_max.as_secs_f64(),
     });
     metrics::build_info(env!("CARGO_PKG_VERSION")).set(1.0);
     metrics::memory_max_bytes().set(process::memory_max_bytes() as f64);
     let mut every = tokio::time::interval(EVERY);
-    let mut leaders = vec![None; adapter.groups().len()];
+    let mut leaders = vec![None; cluster.groups().len()];
     let mut measured = BTreeSet::new();
     for tick in (0..STATE_TICKS).cycle() {
         every.tick().await;
         if tick == 0 {
-            states(&adapter);
+            states(&cluster);
         }
         process();
-        sample_health(&adapter);
+        sample_health(&cluster);
         sessions(&engine.counters().values());
-        groups(&adapter, &mut leaders);
-        round_trips(&adapter, &mut measured);
+        groups(&cluster, &mut leaders);
+        round_trips(&cluster, &mut measured);
         recorder.run_upkeep();
     }
 }
@@ -53,16 +52,16 @@ fn process() {
 }
 
 /// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.
-pub(crate) fn sample_health(adapter: &Adapter) {
-    voters(adapter);
-    for group in adapter.groups() {
+pub(crate) fn sample_health(cluster: &Cluster) {
+    voters(cluster);
+    for group in cluster.groups() {
         let held = f64::from(u8::from(group.holds_lease()));
         metrics::lease_held(group.id.to_string()).set(held);
     }
 }
 
-fn voters(adapter: &Adapter) {
-    let consensus = adapter.consensus();
+fn voters(cluster: &Cluster) {
+    let consensus = cluster.consensus();
     let (own, without_vote) = (consensus.node_id(), consensus.without_vote());
     let nodes = consensus.contacts().into_iter();
     let voters: Vec<_> = nodes
@@ -71,14 +70,14 @@ fn voters(adapter: &Adapter) {
     let up = voters.iter().filter(|node| node.id == own || node.is_up());
     metrics::voters().set(voters.len() as f64);
     metrics::voters_up().set(up.count() as f64);
-    metrics::ready().set(f64::from(u8::from(adapter.ready().is_ok())));
+    metrics::ready().set(f64::from(u8::from(cluster.ready().is_ok())));
 }
 
 /// A node that was `measured` before, and is down or removed now, gets the value NaN.
-fn round_trips(adapter: &Adapter, measured: &mut BTreeSet<NodeId>) {
-    let contacts = &adapter.consensus().peers().contacts;
+fn round_trips(cluster: &Cluster, measured: &mut BTreeSet<NodeId>) {
+    let contacts = &cluster.consensus().peers().contacts;
     let mut stale = std::mem::take(measured);
-    for member in adapter.consensus().members() {
+    for member in cluster.consensus().members() {
         if let Some(round_trip) = contacts.round_trip(member.id) {
             metrics::peer_round_trip_seconds(member.id.to_string()).set(round_trip.as_secs_f64());
             stale.remove(&member.id);
@@ -107,11 +106,11 @@ fn sessions(values: &CounterValues) {
     metrics::outbox_full().absolute(values.outbox_full);
 }
 
-fn states(adapter: &Adapter) {
-    let (disk, memory) = adapter.consensus().log_size();
+fn states(cluster: &Cluster) {
+    let (disk, memory) = cluster.consensus().log_size();
     metrics::log_disk_bytes().set(disk as f64);
     metrics::log_memory_bytes().set(memory as f64);
-    for group in adapter.groups() {
+    for group in cluster.groups() {
         let label = group.id.to_string();
         metrics::feature_level(label.clone()).set(group.feature_level());
         // A gateway that has become thin must not keep its last values.
@@ -129,9 +128,9 @@ fn states(adapter: &Adapter) {
     }
 }
 
-fn groups(adapter: &Adapter, leaders: &mut [Option<u64>]) {
-    for (group, known) in adapter.groups().iter().zip(leaders) {
-        let status = adapter.consensus().status(group.id);
+fn groups(cluster: &Cluster, leaders: &mut [Option<u64>]) {
+    for (group, known) in cluster.groups().iter().zip(leaders) {
+        let status = cluster.consensus().status(group.id);
         let label = group.id.to_string();
         metrics::applied_index(label.clone()).set(status.applied as f64);
         metrics::apply_longest_seconds(label.clone()).set(group.longest_apply().as_secs_f64());

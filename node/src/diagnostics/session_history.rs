@@ -1,5 +1,6 @@
 //! The lifecycle records and rejections of the sessions in a query, including ended sessions.
 
+use roomcast_cluster::Cluster;
 use roomcast_platform::denials::{self, Denial};
 use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
 use roomcast_types::limits;
@@ -8,7 +9,6 @@ use serde::Deserialize;
 use super::delivery_status::describe_socket;
 use super::explain::{ExplainQuery, Line, Severity};
 use super::remote;
-use crate::adapter::Adapter;
 
 /// One line for each retained lifecycle record of the sessions in the query.
 pub(super) fn lifecycle(view: &GroupState, query: &ExplainQuery, now_ms: u64) -> Vec<Line> {
@@ -61,9 +61,9 @@ struct DenialsResponse {
 }
 
 /// One line for each matching rejection on any node, and one for each node that did not respond.
-pub(super) async fn refusals(adapter: &Adapter, query: &ExplainQuery) -> Vec<Line> {
+pub(super) async fn refusals(cluster: &Cluster, query: &ExplainQuery) -> Vec<Line> {
     let path = format!("/v1/refused?limit={}", limits::DENIALS_MAX);
-    let (others, unreached) = remote::query_all::<DenialsResponse>(adapter, &path).await;
+    let (others, unreached) = remote::query_all::<DenialsResponse>(cluster, &path).await;
     let subject = &query.subject;
     let socket = subject.socket.map(|socket| socket.to_string());
     let is_match = |denial: &Denial| {

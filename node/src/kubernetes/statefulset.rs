@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
+use roomcast_cluster::Cluster;
 use roomcast_platform::logging::with_causes;
 use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
-use crate::adapter::Adapter;
 use crate::config::parse;
 use crate::kubernetes::pod::{Pod, PodError, Size};
 
@@ -21,26 +21,26 @@ const WATCH_EVERY: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Removes members that do not respond and whose pods were scaled away. Never returns.
-pub(crate) async fn remove_leftovers(adapter: &Adapter) {
+pub(crate) async fn remove_leftovers(cluster: &Cluster) {
     if leave_timeout().is_none() {
         return std::future::pending().await;
     }
-    let consensus = adapter.consensus();
+    let consensus = cluster.consensus();
     let own = consensus.node_id();
     // The first request shows a missing permission or route before a scale-down depends on it.
     let mut has_failed = false;
     size_or_warn(&mut has_failed).await;
     loop {
         sleep(WATCH_EVERY).await;
-        if consensus.leader(0) != Some(own) || !members(adapter).iter().any(|m| !m.is_up) {
+        if consensus.leader(0) != Some(own) || !members(cluster).iter().any(|m| !m.is_up) {
             continue;
         }
         let Some(size) = size_or_warn(&mut has_failed).await else {
             continue;
         };
-        let surplus = Surplus::of(&members(adapter), own, &size);
+        let surplus = Surplus::of(&members(cluster), own, &size);
         for node in surplus.down {
-            if let Err(reason) = remove(adapter, node).await {
+            if let Err(reason) = remove(cluster, node).await {
                 tracing::warn!(node, reason, "cannot remove a scaled-down node yet");
             }
         }
@@ -49,7 +49,7 @@ pub(crate) async fn remove_leftovers(adapter: &Adapter) {
 
 /// Delays the drain until no scaled-down node is a member, or until this node has left. A node that
 /// stays waits too: the others may need its vote to leave.
-pub(crate) async fn finish_scale_down(adapter: &Adapter) {
+pub(crate) async fn finish_scale_down(cluster: &Cluster) {
     let Some(time) = leave_timeout() else {
         return;
     };
@@ -57,8 +57,8 @@ pub(crate) async fn finish_scale_down(adapter: &Adapter) {
     let finished = timeout(time, async {
         tokio::select! {
             biased;
-            () = adapter.consensus().removed() => {}
-            () = settle(adapter, &mut reason) => {}
+            () = cluster.consensus().removed() => {}
+            () = settle(cluster, &mut reason) => {}
         }
     });
     if finished.await.is_err() {
@@ -70,20 +70,20 @@ pub(crate) async fn finish_scale_down(adapter: &Adapter) {
     }
 }
 
-async fn settle(adapter: &Adapter, reason: &mut String) {
+async fn settle(cluster: &Cluster, reason: &mut String) {
     let Some(size) = size_or_warn(&mut false).await else {
         return;
     };
-    let own = adapter.consensus().node_id();
+    let own = cluster.consensus().node_id();
     loop {
-        let surplus = Surplus::of(&members(adapter), own, &size);
+        let surplus = Surplus::of(&members(cluster), own, &size);
         if surplus == Surplus::default() {
             return;
         }
         // Members that are down go first: they count against the remaining majority.
         let leaving = surplus.has_own.then_some(own);
         for node in surplus.down.into_iter().chain(leaving) {
-            match remove(adapter, node).await {
+            match remove(cluster, node).await {
                 Ok(()) if node == own => return,
                 Ok(()) => {}
                 Err(error) => *reason = error,
@@ -93,8 +93,8 @@ async fn settle(adapter: &Adapter, reason: &mut String) {
     }
 }
 
-async fn remove(adapter: &Adapter, node: NodeId) -> Result<(), String> {
-    let removed = adapter.remove_node(node).await;
+async fn remove(cluster: &Cluster, node: NodeId) -> Result<(), String> {
+    let removed = cluster.membership.remove_node(node).await;
     removed.map_err(|error| error.to_string())?;
     tracing::info!(node, "removed a node whose pod was scaled away");
     Ok(())
@@ -133,14 +133,14 @@ struct Member {
     is_up: bool,
 }
 
-fn members(adapter: &Adapter) -> Vec<Member> {
-    let contacts = adapter.consensus().contacts();
+fn members(cluster: &Cluster) -> Vec<Member> {
+    let contacts = cluster.consensus().contacts();
     let member = |PeerAddress { id, address }: PeerAddress| Member {
         id,
         address,
         is_up: contacts.iter().any(|peer| peer.id == id && peer.is_up()),
     };
-    adapter
+    cluster
         .consensus()
         .members()
         .into_iter()

@@ -4,13 +4,13 @@ use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
 use roomcast_state::queries::RosterMember;
 use roomcast_types::ids::SocketId;
+use roomcast_types::json_object::JsonObject;
 use roomcast_types::limits;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::reply::Refusal;
 use super::request::{query_options, room_name};
-use crate::json_object::JsonObject;
 use crate::socketio::{Event, OperationError, Socket};
 use crate::spelling;
 

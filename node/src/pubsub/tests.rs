@@ -372,7 +372,7 @@ async fn a_history_page_respects_the_attachment_limit_of_its_client() {
     let mut wire = node.client_with(stock).await;
     wire.send("40").await;
     wire.next().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     for number in 0..11 {
         let event = r#"["bin",{"_placeholder":true,"num":0}]"#;
         let emitted = io.to("r").emit_raw(event, vec![vec![number].into()]);
@@ -402,7 +402,7 @@ async fn a_history_page_respects_the_attachment_limit_of_its_client() {
 async fn history_lists_server_events_even_if_they_are_malformed_or_have_many_arguments() {
     let node = node().await;
     let mut wire = node.joined().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let many = format!(r#"["many"{}]"#, ",1".repeat(5000));
     for event in [many.as_str(), r#"["broken",1e]"#, r#"["alone"]"#] {
         let emitted = io.to("r").emit_raw(event.to_owned(), Vec::new());

@@ -1,5 +1,6 @@
 //! Converts the arguments of events and acknowledgements between Rust types and JSON arrays.
 //!
+//! - `answer`: acknowledgements.
 //! - `binary`: binary attachments as serde values.
 //! - `read`: deserializes a client's arguments.
 //! - `shape`: detects how many arguments a value stands for.
@@ -7,22 +8,18 @@
 //! A tuple is several arguments, `()` is none, and any other value is one, including `null`. A
 //! client may omit trailing optional arguments. Extra arguments are ignored, as in JavaScript.
 
+mod answer;
 mod binary;
 mod read;
 mod shape;
 
-use std::collections::BTreeMap;
-
+pub use answer::{Answer, Answers};
 pub use binary::Binary;
 use bytes::Bytes;
 pub use read::ArgumentError;
 pub(crate) use read::read;
-use roomcast_proto::socketio::args;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use shape::Shape;
-
-use crate::adapter::{Answer, Answers};
 
 /// Encodes an event as a JSON array that starts with its name, and returns its attachments.
 pub(crate) fn event<A: Serialize + ?Sized>(
@@ -70,39 +67,6 @@ fn write<A: Serialize + ?Sized>(text: &mut Vec<u8>, args: &A) -> Result<(), serd
             text.extend_from_slice(&list[1..list.len() - 1]);
             Ok(())
         }
-    }
-}
-
-impl Answer {
-    /// Deserializes the acknowledgement's arguments, by the same rules as [`crate::Event::read`].
-    ///
-    /// # Errors
-    /// If the arguments do not match `T`.
-    pub fn read<T: DeserializeOwned>(&self) -> Result<T, ArgumentError> {
-        // The packet was validated when it arrived.
-        let args = args::split(&self.data).unwrap_or_default();
-        read(&args, &self.attachments)
-    }
-}
-
-impl Answers {
-    /// Deserializes every acknowledgement, keyed by socket ID. One that does not match `T` yields
-    /// an error.
-    ///
-    /// ```no_run
-    /// # async fn example(io: roomcast::Io) -> Result<(), roomcast::OperationError> {
-    /// let answers = io.to("voters").emit_with_ack("vote", ()).await?;
-    /// let votes = answers.read::<u8>().into_values().flatten();
-    /// println!("{} in all, {} missing", votes.map(u32::from).sum::<u32>(), answers.missing.len());
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn read<T: DeserializeOwned>(&self) -> BTreeMap<String, Result<T, ArgumentError>> {
-        let answers = self.answers.iter();
-        answers
-            .map(|(socket, ack)| (socket.to_string(), ack.read()))
-            .collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_cluster::{Cluster, Group};
 use roomcast_proto::command::SetData;
 use roomcast_proto::command::op::Kind;
 use roomcast_types::ids::SocketId;
@@ -13,7 +14,6 @@ use super::emit::target::{Origin, Rooms, Target};
 use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::socket::extensions;
-use crate::adapter::{Adapter, Group};
 use crate::spelling;
 
 /// A handle to one namespace across the whole cluster, like `io.of(name)` in Socket.IO.
@@ -31,20 +31,20 @@ use crate::spelling;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Io {
-    pub(super) adapter: Arc<Adapter>,
+    pub(super) cluster: Arc<Cluster>,
     pub(super) namespace: Arc<str>,
 }
 
 impl Io {
-    pub(crate) fn new(adapter: Arc<Adapter>, namespace: Arc<str>) -> Self {
-        Self { adapter, namespace }
+    pub(crate) fn new(cluster: Arc<Cluster>, namespace: Arc<str>) -> Self {
+        Self { cluster, namespace }
     }
 
     /// Returns the handle for another namespace. Its leading slash is optional.
     #[must_use]
     pub fn of(&self, namespace: &str) -> Self {
         Self::new(
-            Arc::clone(&self.adapter),
+            Arc::clone(&self.cluster),
             spelling::namespace(namespace).into(),
         )
     }
@@ -61,7 +61,7 @@ impl Io {
     /// If no state of this type was registered.
     #[must_use]
     pub fn state<T: Clone + Send + Sync + 'static>(&self) -> T {
-        extensions::state(&self.adapter)
+        extensions::state(&self.cluster)
     }
 
     /// Selects the sockets in these rooms. Pass a socket's ID to select that socket.
@@ -82,7 +82,7 @@ impl Io {
     /// Selects the sockets that match a [`Target`].
     pub fn publish(&self, target: Target) -> Broadcast {
         let origin = Origin {
-            adapter: Arc::clone(&self.adapter),
+            cluster: Arc::clone(&self.cluster),
             group: Arc::clone(self.group()),
             namespace: Arc::clone(&self.namespace),
             socket: None,
@@ -111,7 +111,7 @@ impl Io {
     }
 
     pub(crate) fn group(&self) -> &Arc<Group> {
-        self.adapter.group_of(&self.namespace)
+        self.cluster.group_of(&self.namespace)
     }
 
     /// Makes every socket of the namespace join rooms. See [`Broadcast::sockets_join`].

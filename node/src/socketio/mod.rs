@@ -36,7 +36,7 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use arguments::{ArgumentError, Binary};
+pub use arguments::{Answer, Answers, ArgumentError, Binary};
 pub(crate) use connect::admission::TokenPolicy;
 #[doc(hidden)]
 pub use connection::client::{Clients, Door};
@@ -78,6 +78,6 @@ pub use socket::extensions::Extensions;
 pub(crate) use socket::move_notice::MoveNotice;
 pub use socket::{Question, Socket};
 
-pub use crate::adapter::{Answer, Answers, ServerAnswers};
-pub(crate) use crate::adapter::{Source, UnloggedClass};
 pub use crate::auth::Revocation;
+pub use roomcast_cluster::ServerAnswers;
+pub(crate) use roomcast_cluster::{Source, UnloggedClass};

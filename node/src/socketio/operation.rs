@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use roomcast_cluster::{Completion, Failure, Group, LocalSocket, Outcome};
 use roomcast_engine::CloseReason;
 use roomcast_platform::traces::{self, Attribute};
 use roomcast_proto::command::ReplayRequest;
@@ -19,7 +20,6 @@ use super::refusal::{Code, Refusal};
 use super::rooms::join_replay::Joined;
 use super::socket::ack::Ack;
 use super::socket::event_context;
-use crate::adapter::{Completion, Failure, Group, LocalSocket, Outcome};
 
 /// The error for an operation that failed or whose outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -7,9 +7,9 @@ use roomcast_platform::denials::{self, Caller, DenialKind};
 use roomcast_platform::metrics;
 use serde_json::json;
 
+use super::Answer;
 use super::operation::OperationError;
 use super::socket::event_context;
-use crate::adapter::Answer;
 
 /// The code for a request without a known token.
 const UNAUTHENTICATED: &str = "unauthenticated";

@@ -9,7 +9,7 @@ use roomcast_platform::clock::unix_ms;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::revoke::Whose;
 use roomcast_proto::command::{LiftRevocation, lift_revocation};
-use roomcast_state::queries::{Query, RevocationOf, Revocations};
+use roomcast_state::queries::{RevocationOf, Revocations};
 use roomcast_state::{LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, Revoked};
 
 use super::io::Io;
@@ -66,7 +66,7 @@ impl Io {
             // Each group has extended the revocation to the tokens of its own sessions.
             let revoked = Revoked::Identity(identity.as_str().into());
             let mut times = Vec::new();
-            for group in self.adapter.groups() {
+            for group in self.cluster.groups() {
                 let revoked = revoked.clone();
                 let stored = group.query(RevocationOf { revoked }).await;
                 let (_, stored) = stored.or(Err(OperationError::UnknownOutcome))?;
@@ -99,14 +99,6 @@ impl Io {
         combine(&results).map(|()| !results.is_empty())
     }
 
-    /// Lists the revocations that this node knows: first identities, then tokens, sorted by name.
-    #[must_use]
-    pub fn revocations(&self) -> Vec<ActiveRevocation> {
-        let query = revocations_query(None, usize::MAX);
-        let groups = self.adapter.groups().iter();
-        merge(groups.map(|it| query.run(&it.view())).collect(), usize::MAX)
-    }
-
     /// Returns one page of [`Io::revocations`].
     pub(crate) async fn revocations_after(
         &self,
@@ -114,7 +106,7 @@ impl Io {
         limit: usize,
     ) -> Result<Vec<ActiveRevocation>, OperationError> {
         let (query, mut lists) = (revocations_query(after, limit), Vec::new());
-        for group in self.adapter.groups() {
+        for group in self.cluster.groups() {
             lists.push(group.query(query.clone()).await?.1);
         }
         Ok(merge(lists, limit))
@@ -122,7 +114,7 @@ impl Io {
 
     /// Fails unless every group has reached a feature level.
     pub(crate) fn require_level(&self, level: u32) -> Result<(), OperationError> {
-        let mut groups = self.adapter.groups().iter();
+        let mut groups = self.cluster.groups().iter();
         if groups.all(|group| group.feature_level() >= level) {
             return Ok(());
         }
@@ -134,12 +126,12 @@ impl Io {
     }
 
     async fn submit_to_all(&self, kind: Kind) -> Vec<OperationResult> {
-        let groups = self.adapter.groups().iter();
+        let groups = self.cluster.groups().iter();
         join_all(groups.map(|it| Operation::new(Arc::clone(it), None, kind.clone()).start())).await
     }
 }
 
-fn revocations_query(after: Option<Revoked>, limit: usize) -> Revocations {
+pub(super) fn revocations_query(after: Option<Revoked>, limit: usize) -> Revocations {
     Revocations {
         after,
         limit,
@@ -148,7 +140,7 @@ fn revocations_query(after: Option<Revoked>, limit: usize) -> Revocations {
 }
 
 /// Merges the revocations of all groups, and returns the first `limit`.
-fn merge(lists: Vec<Vec<(Revoked, u64, u64)>>, limit: usize) -> Vec<ActiveRevocation> {
+pub(super) fn merge(lists: Vec<Vec<(Revoked, u64, u64)>>, limit: usize) -> Vec<ActiveRevocation> {
     let group_count = lists.len();
     // The issue time and the remaining microseconds in each group.
     let mut found: BTreeMap<Revoked, Vec<(u64, u64)>> = BTreeMap::new();

@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
+use roomcast_cluster::Cluster;
+use roomcast_cluster::compat::Start;
 use roomcast_engine::WebSocketConnection;
 use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
+use roomcast_engine::{OutboxLimits, SessionHandle, Sid};
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::Timings;
 use roomcast_types::ids::Entropy;
@@ -19,7 +22,6 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::{Clients, Door, Namespaces};
-use crate::adapter::{Adapter, Start};
 
 /// The timeout for every wait. It is far longer than any wait should take.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -30,7 +32,7 @@ pub(crate) const EVENT_BYTES_MAX: usize = 100_000;
 
 /// A cluster of one node.
 pub(crate) struct Node {
-    pub(crate) adapter: Arc<Adapter>,
+    pub(crate) cluster: Arc<Cluster>,
     engine: Arc<Engine>,
     _dir: TempDir,
 }
@@ -54,7 +56,7 @@ impl Node {
     /// Like `start`, with several Raft groups.
     pub(crate) async fn start_with_groups(namespaces: Namespaces, groups: u32) -> Self {
         let node = Self::start_as(Parser::Json, namespaces, EngineConfig::standard(), groups).await;
-        let has_all = |node: &Self| node.adapter.groups().iter().all(|it| it.holds_lease());
+        let has_all = |node: &Self| node.cluster.groups().iter().all(|it| it.holds_lease());
         node.until("all leases", has_all).await;
         node
     }
@@ -80,17 +82,17 @@ impl Node {
             election_max: Duration::from_millis(100),
             install_snapshot: LIMIT,
         };
-        let adapter = Adapter::start(start).await.unwrap();
-        let clients = Clients::new(Arc::clone(&adapter), namespaces, EVENT_BYTES_MAX);
+        let cluster = Cluster::start(start).await.unwrap();
+        let clients = Clients::new(Arc::clone(&cluster), namespaces, EVENT_BYTES_MAX);
         let door = Arc::new(Door::default());
         door.unlock(clients);
         let engine = Arc::new(Engine::new(1, config, entropy, door));
         let node = Self {
-            adapter,
+            cluster,
             engine,
             _dir: dir,
         };
-        node.until("a lease", |node| node.adapter.has_lease()).await;
+        node.until("a lease", |node| node.cluster.has_lease()).await;
         node
     }
 
@@ -106,7 +108,7 @@ impl Node {
 
     /// Returns the number of connected sessions in the replicated state.
     pub(crate) fn connected(&self) -> u64 {
-        self.adapter.groups()[0].view().counts().connected as u64
+        self.cluster.groups()[0].view().counts().connected as u64
     }
 
     /// Returns the acceptor of Engine.IO connections.
@@ -115,7 +117,7 @@ impl Node {
     }
 
     /// Returns the Engine.IO server.
-    pub(crate) fn engine(&self) -> &Engine {
+    pub(crate) fn engine(&self) -> &Arc<Engine> {
         &self.engine
     }
 
@@ -156,7 +158,7 @@ impl Node {
 
     /// Stops Raft, so that nothing writes to the data directory while it is removed.
     pub(crate) async fn end(self) {
-        self.adapter.consensus().shutdown().await;
+        self.cluster.consensus().shutdown().await;
     }
 }
 
@@ -252,4 +254,22 @@ impl Wire {
             }
         }
     }
+}
+
+/// A session whose outbox takes `frames_max` frames and is never written.
+pub(crate) fn session(frames_max: usize) -> SessionHandle {
+    let limits = OutboxLimits {
+        bytes_max: 1 << 20,
+        frames_max,
+    };
+    let sid = Sid::generate(1, &Entropy::from_seed(1));
+    SessionHandle::new(sid, limits, Arc::default(), None)
+}
+
+/// Drains a session's outbox and returns the packet texts.
+pub(crate) fn texts(session: &SessionHandle) -> Vec<String> {
+    let mut batch = std::collections::VecDeque::new();
+    session.outbox().try_take(&mut batch, 0);
+    let texts = batch.iter().map(|frames| frames.packets().0.to_vec());
+    texts.map(|text| String::from_utf8(text).unwrap()).collect()
 }

@@ -2,6 +2,8 @@
 
 mod hostile;
 mod moving;
+mod msgpack;
+mod peer_requests;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +17,6 @@ use tokio::time::timeout;
 
 use super::testing::{EVENT_BYTES_MAX, Node, Wire};
 use super::*;
-
-mod msgpack;
 
 /// A handler that records what it sees. Its slow events wait at a gate.
 #[derive(Clone)]
@@ -331,7 +331,7 @@ async fn a_disconnect_packet_ends_the_session_and_the_client_may_reconnect() {
     wire.send("41").await;
     let seen = script.until_seen(&node, 3).await;
     assert_eq!(seen[2], "gone: client namespace disconnect");
-    let ended = |node: &Node| node.adapter.groups()[0].view().counts();
+    let ended = |node: &Node| node.cluster.groups()[0].view().counts();
     node.until("end", |node| ended(node).connected + ended(node).away == 0)
         .await;
     wire.send("40").await;
@@ -396,7 +396,7 @@ async fn a_lost_transport_marks_the_session_as_away() {
     drop(wire);
     let seen = script.until_seen(&node, 3).await;
     assert_eq!(seen[2], "gone: transport close");
-    let away = |node: &Node| node.adapter.groups()[0].view().counts().away;
+    let away = |node: &Node| node.cluster.groups()[0].view().counts().away;
     node.until("away session", |node| away(node) == 1).await;
     node.end().await;
 }
@@ -476,7 +476,7 @@ async fn acks_are_routed_to_the_broadcast_that_requested_them() {
         (vec![], vec![b"[1]".to_vec(), b"[2]".to_vec()])
     );
     assert_eq!(
-        node.adapter.relay_links(),
+        node.cluster.relay_links(),
         0,
         "no link to a node that is no member"
     );

@@ -1,6 +1,8 @@
 //! Durable subscribers: known by name, kept until acknowledged, ended by their limits or on
 //! purpose. (docs/internals/design.md, "Durable subscribers".)
 
+#![allow(clippy::disallowed_methods, reason = "this is an application")]
+
 use roomcast::state::Settings;
 use serde_json::{Value, json};
 

@@ -1,7 +1,10 @@
-//! Identifiers and limits that every crate of the node shares. This crate does no I/O.
+//! Values and limits that every crate of the node shares. This crate does no I/O.
 //!
 //! - `ids`: node, group and socket identifiers, and the source of random numbers.
 //! - `limits`: every built-in limit, with its reason.
+//! - `units`: durations and sizes as text.
+//! - `rights`: the permissions that a client can have in a room.
+//! - `json_object`: builds JSON around users' JSON text.
 //! - `costs`: the marker for instruction counts.
 //! - `fuzz`: mutation fuzzing, for tests only.
 
@@ -11,4 +14,7 @@ pub mod costs;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod ids;
+pub mod json_object;
 pub mod limits;
+pub mod rights;
+pub mod units;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast::api::http::NodeReport;
+use roomcast::api::NodeReport;
 use tokio::time::sleep;
 
 use crate::api;

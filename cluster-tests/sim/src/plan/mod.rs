@@ -67,7 +67,7 @@ impl Setup {
     }
 
     pub(crate) fn has_join_replays(&self) -> bool {
-        self.feature_level >= roomcast::state::LEVEL_OF_JOIN_REPLAYS.into()
+        self.feature_level >= roomcast_state::LEVEL_OF_JOIN_REPLAYS.into()
     }
 }
 

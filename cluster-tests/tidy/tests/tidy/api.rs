@@ -7,10 +7,11 @@ use super::surface::{Export, Surface};
 use super::{expect_none, root};
 
 /// The libraries of the workspace, with their folders.
-pub(super) const CRATES: [(&str, &str); 8] = [
+pub(super) const CRATES: [(&str, &str); 9] = [
     ("roomcast", "node"),
     ("roomcast_platform", "node/platform"),
     ("roomcast_client", "client-sdk"),
+    ("roomcast_cluster", "node/cluster"),
     ("roomcast_types", "node/types"),
     ("roomcast_engine", "node/engine"),
     ("roomcast_proto", "proto"),
@@ -108,6 +109,26 @@ fn every_released_path_still_exists() {
                 .difference(&today)
                 .map(|path| format!("{release} had {path}")),
         );
+    }
+    expect_none(&complaints);
+}
+
+/// Internal types also have hidden methods, which the crates of the node call.
+#[test]
+fn a_hidden_item_is_public_only_because_a_release_had_it() {
+    let released: BTreeSet<String> = released()
+        .into_iter()
+        .flat_map(|(_, paths)| paths)
+        .collect();
+    let mut complaints = Vec::new();
+    for export in exports(&root(), &["roomcast"]) {
+        let (parent, _) = export.path.rsplit_once("::").unwrap();
+        let is_member = parent.contains(char::is_uppercase);
+        // The listings lack the functions that the table of metrics generates.
+        let is_exempt = parent == "roomcast::metrics" || export.path == "roomcast::cli::main";
+        if export.is_hidden && !is_member && !is_exempt && !released.contains(&export.path) {
+            complaints.push(format!("{} is public, but not documented", export.path));
+        }
     }
     expect_none(&complaints);
 }

@@ -1,18 +1,21 @@
-//! The modules of the main crate import only from the layers below them.
+//! The modules of the two largest crates import only from the layers below them.
 //!
-//! Cargo enforces the order of the crates. ARCHITECTURE.md gives the order within the main crate.
+//! Cargo enforces the order of the crates. ARCHITECTURE.md gives the order within these two.
 
 use syn::visit::{self, Visit};
 
 use super::syntax::{imports, is_test_only, segments};
 use super::{expect_none, root, sources};
 
+/// The source folders with layers, and the prefix of their modules in the tables.
+const LAYERED: [(&str, &str); 2] = [("node/src/", ""), ("node/cluster/src/", "cluster::")];
+
 /// Imports that are forbidden although they point downward: module, import, reason.
 const FORBIDDEN: [(&str, &str, &str); 3] = [
     (
         "socketio",
         "roomcast_raft",
-        "only the adapter handles the Raft log and its leaders",
+        "only roomcast-cluster handles the Raft log and its leaders",
     ),
     (
         "pubsub",
@@ -21,7 +24,7 @@ const FORBIDDEN: [(&str, &str, &str); 3] = [
     ),
     (
         "pubsub",
-        "crate::adapter",
+        "roomcast_cluster",
         "it uses the handler interface only",
     ),
 ];
@@ -53,6 +56,17 @@ fn is_within(path: &str, module: &str) -> bool {
 fn layer_of<'a>(layers: &'a [(String, u32)], path: &str) -> Option<&'a (String, u32)> {
     let containing = layers.iter().filter(|(module, _)| is_within(path, module));
     containing.max_by_key(|(module, _)| module.len())
+}
+
+/// Resolves a path in `module` that starts with `crate` or `super`.
+fn from_crate_root(module: &str, path: &str) -> Option<String> {
+    let Some(rest) = path.strip_prefix("super::") else {
+        return path.strip_prefix("crate::").map(str::to_owned);
+    };
+    match module.rsplit_once("::") {
+        Some((parent, _)) => from_crate_root(parent, rest).or(Some(format!("{parent}::{rest}"))),
+        None => Some(rest.to_owned()),
+    }
 }
 
 /// Collects the paths that a file names outside its tests and hidden re-exports.
@@ -89,13 +103,18 @@ fn a_module_imports_only_from_lower_layers() {
     let mut complaints = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test()) {
         let file = &source.path;
-        let Some(inner) = file.strip_prefix("node/src/") else {
+        let within = |(folder, prefix)| Some((file.strip_prefix(folder)?, prefix));
+        let Some((inner, prefix)) = LAYERED.into_iter().find_map(within) else {
             continue;
         };
-        if ["lib.rs", "main.rs", "compat.rs"].contains(&inner) {
+        if ["lib.rs", "main.rs"].contains(&inner) {
             continue;
         }
-        let own = inner.trim_end_matches(".rs").replace('/', "::");
+        let inner = inner
+            .trim_end_matches(".rs")
+            .trim_end_matches("/mod")
+            .replace('/', "::");
+        let own = format!("{prefix}{inner}");
         let Some((module, layer)) = layer_of(&layers, &own) else {
             complaints.push(format!("{file} has no layer in ARCHITECTURE.md"));
             continue;
@@ -108,10 +127,13 @@ fn a_module_imports_only_from_lower_layers() {
                     complaints.push(format!("{file} must not name {path}: {reason}"));
                 }
             }
-            let Some(target) = path.strip_prefix("crate::") else {
+            if path.contains("::compat::") && !is_within(&inner, "compat") {
+                complaints.push(format!("{file} must not name the released item {path}"));
+            }
+            let Some(target) = from_crate_root(&inner, &path) else {
                 continue;
             };
-            match layer_of(&layers, target) {
+            match layer_of(&layers, &format!("{prefix}{target}")) {
                 Some((other, theirs)) if other == module || theirs < layer => {}
                 Some((other, _)) if MUTUAL.contains(&&**module) && MUTUAL.contains(&&**other) => {}
                 Some(_) => complaints.push(format!("{file}: {path} is not in a lower layer")),

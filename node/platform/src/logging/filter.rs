@@ -12,7 +12,7 @@ const BASE: &str = "error,openraft=error,openraft::raft::api::management=off";
 const DEFAULT: &str = "info";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// The crates that log, or did so in a release. A directive may name one without a level.
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 15] = [
     "h2",
     "hyper",
     "hyper_util",
@@ -20,6 +20,7 @@ const CRATES: [&str; 14] = [
     "openraft",
     "roomcast",
     "roomcast_base",
+    "roomcast_cluster",
     "roomcast_engine",
     "roomcast_platform",
     "roomcast_raft",
@@ -155,9 +156,15 @@ mod tests {
             ("roomcast::server", "roomcast::client_port::port"),
             (
                 "roomcast::adapter::retention",
-                "roomcast::adapter::maintenance::retention",
+                "roomcast_cluster::tasks::retention",
             ),
-            ("roomcast::api::gate", "roomcast::api::http::auth"),
+            ("roomcast::adapter", "roomcast_cluster::group"),
+            (
+                "roomcast::adapter::delivery",
+                "roomcast_cluster::fanout::catch_up",
+            ),
+            ("roomcast::adapter::log", "roomcast_cluster::tasks::renewal"),
+            ("roomcast::api::gate", "roomcast::api::auth"),
             ("roomcast::app", "roomcast::diagnostics::exposure"),
             ("roomcast::tokens", "roomcast::auth::tokens::provider"),
         ] {

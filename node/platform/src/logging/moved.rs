@@ -4,7 +4,7 @@
 //! repeated for the paths that the code has now.
 
 /// The top-level modules of the main crate.
-const MODULES: &str = "adapter api app auth backend backup cli client_port config diagnostics \
+const MODULES: &str = "api app auth backend backup cli client_port config diagnostics \
                        kubernetes pubsub socketio";
 
 /// Moves after release fcde98f: the old path below `roomcast::`, and the path in b9a3b6e.
@@ -28,7 +28,7 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
         "roomcast::diagnostics::admin_ui::updates",
     ),
     ("api", "roomcast::api::http"),
-    ("api::gate", "roomcast::api::http::auth"),
+    ("api::gate", "roomcast::api::auth"),
     ("app::exposure", "roomcast::diagnostics::exposure"),
     ("backend::answering", "roomcast::backend::acks"),
     ("backend::other_nodes", "roomcast::backend::discovery"),
@@ -99,6 +99,51 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
 
 /// Moves after release 4845316: the old path, and today's path.
 const AFTER_THIRD_RELEASE: &[(&str, &str)] = &[
+    ("roomcast::adapter", "roomcast_cluster"),
+    ("roomcast::adapter::adapter", "roomcast_cluster::cluster"),
+    (
+        "roomcast::adapter::delivery::catch_up",
+        "roomcast_cluster::fanout::catch_up",
+    ),
+    (
+        "roomcast::adapter::delivery::fanout",
+        "roomcast_cluster::fanout",
+    ),
+    (
+        "roomcast::adapter::delivery::history",
+        "roomcast_cluster::replica::history",
+    ),
+    (
+        "roomcast::adapter::delivery::replica",
+        "roomcast_cluster::replica",
+    ),
+    (
+        "roomcast::adapter::delivery::socket",
+        "roomcast_cluster::socket",
+    ),
+    (
+        "roomcast::adapter::delivery::window_cuts",
+        "roomcast_cluster::fanout::window_cuts",
+    ),
+    ("roomcast::adapter::log", "roomcast_cluster::propose"),
+    (
+        "roomcast::adapter::log::renewal",
+        "roomcast_cluster::tasks::renewal",
+    ),
+    ("roomcast::adapter::maintenance", "roomcast_cluster::tasks"),
+    ("roomcast::adapter::nodes", "roomcast_cluster::peers"),
+    (
+        "roomcast::adapter::nodes::dispatcher",
+        "roomcast_cluster::cluster::dispatcher",
+    ),
+    (
+        "roomcast::adapter::nodes::requests",
+        "roomcast_cluster::fanout::requests",
+    ),
+    (
+        "roomcast::adapter::thin::queries",
+        "roomcast_cluster::replica::queries",
+    ),
     ("roomcast_base", "roomcast_platform"),
     ("roomcast_core", "roomcast_types"),
     ("roomcast_raft::following", "roomcast_raft::gateways"),
@@ -219,7 +264,7 @@ mod tests {
         for entry in std::fs::read_dir(node.join("src")).unwrap() {
             let path = entry.unwrap().path();
             let name = path.file_stem().unwrap().to_str().unwrap();
-            let silent = "compat json_object lib main spelling testing";
+            let silent = "compat lib main spelling testing";
             let is_silent = silent.split(' ').any(|module| module == name);
             assert!(is_silent || is_module(name), "MODULES lacks {name}");
         }

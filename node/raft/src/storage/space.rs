@@ -1,5 +1,5 @@
 //! What a node does when its disk is nearly full or does not keep up (docs/guides/disks.md). It
-//! reports the problem, and the adapter transfers its groups to healthier nodes.
+//! reports the problem, and the node transfers its groups to healthier nodes.
 //!
 //! Below half of the reserve, a follower rejects entries with events and disconnects its clients.
 //! The exception is a leader that rejects new events itself, which happens when all disks are low.

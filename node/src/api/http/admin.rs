@@ -11,6 +11,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use futures_util::stream::BoxStream;
+use roomcast_cluster::{Cluster, MembersError};
 use roomcast_types::ids::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -19,7 +20,6 @@ use super::error::HttpError;
 use super::forward::Forwarding;
 use super::node::NodeHandle;
 use super::routes::Api;
-use crate::adapter::{Adapter, MembersError};
 use crate::config::host_port;
 
 /// The path of the backup route.
@@ -217,10 +217,10 @@ impl AdminSource for NodeHandle {
     }
 
     async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), AdminError> {
-        let adapter = self.started()?;
-        check_group(adapter, group)?;
+        let cluster = self.started()?;
+        check_group(cluster, group)?;
         // A leader accepts no proposals while it waits for an unknown node to take over.
-        if !adapter
+        if !cluster
             .consensus()
             .members()
             .iter()
@@ -230,46 +230,46 @@ impl AdminSource for NodeHandle {
                 "node {to} is not a member of the cluster"
             )));
         }
-        match adapter.consensus().leader(group) {
+        match cluster.consensus().leader(group) {
             None => {
                 return Err(AdminError::Unavailable(format!(
                     "group {group} has no leader"
                 )));
             }
-            Some(leader) if leader == adapter.consensus().node_id() => {}
+            Some(leader) if leader == cluster.consensus().node_id() => {}
             Some(leader) if leader == to => return Ok(()),
             Some(leader) => return self.forward_transfer_leader(leader, group, to).await,
         }
-        if let Some(reason) = adapter.consensus().transfer_obstacle(group, to) {
+        if let Some(reason) = cluster.consensus().transfer_obstacle(group, to) {
             return Err(AdminError::Invalid(reason));
         }
         let failed = |error: roomcast_raft::ProposeError| AdminError::Failed(error.to_string());
-        adapter.transfer_leader(group, to).await.map_err(failed)
+        cluster.transfer_leader(group, to).await.map_err(failed)
     }
 
     async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, AdminError> {
-        let added = self.started()?.add_node(id, address).await;
+        let added = self.started()?.membership.add_node(id, address).await;
         added.map_err(members_error)
     }
 
     async fn remove_node(&self, id: NodeId) -> Result<(), AdminError> {
-        let removed = self.started()?.remove_node(id).await;
+        let removed = self.started()?.membership.remove_node(id).await;
         removed.map_err(members_error)
     }
 
     async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, AdminError> {
-        let adapter = self.started()?;
-        if adapter.consensus().is_gateway() {
+        let cluster = self.started()?;
+        if cluster.consensus().is_gateway() {
             let reason = "a gateway has no disk for snapshots; send the request to another node";
             return Err(AdminError::Invalid(reason.to_owned()));
         }
         let wanted: Vec<GroupId> = match group {
-            Some(group) => vec![check_group(adapter, group)?],
-            None => adapter.groups().iter().map(|group| group.id).collect(),
+            Some(group) => vec![check_group(cluster, group)?],
+            None => cluster.groups().iter().map(|group| group.id).collect(),
         };
         let mut reports = Vec::new();
         for id in wanted {
-            let index = adapter.consensus().snapshot(id).await;
+            let index = cluster.consensus().snapshot(id).await;
             let index = index.map_err(|error| AdminError::Failed(error.to_string()))?;
             reports.push(SnapshotReport { group: id, index });
         }
@@ -307,8 +307,8 @@ impl NodeHandle {
 }
 
 /// Checks that `group` exists.
-fn check_group(adapter: &Adapter, group: GroupId) -> Result<GroupId, AdminError> {
-    let last = adapter.groups().len() - 1;
+fn check_group(cluster: &Cluster, group: GroupId) -> Result<GroupId, AdminError> {
+    let last = cluster.groups().len() - 1;
     if group as usize <= last {
         return Ok(group);
     }

@@ -10,6 +10,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use roomcast_cluster::ApiRequestHandler;
+use roomcast_cluster::NodeRequestError;
 use roomcast_proto::peer::AskResponse;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
@@ -19,8 +21,6 @@ use super::admin::AdminError;
 use super::error::HttpError;
 use super::node::NodeHandle;
 use super::scopes::rule;
-use crate::adapter::ApiRequestHandler;
-use crate::adapter::NodeRequestError;
 use crate::config::Scope;
 use crate::socketio::Refusal;
 
@@ -46,11 +46,17 @@ impl Forwarding for NodeHandle {
         path: String,
         body: Option<Bytes>,
     ) -> Result<Option<AskResponse>, AdminError> {
-        let adapter = self.started()?;
-        if node == adapter.consensus().node_id() {
+        let cluster = self.started()?;
+        if node == cluster.consensus().node_id() {
             return Ok(None);
         }
-        let response = adapter.request_node(node, path, body, limits::ASK_NODE_TIMEOUT);
+        let response = roomcast_cluster::request_node(
+            cluster.consensus(),
+            node,
+            path,
+            body,
+            limits::ASK_NODE_TIMEOUT,
+        );
         response.await.map(Some).map_err(|error| match error {
             NodeRequestError::Unknown(_) | NodeRequestError::Unsupported(_) => {
                 AdminError::Invalid(error.to_string())

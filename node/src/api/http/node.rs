@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use roomcast_cluster::Cluster;
 use roomcast_platform::late::Late;
 use roomcast_raft::Waits;
 use roomcast_types::ids::NodeId;
 use tokio::sync::Notify;
 
 use super::admin::AdminError;
-use crate::adapter::Adapter;
 use crate::api::messages::BackendReport;
 use crate::auth::tokens::TokenVerifier;
 use crate::client_port::Readiness;
@@ -18,7 +18,7 @@ use crate::config::ServeConfig;
 pub(crate) struct NodeHandle {
     pub(super) node: NodeId,
     pub(super) zone: Option<String>,
-    pub(super) adapter: Late<Arc<Adapter>>,
+    pub(super) cluster: Late<Arc<Cluster>>,
     /// Lists the cluster's backends.
     pub(super) backends: Box<dyn Fn() -> Vec<BackendReport> + Send + Sync>,
     pub(super) drain: Notify,
@@ -35,7 +35,7 @@ impl NodeHandle {
         Self {
             node: config.node_id,
             zone: config.zone.clone(),
-            adapter: Late::new(),
+            cluster: Late::new(),
             backends: Box::new(backends),
             drain: Notify::new(),
             waits: Waits::default(),
@@ -49,8 +49,8 @@ impl NodeHandle {
     }
 
     /// Called once the node has joined its cluster.
-    pub(crate) fn adapter_started(&self, adapter: &Arc<Adapter>) {
-        self.adapter.set(Arc::clone(adapter));
+    pub(crate) fn cluster_started(&self, cluster: &Arc<Cluster>) {
+        self.cluster.set(Arc::clone(cluster));
     }
 
     /// Completes when the API has received a drain command.
@@ -58,24 +58,24 @@ impl NodeHandle {
         self.drain.notified().await;
     }
 
-    /// Returns the adapter, or an error until the node has joined its cluster.
-    pub(super) fn started(&self) -> Result<&Arc<Adapter>, AdminError> {
+    /// Returns the cluster, or an error until the node has joined it.
+    pub(super) fn started(&self) -> Result<&Arc<Cluster>, AdminError> {
         let waiting = || {
             let what = self.waits.what();
             let rest = if what.is_empty() { "" } else { ": it needs " };
             AdminError::Unavailable(format!("this node is waiting for its cluster{rest}{what}"))
         };
-        self.adapter.get().ok_or_else(waiting)
+        self.cluster.get().ok_or_else(waiting)
     }
 }
 
 impl Readiness for NodeHandle {
     fn ready(&self) -> Result<(), String> {
-        let adapter = self.started().map_err(|error| error.to_string())?;
-        adapter.ready().map_err(|reason| {
-            let nodes = adapter.consensus().contacts().into_iter();
+        let cluster = self.started().map_err(|error| error.to_string())?;
+        cluster.ready().map_err(|reason| {
+            let nodes = cluster.consensus().contacts().into_iter();
             let missing = nodes.filter_map(|node| Some(format!("; {}", node.complaint()?)));
-            let other = adapter.consensus().other_cluster();
+            let other = cluster.consensus().other_cluster();
             let other = other.filter(|other| *other != reason);
             let other = other.map(|other| format!("; {other}"));
             reason + &missing.chain(other).collect::<String>()

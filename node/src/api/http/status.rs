@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
+use roomcast_cluster::{Cluster, Digest, SettingInForce};
 use roomcast_raft::PeerContact;
 use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::{GroupId, NodeId};
@@ -17,7 +18,6 @@ use super::error::HttpError;
 use super::json::{OPENAPI, Parameters, RawQuery};
 use super::node::NodeHandle;
 use super::routes::Api;
-use crate::adapter::{Adapter, Digest, SettingInForce};
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
 use crate::diagnostics::Problems;
@@ -123,18 +123,18 @@ pub trait StatusSource: Send + Sync + 'static {
 impl StatusSource for NodeHandle {
     async fn report(&self) -> NodeReport {
         let reason = self.ready().err();
-        let adapter = self.adapter.get();
-        let groups = adapter.map_or(Vec::new(), |adapter| {
-            let groups = adapter.groups().iter();
+        let cluster = self.cluster.get();
+        let groups = cluster.map_or(Vec::new(), |cluster| {
+            let groups = cluster.groups().iter();
             groups
-                .map(|group| group_report(adapter, group.id))
+                .map(|group| group_report(cluster, group.id))
                 .collect()
         });
-        let nodes = adapter.map_or(Vec::new(), |adapter| adapter.consensus().contacts());
-        let without_vote = adapter.map_or(Vec::new(), |adapter| adapter.consensus().without_vote());
+        let nodes = cluster.map_or(Vec::new(), |cluster| cluster.consensus().contacts());
+        let without_vote = cluster.map_or(Vec::new(), |cluster| cluster.consensus().without_vote());
         NodeReport {
-            node_id: adapter.map_or(self.node, |adapter| adapter.consensus().node_id()),
-            cluster_id: adapter
+            node_id: cluster.map_or(self.node, |cluster| cluster.consensus().node_id()),
+            cluster_id: cluster
                 .map_or("", |a| a.consensus().cluster_id())
                 .to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -148,18 +148,18 @@ impl StatusSource for NodeHandle {
                     ..peer_report(node)
                 })
                 .collect(),
-            gateways: adapter.map_or(Vec::new(), |adapter| gateways(adapter)),
+            gateways: cluster.map_or(Vec::new(), |cluster| gateways(cluster)),
             groups,
             backends: (self.backends)(),
-            settings: adapter.map_or(Vec::new(), |adapter| adapter.settings_in_force()),
+            settings: cluster.map_or(Vec::new(), |cluster| cluster.settings_in_force()),
         }
     }
 
     async fn hashed_report(&self) -> NodeReport {
         let mut digests = Vec::new();
-        if let Some(adapter) = self.adapter.get() {
-            for group in adapter.groups() {
-                digests.push(adapter.digest(group.id).await);
+        if let Some(cluster) = self.cluster.get() {
+            for group in cluster.groups() {
+                digests.push(cluster.digest(group.id).await);
             }
         }
         let mut report = self.report().await;
@@ -174,14 +174,14 @@ impl StatusSource for NodeHandle {
     }
 
     fn group_of(&self, namespace: &str) -> Option<GroupId> {
-        self.adapter
+        self.cluster
             .get()
-            .map(|adapter| adapter.group_of(namespace).id)
+            .map(|cluster| cluster.group_of(namespace).id)
     }
 }
 
-fn gateways(adapter: &Adapter) -> Vec<GatewayReport> {
-    let gateways = adapter.gateways().into_iter();
+fn gateways(cluster: &Cluster) -> Vec<GatewayReport> {
+    let gateways = cluster.gateways().into_iter();
     let gateway = |(node, connected): (PeerAddress, usize)| GatewayReport {
         id: node.id,
         address: node.address,
@@ -207,14 +207,14 @@ fn hash(digest: Digest) -> (String, Option<u64>) {
     (format!("{:032x}", digest.hash), Some(digest.index))
 }
 
-fn group_report(adapter: &Adapter, id: GroupId) -> GroupReport {
-    let status = adapter.consensus().status(id);
-    let group = &adapter.groups()[id as usize];
+fn group_report(cluster: &Cluster, id: GroupId) -> GroupReport {
+    let status = cluster.consensus().status(id);
+    let group = &cluster.groups()[id as usize];
     let (position, (connected, away)) = group.with_state(|it| (it.position(), it.session_counts()));
-    let (hash, hash_at) = adapter.last_digest(id).map(hash).unwrap_or_default();
+    let (hash, hash_at) = cluster.last_digest(id).map(hash).unwrap_or_default();
     GroupReport {
         group: id,
-        leader: adapter.consensus().leader(id),
+        leader: cluster.consensus().leader(id),
         term: status.term,
         applied: position.index,
         first: status.first,

@@ -10,7 +10,7 @@ use crate::socketio::{FollowOptions, HistoryFrom, Namespaces, Revocation, What};
 
 async fn start() -> (Node, Io, Operations) {
     let node = Node::start_with_groups(Namespaces::closed(), 2).await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let operations = Operations::default();
     operations.unlock(io.clone());
     (node, io, operations)

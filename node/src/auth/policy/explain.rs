@@ -1,9 +1,10 @@
 //! Names the lines of the policy file that allow or deny an action.
 
+use roomcast_types::rights::{Right, Rights};
+
 use super::grants::{Grants, TooMany};
 use super::parse::SUBSCRIBERS;
 use super::pattern::Room;
-use super::rights::{Right, Rights};
 use super::rule::{EventFacts, Rule, check_event_name};
 use super::{NamespaceRules, Permissions};
 use crate::auth::jwt::Claims;

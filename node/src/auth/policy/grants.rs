@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use roomcast_proto::peer::SenderRooms;
 use roomcast_types::limits;
+use roomcast_types::rights::{Right, Rights};
 
 use super::ownership::{Reading, splits_uuid};
 use super::pattern::{Pattern, Room, SOCKET_PATTERN, expand};
-use super::rights::{Right, Rights};
 use super::rule::{EventFacts, EventLimits, Rule, Violation};
 use crate::auth::jwt::Claims;
 

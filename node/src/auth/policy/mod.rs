@@ -16,7 +16,6 @@
 //! - `rule`: one rule, with its conditions and its limits on events.
 //! - `pattern`: the rooms that a rule applies to.
 //! - `ownership`: which value owns a room that several values could name.
-//! - `rights`: what a rule allows.
 //! - `grants`: the rules with one client's claims substituted.
 //! - `explain`: names the rules that allow or deny an action.
 
@@ -25,7 +24,6 @@ mod grants;
 mod ownership;
 mod parse;
 mod pattern;
-mod rights;
 mod rule;
 
 use std::path::Path;
@@ -33,7 +31,7 @@ use std::path::Path;
 pub(crate) use explain::Action;
 pub use grants::{Grants, TooMany};
 pub(crate) use pattern::Room;
-pub use rights::{Right, Rights};
+pub use roomcast_types::rights::{Right, Rights};
 pub(crate) use rule::{EventFacts, Violation, check_event_name};
 use rule::{Rule, SubscriberRule};
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use roomcast_types::rights::{Right, Rights};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::pattern::Pattern;
-use super::rights::{Right, Rights};
 use super::rule::{Condition, Conditions, EventLimits, Rule, SubscriberRule};
 use super::{NamespaceRules, Permissions};
 use crate::config::NamespacePattern;

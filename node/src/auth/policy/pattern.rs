@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use super::rights::{Right, Rights};
+use roomcast_types::rights::{Right, Rights};
+
 use crate::auth::jwt::Claims;
 
 /// A room, as the policy sees it.

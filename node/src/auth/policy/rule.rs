@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use roomcast_types::rights::Rights;
 use serde_json::Value;
 
 use super::pattern::Pattern;
-use super::rights::Rights;
 use crate::auth::jwt::Claims;
 
 /// Only the server emits events whose names begin with this.

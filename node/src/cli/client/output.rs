@@ -7,6 +7,7 @@ use roomcast_client::{ConnectionState, Message, Subscription, SubscriptionError}
 use roomcast_platform::printable;
 use roomcast_proto::engineio::base64;
 use roomcast_proto::socketio::plain;
+use roomcast_types::json_object::JsonObject;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::watch;
@@ -15,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cli::Failure;
 use crate::cli::text::push;
-use crate::json_object::JsonObject;
 
 /// The exit code if events of the rooms may be missing from the output.
 const EXIT_GAP: u8 = 3;

@@ -7,13 +7,13 @@ mod problems;
 use std::io::Write as _;
 use std::time::Duration;
 
+use roomcast_cluster::SettingInForce;
 use serde::Deserialize;
 
 use self::problems::{exit_code, format_problems};
 use super::api_client::ApiClient;
 use super::error::OperatorError;
 use super::text::{age, push};
-use crate::adapter::SettingInForce;
 use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
 use crate::diagnostics::{Problems, RoundTrip, percent_encode};
 

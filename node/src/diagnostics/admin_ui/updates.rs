@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_cluster::{Cluster, NoReplica, Stamped};
 use roomcast_state::Event;
 use roomcast_state::queries::{ConnectedSessions, RecentRecords};
 use roomcast_types::ids::{NodeId, Position};
@@ -12,7 +13,6 @@ use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::messages;
-use crate::adapter::{Adapter, NoReplica, Stamped};
 use crate::diagnostics::{Diagnostics, Totals};
 use crate::socketio::Socket;
 
@@ -49,7 +49,7 @@ impl Updates {
             wall_ms: 0,
             request: None,
         };
-        let parser = self.socket.adapter.parser();
+        let parser = self.socket.cluster.parser();
         let frames = Stamped::new(Arc::new(event), 0, parser).frames(false, Position::ZERO);
         if self.socket.local.session.try_push(&frames).is_err() {
             tracing::debug!(name, "dropped an Admin UI update");
@@ -58,8 +58,8 @@ impl Updates {
 
     /// Runs until the client disconnects or its password is no longer valid.
     pub(super) async fn run(self, is_authorized: impl Fn() -> bool + Send) {
-        let adapter = Arc::clone(&self.socket.adapter);
-        let Ok(mut through) = self.begin(&adapter).await else {
+        let cluster = Arc::clone(&self.socket.cluster);
+        let Ok(mut through) = self.begin(&cluster).await else {
             return self.socket.close_for_retry();
         };
         let mut before = BTreeMap::new();
@@ -73,7 +73,7 @@ impl Updates {
             if !is_authorized() {
                 return self.socket.disconnect(true);
             }
-            self.sessions(&adapter, &mut through).await;
+            self.sessions(&cluster, &mut through).await;
             if tick == 0 {
                 self.nodes(&mut before).await;
             }
@@ -82,10 +82,10 @@ impl Updates {
 
     /// Sends the connected sockets, up to a limit. Returns each group's position, after which
     /// changes must be sent.
-    async fn begin(&self, adapter: &Adapter) -> Result<Vec<Position>, NoReplica> {
+    async fn begin(&self, cluster: &Cluster) -> Result<Vec<Position>, NoReplica> {
         let (mut sockets, mut bytes) = (Vec::new(), 0);
         let mut through = Vec::new();
-        for group in adapter.groups() {
+        for group in cluster.groups() {
             let limit = limits::ADMIN_UI_SOCKETS_MAX - sockets.len();
             let (position, sessions) = group.query(ConnectedSessions { limit }).await?;
             for session in &sessions {
@@ -102,8 +102,8 @@ impl Updates {
         Ok(through)
     }
 
-    async fn sessions(&self, adapter: &Adapter, through: &mut [Position]) {
-        for (group, through) in adapter.groups().iter().zip(through) {
+    async fn sessions(&self, cluster: &Cluster, through: &mut [Position]) {
+        for (group, through) in cluster.groups().iter().zip(through) {
             let (after, limit) = (*through, limits::ADMIN_UI_SOCKETS_MAX);
             let Ok((position, fresh)) = group.query(RecentRecords { after, limit }).await else {
                 continue;

@@ -5,9 +5,9 @@
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::RosterMember;
 use roomcast_types::ids::SocketId;
+use roomcast_types::json_object::JsonObject;
 use roomcast_types::limits;
 
-use crate::json_object::JsonObject;
 use crate::pubsub::members::{data_json, member_bytes, member_json, status_json};
 
 /// The size of a socket ID in a list.

@@ -9,10 +9,10 @@ use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{ChangedMembers, RosterMember};
 use roomcast_types::ids::SocketId;
+use roomcast_types::json_object::JsonObject;
 use roomcast_types::limits;
 
 use super::diff::{Diff, diff_fields};
-use crate::json_object::JsonObject;
 use crate::pubsub::members::{fit_page, page_json};
 use crate::socketio::Io;
 

@@ -8,11 +8,11 @@ use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{RoomChanges, RoomUpdate, RosterMember};
 use roomcast_types::ids::SocketId;
+use roomcast_types::json_object::JsonObject;
 
 use super::diff::{Diff, diff_fields};
 use super::responses::{Listing, Responses, Start};
 use crate::auth::policy::Right;
-use crate::json_object::JsonObject;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::reply::{Code, Refusal, reply};
 use crate::socketio::{Ack, Io, MoveNotice, OperationError, Socket};

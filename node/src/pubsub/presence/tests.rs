@@ -257,7 +257,7 @@ async fn watchers_that_joined_at_different_positions_get_the_same_bytes() {
 #[tokio::test]
 async fn equal_requests_between_two_diffs_share_one_response() {
     let node = node().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let _ann = client(&node, "ann", Some("r")).await;
     let query = RoomChanges {
         namespace: "/".into(),

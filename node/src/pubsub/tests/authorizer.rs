@@ -107,7 +107,7 @@ impl Guarded {
     }
 
     pub(super) fn io(&self) -> Io {
-        Io::new(Arc::clone(&self.node.adapter), "/".into())
+        Io::new(Arc::clone(&self.node.cluster), "/".into())
     }
 
     pub(super) async fn connect(&self, auth: &Value) -> (Wire, Value) {
@@ -192,7 +192,7 @@ async fn a_client_is_in_its_automatic_rooms_as_soon_as_it_connects() {
     let guarded = Guarded::start().await;
     let (mut tab, _) = guarded.connect(&auth("ada", json!({}))).await;
     let (mut phone, _) = guarded.connect(&auth("ada", json!({}))).await;
-    let io = Io::new(Arc::clone(&guarded.node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&guarded.node.cluster), "/".into());
     io.to("user:ada").emit("note", 7).await.unwrap();
     for wire in [&mut tab, &mut phone] {
         let note = wire.next().await;
@@ -224,7 +224,7 @@ async fn a_token_renewal_removes_the_rooms_that_the_new_token_does_not_grant() {
     let left = wire.next().await;
     assert!(left.starts_with(r#"42["left",["team:red"]"#), "{left}");
     assert_eq!(wire.ask(r#"["join","team:blue"]"#).await["ok"], true);
-    let io = Io::new(Arc::clone(&guarded.node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&guarded.node.cluster), "/".into());
     let room = |room: &str| io.members(room, None, 10, false).0.count;
     assert_eq!((room("team:red"), room("team:blue")), (0, 1));
     guarded.end().await;
@@ -254,13 +254,13 @@ async fn a_changed_policy_file_applies_immediately_unless_it_is_invalid() {
     let guarded = Guarded::start().await;
     let (mut wire, _) = guarded.connect(&auth("ada", json!({}))).await;
     assert_eq!(wire.ask(r#"["join","join"]"#).await["ok"], true);
-    let io = Io::new(Arc::clone(&guarded.node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&guarded.node.cluster), "/".into());
     std::fs::write(&guarded.file, "[\"/\"]\na = \"jion\"").unwrap();
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     assert_eq!(io.members("join", None, 10, false).0.count, 1);
     std::fs::write(&guarded.file, "[\"/\"]\na = \"join\"").unwrap();
     let is_out = |node: &Node| {
-        let io = Io::new(Arc::clone(&node.adapter), "/".into());
+        let io = Io::new(Arc::clone(&node.cluster), "/".into());
         io.members("join", None, 10, false).0.count == 0
     };
     guarded.node.until("leave", is_out).await;

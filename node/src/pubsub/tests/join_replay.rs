@@ -90,7 +90,7 @@ async fn a_replay_obeys_permissions_and_exclusions() {
 #[tokio::test]
 async fn the_verdict_precedes_the_replay() {
     let node = node().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let first = io.to("a").emit("e", 1).await.unwrap();
     io.to("a").emit("e", 2).await.unwrap();
     let mut wire = node.joined().await;
@@ -125,7 +125,7 @@ async fn the_verdict_precedes_the_replay() {
 #[tokio::test]
 async fn last_applies_unless_the_client_has_a_starting_point() {
     let node = node().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let first = io.to("a").emit("e", 1).await.unwrap().to_string();
     for (room, value) in [("a", 2), ("b", 3), ("a", 4)] {
         io.to(room).emit("e", value).await.unwrap();
@@ -149,7 +149,7 @@ async fn last_applies_unless_the_client_has_a_starting_point() {
 #[tokio::test]
 async fn an_unlogged_event_does_not_move_the_offset_before_the_join() {
     let node = node().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let mut wire = node.joined().await;
     let loaded = io.to("a").emit("e", 1).await.unwrap();
     let join = json!(["join", "a", { "after": loaded.to_string() }]);
@@ -165,7 +165,7 @@ async fn an_unlogged_event_does_not_move_the_offset_before_the_join() {
 #[tokio::test]
 async fn the_gap_of_a_servers_join_is_reported_until_the_client_has_received_it() {
     let node = node().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let mut auth = connect(&node, json!({})).await.1;
     io.sockets_join("b")
         .replaying(replay_request(Some("1.1.0")).unwrap())
@@ -186,7 +186,7 @@ async fn the_gap_of_a_servers_join_is_reported_until_the_client_has_received_it(
 #[tokio::test]
 async fn a_replay_ends_at_the_last_event_that_was_sent() {
     let node = node().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let after = io.to("a").emit("e", 1).await.unwrap().to_string();
     io.to("a").emit("e", 2).await.unwrap();
     io.to("a").except("a").emit("e", 3).await.unwrap();
@@ -201,7 +201,7 @@ async fn a_replay_ends_at_the_last_event_that_was_sent() {
     let [join, event] = [at.offset, at.event()].map(|at| Position::new(at.index, at.op));
     let id = SocketId::parse(response["sid"].as_str().unwrap()).unwrap();
     let is_trimmed = |node: &Node| {
-        node.adapter.groups()[0]
+        node.cluster.groups()[0]
             .view()
             .session_by_id(&id)
             .is_some_and(|session| session.ends_join_replay(ReplayPoint { join, event }))
@@ -265,7 +265,7 @@ impl Reader {
 async fn search(node: &Node, seed: u64) {
     let (rng, io) = (
         &mut StdRng::seed_from_u64(seed),
-        Io::new(Arc::clone(&node.adapter), "/".into()),
+        Io::new(Arc::clone(&node.cluster), "/".into()),
     );
     let (mut reader, session) = Reader::connect(node, seed).await;
     let socket = || io.to(session["id"].as_str().unwrap());

@@ -80,7 +80,7 @@ async fn a_browser_without_offsets_keeps_its_plain_values() {
 #[tokio::test]
 async fn a_second_device_ends_the_first_even_if_its_outbox_is_full() {
     let node = node().await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     for (name, backlog) in [("idle", 0), ("stalled", 200)] {
         let (mut first, response) = connect(&node, json!({ "subscriber": name })).await;
         let id = response["sid"].as_str().unwrap();

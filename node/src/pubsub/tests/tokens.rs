@@ -139,7 +139,7 @@ async fn a_history_request_that_waits_is_authorized_again() {
     let user = roomcast_platform::shares::User::new(("identity", "eve"));
     let reads = guarded
         .node
-        .adapter
+        .cluster
         .shares
         .history
         .charge(user, limits::HISTORY_READS_PER_USER_MAX);

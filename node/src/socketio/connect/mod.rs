@@ -20,7 +20,14 @@ pub(super) mod queue;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{data_claim, too_many_rooms};
 use bytes::Bytes;
+use errors::{full, invalid_subscriber, subscriber_error, token_revoked, too_many_sessions};
+use payload::{ConnectPayload, PreviousSession, Subscriber};
+use queue::ConnectQueue;
+use roomcast_cluster::{
+    Attach, Attached, Cluster, Completion, Failure, Group, LocalSocket, NoReplica, Opening,
+};
 use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::edge::is_planted;
@@ -45,21 +52,14 @@ use super::handler::{
 };
 use super::socket::Socket;
 use super::socket::extensions::ConnectionState;
-use crate::adapter::{
-    Adapter, Attach, Attached, Completion, Failure, Group, LocalSocket, NoReplica, Opening,
-};
 use crate::auth::{Authenticator, SessionToken};
-use admission::{data_claim, too_many_rooms};
-use errors::{full, invalid_subscriber, subscriber_error, token_revoked, too_many_sessions};
-use payload::{ConnectPayload, PreviousSession, Subscriber};
-use queue::ConnectQueue;
 
 /// The pause before a connect that found no leader is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// One CONNECT packet in progress.
 pub(crate) struct Connecting {
-    pub(crate) adapter: Arc<Adapter>,
+    pub(crate) cluster: Arc<Cluster>,
     pub(crate) session: SessionHandle,
     pub(crate) handshake: Arc<Handshake>,
     /// Checks the client's token, if tokens are configured.
@@ -220,7 +220,7 @@ impl Connecting {
             Ok(subscriber) => subscriber,
             Err(message) => return self.reject_unadmitted(&invalid_subscriber(message), None),
         };
-        let new_id = self.adapter.entropy().socket_id();
+        let new_id = self.cluster.entropy().socket_id();
         let Ok((seen_index, seen)) = self.previous_session(&payload, new_id).await else {
             metrics::connects("unavailable").increment(1);
             return self.fail(&Failure::Unavailable.into(), None);
@@ -348,7 +348,7 @@ impl Connecting {
     }
 
     fn group(&self) -> &Arc<Group> {
-        self.adapter.group_of(&self.namespace)
+        self.cluster.group_of(&self.namespace)
     }
 
     /// Flutter Web reconnects with the handshake of the JavaScript client, which gets offsets. Its
@@ -433,7 +433,7 @@ impl Connecting {
         let socket = Socket {
             local,
             group,
-            adapter: self.adapter,
+            cluster: self.cluster,
             handshake: self.handshake,
             recovered,
             connection: Arc::new(connection),
@@ -514,13 +514,13 @@ impl Connecting {
         if previous.pid.is_none() && subscriber.is_none() {
             return Ok(Err(ResumeRefusal::Unknown));
         }
-        let group = self.adapter.group_of(&self.namespace);
+        let group = self.cluster.group_of(&self.namespace);
         if params.allowed.is_some() && group.feature_level() < LEVEL_OF_RIGHTS {
             // An older node would keep the session in rooms that it may no longer be in.
             return Ok(Err(ResumeRefusal::Unknown));
         }
         // A subscriber that resumes by name gets its real `pid` from the operation's result.
-        let pid = previous.pid.unwrap_or_else(|| self.adapter.entropy().pid());
+        let pid = previous.pid.unwrap_or_else(|| self.cluster.entropy().pid());
         let mut offset = previous.offset;
         if is_planted("restore-says-recovered")
             && let Some(resume::Offset::Known(known)) = &mut offset
@@ -574,7 +574,7 @@ impl Connecting {
         deadline: Instant,
     ) -> Result<AttachedSocket, AttachError> {
         let (rejection, seen_generation) = rejection.unzip();
-        let pid = self.adapter.entropy().pid();
+        let pid = self.cluster.entropy().pid();
         let connect = Connect {
             id: id.0.to_vec().into(),
             pid: pid.0.to_vec().into(),
@@ -640,7 +640,7 @@ impl Connecting {
         attach: impl Fn(oneshot::Sender<Attached>) -> Attach,
     ) -> (Attached, Arc<Group>) {
         loop {
-            let group = Arc::clone(self.adapter.group_of(&self.namespace));
+            let group = Arc::clone(self.cluster.group_of(&self.namespace));
             let (reply, mut attached) = oneshot::channel();
             group.submit(kind.clone(), Completion::Attach(Box::new(attach(reply))));
             let answered = tokio::select! {
@@ -723,9 +723,9 @@ impl Connecting {
 
     fn reject(&self, rejection: &Rejection, identity: Option<String>) {
         rejection.note(&self.namespace, identity);
-        let messages = rejection.messages(self.adapter.parser(), &self.namespace);
+        let messages = rejection.messages(self.cluster.parser(), &self.namespace);
         self.slot.fail();
-        let frames = crate::adapter::connect_response(&self.session, messages);
+        let frames = roomcast_cluster::connect_response(&self.session, messages);
         if self.session.try_push(&frames).is_err() {
             tracing::debug!("a rejected client disconnected before the error was sent");
         }

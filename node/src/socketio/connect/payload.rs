@@ -3,6 +3,7 @@
 //! These are the session to resume, the client's recovery preference, and its durable subscriber.
 
 use bytes::Bytes;
+use roomcast_cluster::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};
 use roomcast_engine::Handshake;
 use roomcast_proto::command::{self, resume};
 use roomcast_proto::socketio::plain;
@@ -11,7 +12,6 @@ use roomcast_types::limits;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::adapter::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};
 use crate::socketio::handler::Recovery;
 use crate::socketio::rooms::join_replay::to_command;
 use crate::spelling::{self, Name};

@@ -1,15 +1,15 @@
 //! Tests how a connect handles the state machine's results for a client's token and rights.
 
 use async_trait::async_trait;
+use roomcast_cluster::socket_ref;
 use roomcast_proto::command::{Allowed, Join, Token};
 
 use super::*;
-use crate::adapter::socket_ref;
-use crate::adapter::testing::session;
 use crate::socketio::connection::slot::Slots;
 use crate::socketio::handler::{Event, Handler};
 use crate::socketio::operation::Operation;
 use crate::socketio::socket::ack::Ack;
+use crate::socketio::testing::session;
 use crate::socketio::testing::{Node, handshake};
 use crate::socketio::{Io, Namespaces, Revocation};
 
@@ -61,7 +61,7 @@ async fn connect(
 ) -> Result<AttachedSocket, AttachError> {
     let handler: SharedHandler = Arc::new(Quiet);
     let connecting = Connecting {
-        adapter: Arc::clone(&node.adapter),
+        cluster: Arc::clone(&node.cluster),
         session: session(100),
         handshake: Arc::new(handshake()),
         authenticator: None,
@@ -76,14 +76,14 @@ async fn connect(
         replayed: None,
     });
     let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-    let new_id = node.adapter.entropy().socket_id();
+    let new_id = node.cluster.entropy().socket_id();
     connecting.attach(params, previous, new_id, deadline).await
 }
 
 #[tokio::test]
 async fn a_revoked_token_is_rejected_and_a_newer_one_is_not() {
     let node = Node::start(Namespaces::closed()).await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let (old, other) = (ann(1_000, "old"), ann(1_000, "other"));
     let Ok((socket, ..)) = connect(&node, &old, None).await else {
         panic!("nothing was revoked");
@@ -112,7 +112,7 @@ async fn a_revoked_token_is_rejected_and_a_newer_one_is_not() {
 #[tokio::test]
 async fn a_token_from_a_fast_clock_is_revoked_in_every_group() {
     let node = Node::start_with_groups(Namespaces::closed(), 2).await;
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let fast = ann(1 << 40, "");
     let Ok((socket, ..)) = connect(&node, &fast, None).await else {
         panic!("nothing was revoked");

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
+use roomcast_cluster::{Application, Cluster, Disconnection, connect_response};
 use roomcast_engine::moving::{Adopted, Departed};
 use roomcast_engine::{
     Acceptor, CloseReason, Denied, Handler, Handshake, Message, Refused, SessionHandle,
@@ -27,8 +28,8 @@ use tokio::time::{Instant, sleep};
 use super::cursor::AckAllowance;
 use super::implicit_connect::MAIN;
 use super::slot::{Incoming, Slot, Slots};
-use crate::adapter::{Adapter, Answer, Application, Disconnection, connect_response};
 use crate::auth::namespace_query;
+use crate::socketio::Answer;
 use crate::socketio::connect::Connecting;
 use crate::socketio::connect::errors::connection_full;
 use crate::socketio::connect::queue::ConnectQueue;
@@ -47,7 +48,7 @@ const RETRY_AFTER_SECONDS: u32 = 1;
 /// The state that all Socket.IO connections of a node share.
 #[derive(Debug)]
 pub struct Clients {
-    adapter: Arc<Adapter>,
+    cluster: Arc<Cluster>,
     pub(crate) namespaces: Namespaces,
     /// The maximum event size in this node's configuration. The cluster's limit may be larger.
     event_bytes_max: usize,
@@ -58,40 +59,40 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Serves `namespaces` through `adapter`.
+    /// Serves `namespaces` through `cluster`.
     #[must_use]
-    pub fn new(adapter: Arc<Adapter>, namespaces: Namespaces, event_bytes_max: usize) -> Arc<Self> {
-        Self::limited(adapter, namespaces, event_bytes_max, None)
+    pub fn new(cluster: Arc<Cluster>, namespaces: Namespaces, event_bytes_max: usize) -> Arc<Self> {
+        Self::limited(cluster, namespaces, event_bytes_max, None)
     }
 
     /// Like [`Clients::new`], with a rate limit for the CONNECT packets of each connection.
     pub(crate) fn limited(
-        adapter: Arc<Adapter>,
+        cluster: Arc<Cluster>,
         namespaces: Namespaces,
         event_bytes_max: usize,
         connects: Option<Rate>,
     ) -> Arc<Self> {
         let clients = Arc::new(Self {
-            adapter,
+            cluster,
             namespaces,
             event_bytes_max,
             connects,
             connect_queue: Arc::default(),
         });
         let application: Arc<dyn Application> = Arc::<Self>::clone(&clients);
-        let events = clients.adapter.server_events();
+        let events = clients.cluster.server_events();
         events.serve(Arc::downgrade(&application));
         clients
     }
 
-    pub(crate) fn adapter(&self) -> Arc<Adapter> {
-        Arc::clone(&self.adapter)
+    pub(crate) fn cluster(&self) -> Arc<Cluster> {
+        Arc::clone(&self.cluster)
     }
 
     /// The maximum size of a packet with its attachments: an event, plus the name, target and key
     /// that a publish adds.
     fn packet_bytes_max(&self) -> usize {
-        let event_bytes_max = self.adapter.event_bytes_max().max(self.event_bytes_max);
+        let event_bytes_max = self.cluster.event_bytes_max().max(self.event_bytes_max);
         event_bytes_max + limits::PACKET_OVERHEAD_BYTES_MAX
     }
 }
@@ -135,7 +136,7 @@ impl Acceptor for Door {
     fn admit(&self) -> Result<(), Refused> {
         let reason = match self.clients.get() {
             None => "this node is waiting for its cluster",
-            Some(clients) if !clients.adapter.has_lease() => "no quorum",
+            Some(clients) if !clients.cluster.has_lease() => "no quorum",
             Some(clients) if clients.connect_queue.is_full() => {
                 "too many clients are connecting at once"
             }
@@ -157,7 +158,7 @@ impl Acceptor for Door {
     fn max_payload(&self, configured: usize) -> usize {
         match self.clients.get() {
             Some(clients) if self.follows_events => {
-                clients.adapter.event_bytes_max() + limits::MESSAGE_FRAMING_BYTES
+                clients.cluster.event_bytes_max() + limits::MESSAGE_FRAMING_BYTES
             }
             _ => configured,
         }
@@ -272,7 +273,7 @@ impl Client {
             session,
             handshake: Arc::new(handshake),
             decoder: Decoder::new(
-                clients.adapter.parser(),
+                clients.cluster.parser(),
                 Limits::SERVER,
                 clients.packet_bytes_max(),
             ),
@@ -360,7 +361,9 @@ impl Client {
             return slot.dispatch(Incoming::ChannelAck { id, ack }).await;
         };
         if let Some(request) = local.take_ack_request(id) {
-            self.clients.adapter.route_ack(request, local.id, ack);
+            let Answer { data, attachments } = ack;
+            let ack = roomcast_cluster::AckArguments { data, attachments };
+            self.clients.cluster.route_ack(request, local.id, ack);
         } else if local.channel().is_some() {
             slot.dispatch(Incoming::ChannelAck { id, ack }).await;
         }
@@ -464,7 +467,7 @@ impl Client {
     /// Sends a CONNECT_ERROR for a namespace. The connection stays open.
     fn reject(&self, namespace: &str, rejection: &Rejection) -> Result<(), CloseReason> {
         rejection.note(namespace, None);
-        let messages = rejection.messages(self.clients.adapter.parser(), namespace);
+        let messages = rejection.messages(self.clients.cluster.parser(), namespace);
         let pushed = self
             .session
             .try_push(&connect_response(&self.session, messages));
@@ -477,7 +480,7 @@ impl Client {
         let slot = Slot::connecting(Arc::clone(&handler), &self.slots);
         self.slots.insert(Arc::clone(&namespace), Arc::clone(&slot));
         Connecting {
-            adapter: Arc::clone(&self.clients.adapter),
+            cluster: Arc::clone(&self.clients.cluster),
             session: self.session.clone(),
             handshake: Arc::clone(&self.handshake),
             authenticator: self.clients.namespaces.authenticator().cloned(),

@@ -5,7 +5,7 @@
 
 use roomcast_proto::offset::ResumeOffset;
 
-use crate::adapter::Answer;
+use crate::socketio::Answer;
 use crate::socketio::handler::Event;
 use crate::socketio::operation::AckTiming;
 use crate::socketio::refusal::Refusal;

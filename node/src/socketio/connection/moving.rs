@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 use prost::Message as _;
+use roomcast_cluster::{Attached, Disconnection, Frozen, Opening, PendingAck};
 use roomcast_engine::moving::{Adopted, Departed, Left};
 use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 use roomcast_proto::command::op::Kind;
@@ -26,7 +27,6 @@ use tokio::time::Instant;
 
 use super::client::{Client, Clients};
 use super::slot::Slot;
-use crate::adapter::{Attached, Disconnection, Frozen, Opening, PendingAck};
 use crate::auth::jwt::{Claims, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
 use crate::socketio::connect::payload::ConnectPayload;
@@ -194,7 +194,7 @@ impl Connecting {
         }
     }
 
-    async fn resume_moved(&self, moved: MovedSocket) -> (Attached, Arc<crate::adapter::Group>) {
+    async fn resume_moved(&self, moved: MovedSocket) -> (Attached, Arc<roomcast_cluster::Group>) {
         let pid = Pid(<[u8; 16]>::try_from(&moved.pid[..]).unwrap_or_default());
         let resume = Resume {
             pid: moved.pid,
@@ -477,7 +477,7 @@ mod tests {
             let token = token_from_wire(token, authenticator.clone());
             let _ = token.map(|token| (token.deadline(), token.age()));
             let state = mutator.protobuf(&valid.encode_to_vec()).into();
-            let session = crate::adapter::testing::session(10);
+            let session = crate::socketio::testing::session(10);
             let adopted = node.acceptor().adopt(state, session);
             adopted
                 .map(|adopted| runtime.block_on(adopted.in_place))

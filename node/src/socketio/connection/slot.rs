@@ -12,12 +12,13 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use roomcast_cluster::{DisconnectListener, Disconnection, Kick, LocalSocket};
 use roomcast_engine::{CloseReason, Frames};
 use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::Notify;
 
-use crate::adapter::{Answer, DisconnectListener, Disconnection, Kick, LocalSocket};
+use crate::socketio::Answer;
 use crate::socketio::handler::catch_panic::catch_panic;
 use crate::socketio::handler::{Event, SharedHandler};
 use crate::socketio::socket::Socket;

@@ -7,6 +7,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use roomcast_cluster::socket_ref;
 use roomcast_engine::{CloseReason, SessionHandle};
 use roomcast_platform::metrics;
 use roomcast_proto::command::op::Kind;
@@ -17,7 +18,6 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::slot::Slot;
-use crate::adapter::socket_ref;
 use crate::auth::tokens::VerifyError;
 use crate::auth::{SessionToken, revocation_key};
 use crate::socketio::connect::admission::data_claim;

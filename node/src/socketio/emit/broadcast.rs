@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_cluster::{PACKET_REQUEST, Source, UnloggedClass, socket_ref};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
 use roomcast_proto::socketio::args;
@@ -14,7 +15,7 @@ use roomcast_types::limits;
 use serde::Serialize;
 
 use super::target::{Origin, Rooms, Target};
-use crate::adapter::{Answers, PACKET_REQUEST, Source, UnloggedClass, socket_ref};
+use crate::socketio::Answers;
 use crate::socketio::arguments;
 use crate::socketio::handler::Event;
 use crate::socketio::operation::{Operation, OperationError};
@@ -201,9 +202,9 @@ impl Broadcast {
         event: impl Into<Bytes>,
         attachments: Vec<Bytes>,
     ) -> Result<Answers, OperationError> {
-        let adapter = Arc::clone(&self.origin.adapter);
+        let cluster = Arc::clone(&self.origin.cluster);
         let timeout = self.timeout;
-        let mut request = adapter.requests().open();
+        let mut request = cluster.requests().open();
         let operation = self.publish(event.into(), attachments, Some(request.number));
         let answered = async {
             operation.await?;
@@ -215,7 +216,7 @@ impl Broadcast {
         }
         let closed = request.close();
         let (answers, missing) = closed.ok_or(OperationError::UnknownOutcome)?;
-        Ok(Answers { answers, missing })
+        Ok(Answers::new(answers, missing))
     }
 
     /// Sends an encoded packet of a backend's channel through the log.
@@ -353,7 +354,7 @@ impl Unlogged {
             ..
         } = self.broadcast;
         let Origin {
-            adapter,
+            cluster,
             group,
             namespace,
             socket,
@@ -371,7 +372,7 @@ impl Unlogged {
             request: None,
         };
         let user = socket.and_then(|socket| socket.user.get().copied());
-        adapter.emit(&group, event, source, self.class, user);
+        cluster.emit(&group, event, source, self.class, user);
         Ok(())
     }
 }

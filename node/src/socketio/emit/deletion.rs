@@ -28,7 +28,7 @@ impl Io {
             namespace: self.namespace.to_string(),
             offset: Some(command_offset(offset)),
         });
-        let group = Arc::clone(self.adapter.group_of(&self.namespace));
+        let group = Arc::clone(self.cluster.group_of(&self.namespace));
         match Operation::new(group, None, delete).await {
             Ok(_) => Ok(true),
             Err(OperationError::Gone) => Ok(false),

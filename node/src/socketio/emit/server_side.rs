@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use roomcast_cluster::{Application, ServerAnswers, ServerEvent};
 use roomcast_proto::socketio::{args, plain};
 use roomcast_types::limits;
 use serde::Serialize;
 
-use crate::adapter::{Application, ServerAnswers, ServerEvent};
 use crate::socketio::arguments;
 use crate::socketio::connection::client::Clients;
 use crate::socketio::handler::catch_panic::catch_panic;
@@ -43,7 +43,7 @@ impl Io {
     /// `TooLarge` or `EventName`.
     pub fn server_side_emit_raw(&self, event: Bytes) -> Result<(), OperationError> {
         let event = self.server_event(event)?;
-        self.adapter.emit_to_servers(&event);
+        self.cluster.emit_to_servers(&event);
         Ok(())
     }
 
@@ -73,7 +73,7 @@ impl Io {
         timeout: Duration,
     ) -> Result<ServerAnswers, OperationError> {
         let event = self.server_event(event)?;
-        Ok(self.adapter.emit_to_servers_with_ack(&event, timeout).await)
+        Ok(self.cluster.emit_to_servers_with_ack(&event, timeout).await)
     }
 
     fn server_event(&self, event: Bytes) -> Result<ServerEvent, OperationError> {
@@ -109,7 +109,7 @@ impl Application for Clients {
             let Some(handler) = self.namespaces.find(&session.namespace) else {
                 return;
             };
-            let io = Io::new(self.adapter(), Arc::clone(&session.namespace));
+            let io = Io::new(self.cluster(), Arc::clone(&session.namespace));
             let expired = ExpiredSession {
                 id: session.id.to_string(),
                 namespace: session.namespace.to_string(),
@@ -135,7 +135,7 @@ impl Clients {
             return unknown().to_answer().data;
         };
         args.remove(0);
-        let io = Io::new(self.adapter(), namespace.into());
+        let io = Io::new(self.cluster(), namespace.into());
         let event = Event {
             name,
             args,

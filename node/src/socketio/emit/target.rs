@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::adapter::{Adapter, Group, LocalSocket};
+use roomcast_cluster::{Cluster, Group, LocalSocket};
 
 /// The recipients of an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -71,7 +71,7 @@ numbers! { i32 u32 i64 u64 }
 /// The origin of an operation: a socket on this node, or the server itself.
 #[derive(Debug, Clone)]
 pub(crate) struct Origin {
-    pub(crate) adapter: Arc<Adapter>,
+    pub(crate) cluster: Arc<Cluster>,
     pub(crate) group: Arc<Group>,
     pub(crate) namespace: Arc<str>,
     /// If set, the operation is rejected after this socket has ended or been taken over.

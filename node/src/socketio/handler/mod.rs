@@ -118,7 +118,7 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Handles the client's acknowledgement of a packet from a backend's channel.
     #[doc(hidden)]
-    async fn on_channel_ack(&self, _socket: &Socket, _id: u64, _ack: crate::adapter::Answer) {}
+    async fn on_channel_ack(&self, _socket: &Socket, _id: u64, _ack: super::Answer) {}
 
     /// Called when the socket's transport has closed or the socket was disconnected. `reason` is
     /// one of Socket.IO's disconnect reasons.

@@ -12,7 +12,7 @@ use super::handlers::{
 };
 use super::middleware::{ConnectService, EventService, wrap};
 use super::routes::{Handlers, Routes};
-use crate::adapter::Answer;
+use crate::socketio::Answer;
 use crate::socketio::handler::{Admission, Rejection};
 use crate::socketio::refusal::{Code, Refusal};
 

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use roomcast_engine::Handshake;
 use serde_json::Value;
 
-use crate::adapter::Answer;
+use crate::socketio::Answer;
 use crate::socketio::handler::{Admission, ConnectRequest, Event};
 use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;

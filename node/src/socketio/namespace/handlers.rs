@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::call::{Call, Outcome};
-use crate::adapter::Answer;
+use crate::socketio::Answer;
 use crate::socketio::arguments::{self, ArgumentError};
 use crate::socketio::handler::{Event, ExpiredSession};
 use crate::socketio::io::Io;

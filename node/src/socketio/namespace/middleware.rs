@@ -8,7 +8,7 @@ use tower::util::{BoxCloneSyncService, ServiceExt};
 use tower::{Layer, Service};
 
 use super::call::{Call, Connect};
-use crate::adapter::Answer;
+use crate::socketio::Answer;
 use crate::socketio::handler::{Admission, Rejection};
 use crate::socketio::refusal::Refusal;
 

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_cluster::{Group, Source};
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
@@ -15,7 +16,6 @@ use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::Instant;
 
-use crate::adapter::{Group, Source};
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 
@@ -153,7 +153,7 @@ impl Io {
         if options.rooms.len() > limits::FOLLOW_ROOMS_MAX {
             return Err(OperationError::Invalid);
         }
-        let Some(permit) = self.adapter.reserve_stream_slot() else {
+        let Some(permit) = self.cluster.reserve_stream_slot() else {
             metrics::followers_refused().increment(1);
             return Err(OperationError::Overloaded);
         };

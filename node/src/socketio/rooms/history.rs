@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_cluster::{MetaView, Source, offset};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_state::Event;
 use roomcast_state::queries::{FindSession, History, HistoryBefore};
@@ -10,7 +11,6 @@ use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 
 use super::boundary;
-use crate::adapter::{MetaView, Source, offset};
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 use crate::socketio::refusal::Refusal;

@@ -1,11 +1,11 @@
 //! Joins that first replay the events of their rooms after an offset.
 
+use roomcast_cluster::offset;
 use roomcast_platform::edge::is_planted;
 use roomcast_proto::command;
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_state::JoinOutcome;
 
-use crate::adapter::offset;
 use crate::socketio::emit::target::Rooms;
 use crate::socketio::operation::OperationError;
 use crate::socketio::refusal::Refusal;

@@ -1,6 +1,7 @@
 //! Reads the members and events of rooms, and joins rooms with a starting point or a token.
 //!
 //! - `query`: reads sockets, rooms and members.
+//! - `synchronous`: the same reads for applications, from this node's replica.
 //! - `history`: reads a room's events in pages.
 //! - `join_replay`: joins with a starting point.
 //! - `boundary`: offsets that lie between two events.
@@ -15,3 +16,4 @@ pub(super) mod join_replay;
 pub(super) mod query;
 pub(super) mod room_token;
 pub(super) mod roster;
+mod synchronous;

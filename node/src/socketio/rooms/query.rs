@@ -1,19 +1,16 @@
-//! Reads sockets, rooms and members.
-//!
-//! The public methods are synchronous, so they need this node's replica. Only applications call
-//! them. The node's own code uses [`Io::query`], which also works on a thin gateway.
+//! Reads sockets, rooms and members through queries, which work on every kind of node.
 
 use std::sync::Arc;
 
+use roomcast_cluster::{NoReplica, offset};
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
-use roomcast_state::queries::{ListedSocket, Query, RoomMembers, Sockets};
-use roomcast_state::{MembersPage, MembersQuery, Session};
+use roomcast_state::Session;
+use roomcast_state::queries::{Query, RoomMembers, Sockets};
 use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde_json::Value;
 
-use crate::adapter::{NoReplica, offset};
 use crate::socketio::emit::broadcast::Broadcast;
 use crate::socketio::io::Io;
 use crate::socketio::operation::{self, OperationError};
@@ -47,38 +44,6 @@ impl RemoteSocket {
 }
 
 impl Broadcast {
-    /// Returns the selected sockets in order of ID, including disconnected ones that can still
-    /// recover.
-    ///
-    /// This reads the local replica and does not contact other nodes. Time and memory grow with the
-    /// number of sockets. [`Io::members`] returns pages instead.
-    #[must_use]
-    pub fn fetch_sockets(&self) -> Vec<RemoteSocket> {
-        let (view, target) = (self.origin.group.view(), &self.target);
-        let selected = view.targets(&self.origin.namespace, &target.rooms, &target.except);
-        selected
-            .into_iter()
-            .map(|it| RemoteSocket::of(it, view.is_connected(it)))
-            .collect()
-    }
-
-    /// Returns one page of [`Broadcast::fetch_sockets`], and the `after` value for the next page if
-    /// there is one.
-    ///
-    /// The page has at most `limit` sockets after the ID `after`. It stays within
-    /// [`limits::PAGE_BYTES_MAX`], except that it always includes its first socket.
-    #[must_use]
-    pub fn fetch_page(
-        &self,
-        after: Option<SocketId>,
-        limit: usize,
-    ) -> (Vec<RemoteSocket>, Option<SocketId>) {
-        let view = self.origin.group.view();
-        let (page, next) = self.page_query(String::new(), after, limit).run(&view);
-        let socket = |it: &ListedSocket| RemoteSocket::of(&it.session, it.connected);
-        (page.iter().map(socket).collect(), next)
-    }
-
     /// Returns the query for a page of the sockets whose ID or identity contains `search`.
     pub(crate) fn page_query(
         &self,
@@ -157,45 +122,5 @@ impl Io {
     pub(crate) fn room_name_bytes_max(&self) -> usize {
         self.group()
             .with_state(|state| state.settings().room_name_bytes_max as usize)
-    }
-
-    /// Returns all sockets of the namespace. See [`Broadcast::fetch_sockets`].
-    #[must_use]
-    pub fn fetch_sockets(&self) -> Vec<RemoteSocket> {
-        self.everyone().fetch_sockets()
-    }
-
-    /// Returns up to `limit` non-empty rooms after the name `after`, sorted by name, with their
-    /// member counts.
-    ///
-    /// The counts include disconnected sockets that can still recover. The private rooms of sockets
-    /// are omitted.
-    #[must_use]
-    pub fn rooms(&self, after: Option<&str>, limit: usize) -> Vec<(Arc<str>, usize)> {
-        self.group().view().rooms(self.namespace(), after, limit)
-    }
-
-    /// Returns up to `limit` members of a room after the ID `after`, and the offset at which they
-    /// were read.
-    ///
-    /// With `away`, the page includes disconnected sockets that can still recover.
-    #[must_use]
-    pub fn members(
-        &self,
-        room: &str,
-        after: Option<SocketId>,
-        limit: usize,
-        away: bool,
-    ) -> (MembersPage, Offset) {
-        let group = self.group();
-        let view = group.view();
-        let page = view.members(&MembersQuery {
-            namespace: self.namespace(),
-            room: Some(room),
-            after,
-            limit,
-            include_away: away,
-        });
-        (page, offset(group.epoch(), view.position()))
     }
 }

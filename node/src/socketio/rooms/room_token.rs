@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use roomcast_cluster::socket_ref;
 use roomcast_platform::clock::unix_time;
 use roomcast_proto::command::Join;
 use roomcast_proto::command::op::Kind;
 use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
 
-use crate::adapter::socket_ref;
 use crate::auth::policy::Rights;
 use crate::socketio::connection::token_renewal::refusal;
 use crate::socketio::operation::Operation;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_cluster::{Stamped, offset, socket_ref};
 use roomcast_proto::command::{SetStatus, op::Kind};
 use roomcast_proto::offset::Offset;
 use roomcast_state::{Event, LEVEL_OF_UNTRUSTED_USERS};
 use roomcast_types::ids::Position;
 use serde::Serialize;
 
-use crate::adapter::{Stamped, offset, socket_ref};
 use crate::socketio::arguments;
 use crate::socketio::io::Io;
 use crate::socketio::operation::{Operation, OperationError};
@@ -68,7 +68,7 @@ impl Io {
             wall_ms: 0,
             request: None,
         };
-        let (epoch, parser) = (self.group().epoch(), self.adapter.parser());
+        let (epoch, parser) = (self.group().epoch(), self.cluster.parser());
         let event = Stamped::new(Arc::new(event), epoch, parser);
         Ok(LocalEvent(event.not_before(self.group().fanned_out())))
     }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_cluster::LocalSocket;
 use roomcast_engine::Frames;
 use roomcast_platform::denials::{self, DenialKind};
 use roomcast_types::ids::Position;
 use serde::Serialize;
 
 use super::event_context::{self, EventContext};
-use crate::adapter::{Answer, LocalSocket};
+use crate::socketio::Answer;
 use crate::socketio::arguments;
 use crate::socketio::refusal::Refusal;
 

@@ -5,9 +5,8 @@
 
 use std::sync::Arc;
 
+use roomcast_cluster::LocalSocket;
 use roomcast_platform::denials;
-
-use crate::adapter::LocalSocket;
 
 /// The number of bytes of an event name that are stored.
 const NAME_BYTES: usize = 46;

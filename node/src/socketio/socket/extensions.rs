@@ -8,11 +8,11 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_cluster::Cluster;
 use roomcast_types::limits;
 use serde_json::Value;
 
 use super::move_notice::MoveNotices;
-use crate::adapter::Adapter;
 use crate::auth::SessionToken;
 
 /// A type map that holds one value per type for one connection of a socket. See
@@ -99,8 +99,8 @@ impl fmt::Debug for ConnectionState {
 }
 
 /// Returns the application state of type `T`.
-pub(crate) fn state<T: Clone + Send + Sync + 'static>(adapter: &Adapter) -> T {
-    let application = adapter.server_events().application();
+pub(crate) fn state<T: Clone + Send + Sync + 'static>(cluster: &Cluster) -> T {
+    let application = cluster.server_events().application();
     let state = application.and_then(|application| application.state().get().cloned());
     state.unwrap_or_else(|| {
         let name = type_name::<T>();

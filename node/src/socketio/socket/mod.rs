@@ -16,13 +16,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use extensions::{ConnectionState, Extensions};
+use roomcast_cluster::{Cluster, Group, LocalSocket, offset, socket_ref};
 use roomcast_engine::{CloseReason, Handshake};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Acknowledge, Join, Leave};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::plain;
+use roomcast_state::Session;
 use roomcast_state::queries::FindSession;
-use roomcast_state::{MembersPage, Session};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 use serde::Serialize;
@@ -38,9 +40,8 @@ use super::io::{Io, set_data};
 use super::operation::{Operation, OperationError};
 use super::rooms::history::{HistoryFrom, HistoryPage};
 use super::rooms::join_replay::to_command;
-use crate::adapter::{Adapter, Answer, Answers, Group, LocalSocket, offset, socket_ref};
+use super::{Answer, Answers};
 use crate::auth::jwt::Claims;
-use extensions::{ConnectionState, Extensions};
 
 /// One client's connection to one namespace.
 ///
@@ -60,7 +61,7 @@ use extensions::{ConnectionState, Extensions};
 pub struct Socket {
     pub(crate) local: Arc<LocalSocket>,
     pub(crate) group: Arc<Group>,
-    pub(crate) adapter: Arc<Adapter>,
+    pub(crate) cluster: Arc<Cluster>,
     pub(crate) handshake: Arc<Handshake>,
     pub(crate) recovered: bool,
     pub(crate) connection: Arc<ConnectionState>,
@@ -175,7 +176,7 @@ impl Socket {
     /// If no state of this type was registered.
     #[must_use]
     pub fn state<T: Clone + Send + Sync + 'static>(&self) -> T {
-        extensions::state(&self.adapter)
+        extensions::state(&self.cluster)
     }
 
     /// Returns the replicated data that member lists show for this socket. Returns `None` if there
@@ -234,7 +235,7 @@ impl Socket {
     /// this socket, so they work after the socket has ended.
     #[must_use]
     pub fn io(&self) -> Io {
-        Io::new(Arc::clone(&self.adapter), Arc::clone(&self.local.namespace))
+        Io::new(Arc::clone(&self.cluster), Arc::clone(&self.local.namespace))
     }
 
     /// Joins rooms. The socket gets all their events from the operation's log position on.
@@ -358,7 +359,7 @@ impl Socket {
 
     fn origin(&self) -> Origin {
         Origin {
-            adapter: Arc::clone(&self.adapter),
+            cluster: Arc::clone(&self.cluster),
             group: Arc::clone(&self.group),
             namespace: Arc::clone(&self.local.namespace),
             socket: Some(Arc::clone(&self.local)),
@@ -465,28 +466,6 @@ impl Socket {
     /// Whether delivery to this socket has stopped permanently.
     pub(crate) fn is_gone(&self) -> bool {
         self.local.is_stopped()
-    }
-
-    /// Whether `room` is the private room of an existing socket.
-    #[must_use]
-    pub fn is_socket_room(&self, room: &str) -> bool {
-        let id = SocketId::parse(room);
-        id.is_some_and(|id| {
-            let replica = &self.group.replica;
-            replica.with_whole(|state| state.session_by_id(&id).is_some())
-        })
-    }
-
-    /// Returns a page of a room's members in this socket's namespace. See [`Io::members`].
-    #[must_use]
-    pub fn members(
-        &self,
-        room: &str,
-        after: Option<SocketId>,
-        limit: usize,
-        away: bool,
-    ) -> (MembersPage, Offset) {
-        self.io().members(room, after, limit, away)
     }
 
     /// Returns a page of a room's history in this socket's namespace. See [`Io::history`].

@@ -67,12 +67,12 @@ impl Socket {
 
     /// Waits until the user may read one more page of history or members.
     pub(crate) async fn history_permit(&self) -> Charge {
-        self.adapter.shares.history.take(self.user()).await
+        self.cluster.shares.history.take(self.user()).await
     }
 
     /// Waits until the user may make one more call to a backend or a webhook.
     pub(crate) async fn call_permit(&self) -> Charge {
-        self.adapter.shares.calls.take(self.user()).await
+        self.cluster.shares.calls.take(self.user()).await
     }
 }
 

@@ -7,8 +7,8 @@ use roomcast_engine::{Message, SessionHandle};
 
 use super::super::testing::handshake;
 use super::*;
-use crate::adapter::testing::{session, texts};
 use crate::pubsub::Pubsub;
+use crate::socketio::testing::{session, texts};
 
 /// The capacity of an outbox that is never drained.
 const FRAMES: usize = 1000;
@@ -248,7 +248,7 @@ async fn a_socket_from_an_older_node_gets_the_metadata_that_it_asked_for() {
         .unwrap();
     assert!(adopted.in_place.await);
     left.taken();
-    let io = Io::new(Arc::clone(&node.adapter), "/".into());
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
     io.emit("e", ()).await.unwrap();
     assert!(hear(&node, &new).await[0].contains(r#""origin":"server""#));
     node.end().await;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use http::StatusCode;
 use parking_lot::Mutex;
+use roomcast_cluster::SettingInForce;
 use roomcast_platform::request::{self, ApiRequest};
 use roomcast_types::ids::{GroupId, NodeId};
 use serde_json::{Value, json};
@@ -19,7 +20,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::adapter::SettingInForce;
 
 #[derive(Default)]
 struct Fake {

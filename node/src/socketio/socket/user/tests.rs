@@ -36,7 +36,7 @@ async fn a_user_with_a_backlog_waits_and_others_do_not() {
         wire.next().await;
     }
     let user = user_of(Some("eve"), [0; 4].into(), ());
-    let operations = node.adapter.group_of("/").operation_shares();
+    let operations = node.cluster.group_of("/").operation_shares();
     for (request, shares, max) in [
         (
             r#"["join","r"]"#,
@@ -45,7 +45,7 @@ async fn a_user_with_a_backlog_waits_and_others_do_not() {
         ),
         (
             r#"["history","r"]"#,
-            &node.adapter.shares.history,
+            &node.cluster.shares.history,
             limits::HISTORY_READS_PER_USER_MAX,
         ),
     ] {

@@ -1,0 +1,350 @@
+//! Owns this node's Raft groups, and maps each namespace to its group.
+//!
+//! - `dispatcher`: handles incoming peer requests other than Raft's own.
+//! - `user_shares`: limits each user's calls and history reads.
+//! - `startup`: starts consensus, the groups and the background tasks.
+
+mod dispatcher;
+pub(crate) mod startup;
+mod user_shares;
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roomcast_engine::Engine;
+use roomcast_platform::late::Late;
+use roomcast_platform::opaque::Opaque;
+use roomcast_platform::shares::User;
+use roomcast_proto::peer;
+use roomcast_proto::socketio::Parser;
+use roomcast_raft::peers::{PeerAddress, PeerHandler};
+use roomcast_raft::{Consensus, ProposeError};
+use roomcast_state::{Event, bucket_of};
+use roomcast_types::ids::{Entropy, GroupId, NodeId, SocketId};
+use roomcast_types::limits;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::fanout::requests::{AckArguments, Requests};
+use crate::group::Group;
+use crate::local::LocalNode;
+use crate::peers::api_requests::ApiRequestHandler;
+use crate::peers::backends::BackendPeers;
+use crate::peers::gateways::GatewayDirectory;
+use crate::peers::members::Membership;
+use crate::peers::relay::Relay;
+use crate::peers::server_events::{ServerAnswers, ServerEvent, ServerEvents};
+use crate::replica::source::Source;
+use crate::socket::unlogged::UnloggedClass;
+use crate::tasks::acknowledge;
+use crate::tasks::digest::{Digest, Digests};
+use crate::tasks::leaders::LeaderBalancer;
+use crate::tasks::pinned::{self, PinnedEvents, PinnedStates};
+use crate::tasks::settings::{OwnSettings, SettingInForce, SettingsMemory, SettingsTracker};
+use dispatcher::PeerDispatcher;
+use user_shares::UserShares;
+
+/// Connects this node's sockets to its Raft groups.
+#[derive(Debug)]
+pub struct Cluster {
+    parts: Opaque<ClusterParts>,
+}
+
+/// The fields of a [`Cluster`]. They are behind an [`Opaque`] to keep compile times short.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ClusterParts {
+    pub(crate) local: Arc<LocalNode>,
+    parser: Parser,
+    entropy: Entropy,
+    requests: Arc<Requests>,
+    server_events: Arc<ServerEvents>,
+    relay: Relay,
+    digests: Digests,
+    peers: Arc<PeerDispatcher>,
+    /// One permit per consumer of a namespace's event stream.
+    stream_slots: Arc<Semaphore>,
+    pub shares: UserShares,
+    settings: Late<Arc<SettingsTracker>>,
+    leaders: Arc<LeaderBalancer>,
+    pinned: PinnedStates,
+    pub membership: Membership,
+}
+
+impl Deref for Cluster {
+    type Target = ClusterParts;
+
+    fn deref(&self) -> &Self::Target {
+        &self.parts
+    }
+}
+
+impl Cluster {
+    /// Starts the task that proposes changes in this node's configuration, and that tracks which
+    /// node set each cluster setting.
+    pub fn keep_settings(self: &Arc<Self>, own: OwnSettings, memory: SettingsMemory) {
+        let tracker = Arc::new(SettingsTracker::new(own, memory));
+        if self.settings.set(Arc::clone(&tracker)) {
+            tokio::spawn(tracker.run(Arc::clone(&self.local)));
+        }
+    }
+
+    /// Passes on this node's reloaded configuration.
+    pub fn change_settings(&self, own: OwnSettings) {
+        if let Some(tracker) = self.settings.get() {
+            tracker.change(own);
+        }
+    }
+
+    /// The cluster settings in effect, in the order of their keys. Empty until
+    /// [`Self::keep_settings`] is called.
+    #[must_use]
+    pub fn settings_in_force(&self) -> Vec<SettingInForce> {
+        let tracker = self.settings.get();
+        tracker.map_or_else(Vec::new, |tracker| tracker.in_force(&self.local))
+    }
+
+    /// The largest event size that any group accepts.
+    #[must_use]
+    pub fn event_bytes_max(&self) -> usize {
+        let groups = self
+            .local
+            .groups
+            .iter()
+            .map(|group| group.event_bytes_max());
+        groups.max().unwrap_or_default()
+    }
+
+    /// The group that holds a namespace.
+    #[must_use]
+    pub fn group_of(&self, namespace: &str) -> &Arc<Group> {
+        let bucket = bucket_of(namespace);
+        // Every group's state holds the same table. Before bootstrap, use the default mapping.
+        let group = self.local.groups[0].with_state(|state| state.group_of_bucket(bucket));
+        let index = group.unwrap_or(bucket % self.local.groups.len() as u32) as usize;
+        &self.local.groups[index.min(self.local.groups.len() - 1)]
+    }
+
+    /// All groups.
+    #[must_use]
+    pub fn groups(&self) -> &[Arc<Group>] {
+        &self.local.groups
+    }
+
+    /// The most recently computed hash of a group's state. A thin gateway has none, even if it
+    /// computed one while it was full.
+    #[must_use]
+    pub fn last_digest(&self, group: GroupId) -> Option<Digest> {
+        let last = self.digests.last(group);
+        last.filter(|_| !self.consensus().is_thin(group))
+    }
+
+    /// Hashes a group's state, which takes as long as a snapshot. Returns `None` if the group does
+    /// not exist, or if the node is a thin gateway or is shutting down.
+    pub async fn digest(&self, group: GroupId) -> Option<Digest> {
+        self.digests.now(self.group(group)?).await
+    }
+
+    /// The handle to the Raft layer.
+    #[must_use]
+    pub fn consensus(&self) -> &Consensus {
+        &self.local.consensus
+    }
+
+    /// The other nodes of the cluster.
+    pub fn other_nodes(&self) -> Vec<NodeId> {
+        self.consensus().others()
+    }
+
+    /// The gateways of the cluster, and how many clients each has.
+    pub fn gateways(&self) -> Vec<(PeerAddress, usize)> {
+        let replicas = self.groups().iter().map(|group| Arc::clone(&group.replica));
+        let gateways = GatewayDirectory(replicas.collect()).by_id().into_iter();
+        let gateway = |(id, (address, connected)): (NodeId, (Arc<str>, usize))| {
+            let address = address.to_string();
+            (PeerAddress { id, address }, connected)
+        };
+        gateways.map(gateway).collect()
+    }
+
+    /// Starts to serve the requests that other nodes forward for the connections of `engine`.
+    pub fn serve_sessions(&self, engine: &Arc<Engine>) {
+        self.peers.serve_sessions(engine);
+    }
+
+    /// Makes this node's backends visible and reachable to other nodes.
+    pub fn serve_backends(&self, backends: Arc<dyn BackendPeers>) {
+        self.peers.serve_backends(backends);
+    }
+
+    /// Starts to serve the API requests that other nodes forward to this node.
+    pub fn serve_api_requests(&self, handler: Arc<dyn ApiRequestHandler>) {
+        self.peers.serve_api_requests(handler);
+    }
+
+    /// Starts the task that records in the Raft log which events this node's clients have received.
+    /// `every` is the ping interval.
+    pub fn acknowledge(self: &Arc<Self>, every: Duration) {
+        tokio::spawn(acknowledge::run(Arc::clone(&self.local), every));
+    }
+
+    /// Reserves a slot for a stream consumer; `None` at the limit.
+    pub fn reserve_stream_slot(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.stream_slots).try_acquire_owned().ok()
+    }
+
+    /// The packet encoding that this node's clients use.
+    #[must_use]
+    pub fn parser(&self) -> Parser {
+        self.parser
+    }
+
+    /// The node's only source of random numbers.
+    #[must_use]
+    pub fn entropy(&self) -> &Entropy {
+        &self.entropy
+    }
+
+    pub fn requests(&self) -> &Requests {
+        &self.requests
+    }
+
+    /// Whether this node holds its lease in at least one group. If not, clients should connect to
+    /// another node.
+    #[must_use]
+    pub fn has_lease(&self) -> bool {
+        self.local.groups.iter().any(|group| group.holds_lease())
+    }
+
+    /// Checks readiness. The disk must be neither full nor stalled, and in every group this node
+    /// must hold its lease and know a current or very recent leader.
+    ///
+    /// # Errors
+    /// A human-readable reason why the node is not ready.
+    pub fn ready(&self) -> Result<(), String> {
+        self.local.ready()
+    }
+
+    /// Checks that this node accepts work. Unlike [`Self::ready`], it ignores disk space.
+    pub fn serves(&self) -> Result<(), String> {
+        self.local.serves()
+    }
+
+    /// The group with this id, if it exists.
+    pub fn group(&self, id: GroupId) -> Option<&Arc<Group>> {
+        self.local.group(id)
+    }
+
+    /// Returns the handler of other nodes' requests.
+    pub fn peer_handler(&self) -> &dyn PeerHandler {
+        &*self.peers
+    }
+
+    /// Transfers leadership of every group that this node leads, so that no group waits for an
+    /// election. The node declines leadership from then on. Returns when other members lead.
+    pub async fn hand_over(&self) {
+        self.leaders.leave(&self.local).await;
+    }
+
+    /// Transfers leadership of a group to `to` at an operator's request, and pauses balancing.
+    pub async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), ProposeError> {
+        self.leaders.transfer_manually(&self.local, group, to).await
+    }
+
+    /// Pins a state that includes everything acknowledged before the call, and its events.
+    ///
+    /// # Errors
+    /// A human-readable reason why this is not possible now.
+    pub async fn pin_events(&self) -> Result<PinnedEvents, String> {
+        pinned::pin(&self.local, &self.pinned).await
+    }
+
+    /// Waits briefly until the outcomes of this node's pending operations are known.
+    pub async fn settle(&self) {
+        let deadline = tokio::time::Instant::now() + limits::SETTLE_DEADLINE;
+        while self.local.groups.iter().any(|group| group.is_busy())
+            && tokio::time::Instant::now() < deadline
+        {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    /// Emits an unlogged event on every node, or only on this node if its class is local.
+    pub fn emit(
+        &self,
+        group: &Group,
+        event: Event,
+        source: Source,
+        class: UnloggedClass,
+        user: Option<User>,
+    ) {
+        let event = Arc::new(event);
+        let user = user.filter(|_| class == UnloggedClass::Volatile);
+        if class != UnloggedClass::Local {
+            self.relay.emit(group, &event, &source, class, user);
+        }
+        group.emit(event, source, class, user);
+    }
+
+    /// The number of open relay links.
+    pub fn relay_links(&self) -> usize {
+        self.relay.links()
+    }
+
+    pub fn server_events(&self) -> &ServerEvents {
+        &self.server_events
+    }
+
+    /// Runs the application's handler for a server event from another node, and sends the
+    /// acknowledgement if one was requested.
+    pub(crate) fn server_event(self: &Arc<Self>, from: NodeId, event: peer::ServerEvent) {
+        let peer::ServerEvent {
+            namespace,
+            event,
+            request,
+        } = event;
+        let cluster = Arc::downgrade(self);
+        self.server_events
+            .handle(ServerEvent { namespace, event }, move |data| {
+                if let (Some(request), Some(cluster)) = (request, cluster.upgrade()) {
+                    cluster.relay.send_server_ack(from, request, data);
+                }
+            });
+    }
+
+    /// Sends an event to the application on every other node, with best-effort delivery.
+    pub fn emit_to_servers(&self, event: &ServerEvent) {
+        let nodes = self.other_nodes();
+        self.relay.server_event(&nodes, event, None);
+    }
+
+    /// Sends an event to the application on every other node, and waits up to `timeout` for their
+    /// acknowledgements.
+    pub async fn emit_to_servers_with_ack(
+        &self,
+        event: &ServerEvent,
+        timeout: Duration,
+    ) -> ServerAnswers {
+        let nodes = self.other_nodes();
+        let requests = &self.server_events.requests;
+        let mut request = requests.open();
+        requests.expect(request.number, &nodes);
+        self.relay.server_event(&nodes, event, Some(request.number));
+        let all = tokio::time::timeout(timeout, request.answered());
+        if all.await.is_err() {
+            tracing::debug!("some nodes did not acknowledge a server event in time");
+        }
+        let (answers, missing) = request.close().unwrap_or_default();
+        ServerAnswers { answers, missing }
+    }
+
+    /// Routes a client's acknowledgement to the node that requested it.
+    pub fn route_ack(&self, number: u64, socket: SocketId, ack: AckArguments) {
+        let requester = Requests::requester(number);
+        if requester == self.local.consensus.node_id() {
+            self.requests.record_ack(number, socket, ack);
+        } else {
+            self.relay.send_ack(requester, number, socket, ack);
+        }
+    }
+}

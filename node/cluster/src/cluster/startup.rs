@@ -1,0 +1,173 @@
+//! Starts consensus, the groups and the background tasks.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use roomcast_platform::edge::TcpListener;
+use roomcast_platform::late::Late;
+use roomcast_platform::opaque::Opaque;
+use roomcast_proto::command::Settings;
+use roomcast_proto::socketio::Parser;
+use roomcast_raft::peers::{Outside, PeerHandler};
+use roomcast_raft::{Config, Consensus, StartError, StateMachine};
+use roomcast_state::{ExpiredSession, LEVEL_OF_THIN_GATEWAYS};
+use roomcast_types::ids::Entropy;
+use roomcast_types::limits;
+use tokio::sync::{Semaphore, mpsc};
+
+use super::dispatcher::PeerDispatcher;
+use super::user_shares::UserShares;
+use super::{Cluster, ClusterParts};
+use crate::fanout::expiries::Expiries;
+use crate::fanout::requests::Requests;
+use crate::group::{Group, GroupSetup};
+use crate::local::LocalNode;
+use crate::peers::gateways::{self, GatewayDirectory};
+use crate::peers::members::Membership;
+use crate::peers::relay::Relay;
+use crate::peers::server_events::ServerEvents;
+use crate::replica::{Applied, Holding, Replica};
+use crate::tasks::digest::Digests;
+use crate::tasks::{backfill, expiries, leaders, renewal, retention};
+
+/// The parameters of [`Cluster::join`].
+#[derive(Debug)]
+pub struct Startup {
+    /// The consensus configuration: addresses, disks and timeouts.
+    pub consensus: Config,
+    /// The listener of the peer port.
+    pub peer: TcpListener,
+    /// The number of applied entries after which a group takes a snapshot.
+    pub snapshot_every_entries: u64,
+    /// The cluster settings that this node proposes when it bootstraps a group. They take effect
+    /// only through the Raft log.
+    pub settings: Settings,
+    /// The advertised addresses, TLS, and the report of what startup waits for.
+    pub outside: Outside,
+    /// The highest feature level that this node agrees to.
+    pub supported_level: u32,
+    /// Whether an application runs on this node. It reads the whole state synchronously.
+    pub has_application: bool,
+    /// The packet encoding that this node's clients use.
+    pub parser: Parser,
+    /// The node's only source of random numbers.
+    pub entropy: Entropy,
+}
+
+impl Startup {
+    fn may_be_thin(&self) -> bool {
+        !self.has_application && self.supported_level >= LEVEL_OF_THIN_GATEWAYS
+    }
+}
+
+impl Cluster {
+    /// Starts consensus and every group. Returns once this node has joined a cluster.
+    ///
+    /// The future is boxed, so that it is compiled here and not again in each calling crate.
+    ///
+    /// # Errors
+    /// If bootstrap fails, or the data directory or peer port is unusable.
+    #[inline(never)]
+    pub fn join(start: Startup) -> BoxFuture<'static, Result<Arc<Self>, StartError>> {
+        Box::pin(Self::start_parts(start))
+    }
+
+    async fn start_parts(start: Startup) -> Result<Arc<Self>, StartError> {
+        let holding = Holding::of(&start.consensus, start.may_be_thin());
+        let peers = Arc::new(PeerDispatcher::default());
+        let created = Mutex::new(Vec::new());
+        let machine = |group| {
+            let (effects, applied) = mpsc::channel::<Applied>(limits::EFFECTS_MAX);
+            let replica = Arc::new(Replica::new(group, effects).holding(holding));
+            created.lock().push((Arc::clone(&replica), applied));
+            replica as Arc<dyn StateMachine>
+        };
+        let handler: Arc<dyn PeerHandler> = Arc::<PeerDispatcher>::clone(&peers);
+        let (config, peer, outside) = (start.consensus, start.peer, start.outside);
+        let (waits, address) = (outside.waits.clone(), outside.advertised.first().cloned());
+        let consensus = Consensus::start_seen(config, outside, peer, machine, handler).await?;
+        let created = created.into_inner();
+        let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
+        if consensus.is_gateway() {
+            gateways::wait_for_support(&replicas, &waits).await;
+        }
+        let directory = Arc::new(GatewayDirectory(replicas));
+        consensus.peers().set_directory(directory);
+        let node = consensus.node_id();
+        let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
+        let server_events = Arc::new(ServerEvents::new(node, start.entropy.bits64()));
+        let (expiries, expired) = Expiries::new();
+        let address = address.filter(|_| consensus.is_gateway());
+        let setup = GroupSetup {
+            expiries,
+            supported_level: start.supported_level,
+            node,
+            address: address.unwrap_or_default(),
+            groups: consensus.group_count(),
+            consensus: consensus.clone(),
+            settings: start.settings,
+            parser: start.parser,
+            entropy: start.entropy.clone(),
+            requests: Arc::clone(&requests),
+        };
+        let groups: Vec<_> = created
+            .into_iter()
+            .zip(0..)
+            .map(|((replica, applied), id)| Group::start(&setup, id, replica, applied))
+            .collect();
+        let local = Arc::new(LocalNode {
+            consensus,
+            groups,
+            supported_level: start.supported_level,
+        });
+        let parts = Opaque::new(ClusterParts {
+            digests: Digests::new(local.groups.len()),
+            relay: Relay::new(local.consensus.clone()),
+            membership: Membership::new(Arc::clone(&local), start.entropy.clone()),
+            local,
+            parser: start.parser,
+            entropy: start.entropy,
+            requests,
+            server_events,
+            peers: Arc::clone(&peers),
+            shares: UserShares::default(),
+            stream_slots: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
+            settings: Late::new(),
+            leaders: Arc::default(),
+            pinned: Arc::default(),
+        });
+        let cluster = Arc::new(Self { parts });
+        peers.serve(&cluster);
+        cluster.spawn_background_tasks(start.snapshot_every_entries, expired);
+        Ok(cluster)
+    }
+
+    fn spawn_background_tasks(
+        self: &Arc<Self>,
+        snapshot_every_entries: u64,
+        expired: mpsc::Receiver<ExpiredSession>,
+    ) {
+        let (local, balancer) = (|| Arc::clone(&self.local), || Arc::clone(&self.leaders));
+        let (cluster, renewing) = (Arc::clone(self), renewal::run(local(), balancer()));
+        tokio::spawn(async move {
+            // A node that renews its leases must also serve its peers, even if the caller drops it.
+            let _serving = cluster;
+            renewing.await;
+        });
+        let replicas = self.groups().iter().map(|group| group.replica.whole());
+        if !self.consensus().is_gateway()
+            && let Some(replicas) = replicas.collect::<Option<Vec<_>>>()
+        {
+            tokio::spawn(retention::run(
+                self.consensus().clone(),
+                replicas.clone(),
+                Arc::clone(&self.pinned),
+                snapshot_every_entries,
+            ));
+            tokio::spawn(backfill::run(local(), replicas));
+            tokio::spawn(leaders::run(local(), balancer()));
+        }
+        tokio::spawn(expiries::run(Arc::downgrade(&self.server_events), expired));
+    }
+}

@@ -1,0 +1,181 @@
+//! Attaches a socket to this node when its connect or resume is applied.
+
+use std::sync::Arc;
+
+use roomcast_platform::edge::is_planted;
+use roomcast_state::{OpResult, ResumeRefusal, Verdict};
+use roomcast_types::ids::{Incarnation, Position, SocketId};
+
+use super::{Fanout, SocketHooks, deliver_to};
+use crate::propose::completion::{Attach, Attached, Opening};
+use crate::replica::source::Source;
+use crate::socket::encoded::Encoded;
+use crate::socket::meta::{MetaView, SenderAccess};
+use crate::socket::{LocalSocket, SocketInfo};
+
+impl<S: SocketHooks> Fanout<S> {
+    fn has_outstanding_acks(&self) -> bool {
+        let requests = &self.recent_requests;
+        self.replica
+            .with_state(|state| requests.may_be_acknowledged(|id| state.is_connected(id)))
+    }
+
+    /// `loss` is an earlier verdict that a resumed durable subscriber may not have received.
+    pub(super) fn attach(
+        &mut self,
+        attach: Attach,
+        owner: Incarnation,
+        position: Position,
+        result: OpResult,
+        loss: Option<ResumeRefusal>,
+    ) {
+        match result {
+            OpResult::Done => {
+                let id = attach.id.expect("a connect carries its socket's id");
+                let info = self.socket_info(&attach, owner, id, 1);
+                let socket = LocalSocket::live(info, attach.session.clone(), position);
+                // A client that does not resume reconnects as a new socket, and may still send old
+                // acks.
+                if self.has_outstanding_acks() {
+                    socket.skip_ack_ids(position);
+                }
+                let arrived = self
+                    .arriving
+                    .iter()
+                    .rposition(|(arriving, _)| *arriving == id);
+                let rooms = arrived
+                    .map(|at| self.arriving.swap_remove(at).1)
+                    .unwrap_or_default();
+                self.begin(attach, Arc::new(socket), rooms, None, None);
+            }
+            OpResult::Resume(Verdict::Recovered {
+                socket: id,
+                pid,
+                generation,
+                start,
+                rooms,
+            }) => {
+                let mut info = self.socket_info(&attach, owner, id, generation);
+                info.pid = pid.unwrap_or(info.pid);
+                let socket =
+                    LocalSocket::catching_up(info, attach.session.clone(), start, position);
+                socket.skip_ack_ids(position);
+                if let Some(point) = self
+                    .replica
+                    .with_state(|state| state.own_session(&id)?.resumed_within_replay())
+                    && !is_planted("join-replay-restarts")
+                {
+                    socket.set_replayed(point);
+                }
+                self.begin(attach, Arc::new(socket), rooms, Some(start), loss);
+            }
+            OpResult::Resume(Verdict::NotRecovered(reason)) => {
+                attach.finish(Attached::NotRecovered(reason));
+            }
+            OpResult::Refused(refusal) => {
+                attach.finish(Attached::Refused(refusal));
+            }
+            OpResult::Duplicate { .. } => {}
+        }
+    }
+
+    /// Adds the socket to the index and starts delivery. CONNECT is the first frame, unless another
+    /// node already sent it. Replayed and live events follow.
+    fn begin(
+        &mut self,
+        attach: Attach,
+        socket: Arc<LocalSocket>,
+        rooms: Vec<Arc<str>>,
+        start: Option<Position>,
+        loss: Option<ResumeRefusal>,
+    ) {
+        let is_gated = matches!(attach.opening, Opening::Connect { is_gated: true, .. });
+        match &attach.opening {
+            Opening::Connect {
+                resume_rejection,
+                is_subscriber,
+                has_marker,
+                ..
+            } => {
+                let epoch = self.replica.epoch();
+                let verdict = |loss| resume_rejection.or(loss).map(Err).or(start.map(|_| Ok(())));
+                // A client that has the `pid` has received an earlier CONNECT with the loss.
+                let unread_loss = loss.filter(|_| attach.pid != socket.pid);
+                let connect = socket.connect_frames(verdict(unread_loss), *has_marker, epoch);
+                match is_gated {
+                    true => socket.gate(connect),
+                    false => socket.send_now(&connect),
+                }
+                // Roomcast's own client reads CONNECT, and its releases would pass the event on.
+                let is_refused = *is_subscriber && start.is_none() || loss.is_some();
+                if socket.meta.is_some() || is_refused && !socket.session.client().takes_codes() {
+                    socket.announce_session(verdict(loss), epoch);
+                }
+            }
+            Opening::Moved {
+                pending_acks,
+                channel,
+            } => {
+                if let Some((instance, counters)) = channel {
+                    socket.adopt_channel(Arc::clone(instance), *counters);
+                }
+                socket.forget_receipt();
+                socket.adopt_ack_requests(pending_acks);
+                for event in self.recent_requests.after(socket.delivered(), socket.id) {
+                    let mut encoded = Encoded::new(event, self.replica.epoch(), self.parser);
+                    let own_rooms = || {
+                        self.replica.with_state(|state| {
+                            let session = state.own_session(&socket.id);
+                            let rooms = session.map(|it| it.rooms_at(&event.rooms, event.position));
+                            rooms.unwrap_or_default()
+                        })
+                    };
+                    // Only the server requests acknowledgements.
+                    let source = Source::SERVER;
+                    let meta = MetaView::of(&socket, event, own_rooms).zip(Some(&source));
+                    deliver_to(&socket, event, meta.as_ref(), &mut encoded);
+                }
+            }
+        }
+        self.remove(socket.id);
+        self.live.increment(1.0);
+        self.index.insert(Arc::clone(&socket));
+        self.index.join(socket.id, &rooms);
+        let attached = Attached::Socket {
+            socket: Arc::clone(&socket),
+            recovered: start.is_some(),
+        };
+        if !attach.finish(attached) {
+            self.sockets.abandoned(&socket);
+            return;
+        }
+        if let (Some(start), false) = (start, is_gated) {
+            self.sockets.catch_up(socket, start);
+        }
+    }
+
+    fn socket_info(
+        &self,
+        attach: &Attach,
+        owner: Incarnation,
+        id: SocketId,
+        generation: u64,
+    ) -> SocketInfo {
+        SocketInfo {
+            id,
+            pid: attach.pid,
+            namespace: Arc::clone(&attach.namespace),
+            identity: attach.identity.clone(),
+            recoverable: attach.recoverable,
+            resumable: attach.resumable,
+            meta: attach
+                .meta
+                .clone()
+                .map(|rooms| Box::new(SenderAccess::new(rooms, &self.replica, id))),
+            parser: self.parser,
+            generation,
+            owner,
+            catch_ups: Arc::<S>::clone(&self.sockets),
+        }
+    }
+}

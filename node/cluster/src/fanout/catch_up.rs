@@ -1,0 +1,271 @@
+//! Replays events from the Raft log to a socket that resumed, fell behind, or joined rooms with a
+//! starting point.
+//!
+//! The replay runs page by page, at the pace of the transport, until it reaches the fan-out. Each
+//! event is matched against the socket's rooms as they were at the event's position. The task holds
+//! one page of positions and a few entries while it reads, and nothing while it waits for the
+//! transport.
+
+use std::borrow::Cow;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use roomcast_engine::CloseReason;
+use roomcast_platform::edge::is_planted;
+use roomcast_proto::command::{self, TrimReplay, op::Kind};
+use roomcast_state::queries::{Replay, ReplayPage};
+use roomcast_state::{Event, Owed, ReplayPoint, Session};
+use roomcast_types::ids::{GroupId, Position};
+use roomcast_types::limits;
+use serde_json::json;
+
+use super::Progress;
+use crate::propose::disconnection::socket_ref;
+use crate::propose::submissions::Submissions;
+use crate::replica::Replica;
+use crate::replica::history::History;
+use crate::replica::queries::Queries;
+use crate::replica::source::Source;
+use crate::socket::encoded::{Encoded, event_frames, replayed_offset};
+use crate::socket::meta::MetaView;
+use crate::socket::{Advanced, Interrupted, LocalSocket};
+
+/// The pause when the fan-out has seen an event but has not yet published its new position.
+const PROGRESS_PAUSE: Duration = Duration::from_micros(200);
+
+/// The pause for each event that a join replay skips. The transport does not slow those down.
+const SKIP_PAUSE: Duration = Duration::from_micros(50);
+
+/// The catch-up task of one socket.
+pub(crate) struct CatchUp {
+    pub(crate) group: GroupId,
+    pub(crate) replica: Arc<Replica>,
+    pub(crate) history: History,
+    pub(crate) queries: Arc<Queries>,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) submissions: Weak<Submissions>,
+    pub(crate) socket: Arc<LocalSocket>,
+}
+
+impl CatchUp {
+    /// Runs the replay. If it cannot be completed, closes the transport rather than skip events.
+    pub(crate) async fn run(self, start: Position) {
+        let catching_up = roomcast_platform::metrics::catching_up();
+        catching_up.increment(1.0);
+        let replayed = self.replay(start).await;
+        catching_up.decrement(1.0);
+        if let Err(Interrupted::Failed(reason)) = replayed {
+            tracing::info!(
+                group = self.group,
+                ?reason,
+                "closing the transport because the replay cannot continue"
+            );
+            self.socket.session.close(reason);
+        }
+    }
+
+    async fn replay(&self, start: Position) -> Result<(), Interrupted> {
+        let mut cursor = start;
+        if is_planted("replay-starts-late") {
+            cursor.index += 1;
+        }
+        let (mut wanted, mut examined) = (0, ReplayPoint::default());
+        loop {
+            // A client that never reads waits here. It costs only a cursor and its full outbox.
+            self.socket.space(wanted).await?;
+            wanted = match self.step(&mut cursor, &mut examined).await {
+                Ok(Advanced::Live) => return Ok(()),
+                Ok(Advanced::Behind { .. }) => 0,
+                Err(Interrupted::Full(bytes)) => bytes,
+                Err(interrupted) => return Err(interrupted),
+            };
+        }
+    }
+
+    /// Replays one page, or as much of it as fits into the outbox.
+    async fn step(
+        &self,
+        cursor: &mut Position,
+        examined: &mut ReplayPoint,
+    ) -> Result<Advanced, Interrupted> {
+        let advanced = self.socket.advance(*cursor)?;
+        let Advanced::Behind { after, through } = advanced else {
+            return Ok(advanced);
+        };
+        *cursor = after;
+        // Do not pass the fan-out: only acknowledgements up to its position are already buffered or
+        // sent. Do not pass the Raft log's applied index either, which trails it slightly.
+        let readable = Position::new(self.history.applied(), u32::MAX);
+        let through = self.progress.position().min(readable).min(through);
+        let page = self.find_page(after, *examined).await?;
+        let (session, pending) = (&page.session, page.pending);
+        if pending.lost && !is_planted("replay-skips-dropped-events") {
+            // Retention removed an event before it was replayed.
+            return Err(Interrupted::Failed(CloseReason::SlowConsumer));
+        }
+        let join = session.next_join_replay(after);
+        let join = join.filter(|join| *join <= through);
+        if let Some(page) = page.of_join.filter(|_| join.is_some()) {
+            self.replay_join(session, page, cursor, examined).await?;
+            return Ok(advanced);
+        }
+        let through = join.map_or(through, Position::previous);
+        let mut due = pending.positions;
+        due.retain(|at| *at <= through);
+        if due.len() < limits::REPLAY_PAGE_EVENTS && join.is_none() {
+            self.socket.hold_live();
+        }
+        for page in reads(&due) {
+            self.play(session, page, cursor).await?;
+        }
+        *cursor = pending.through.min(through).max(*cursor);
+        if due.is_empty() && join.is_none() {
+            tokio::time::sleep(PROGRESS_PAUSE).await;
+        }
+        Ok(advanced)
+    }
+
+    /// Finds the socket's next events. `examined` is the end of the last page of a join replay.
+    async fn find_page(
+        &self,
+        after: Position,
+        examined: ReplayPoint,
+    ) -> Result<ReplayPage, Interrupted> {
+        let query = Replay {
+            socket: self.socket.id,
+            generation: self.socket.generation,
+            after,
+            within: self.sent_of_join(after.next()).max(examined),
+        };
+        let found = self.queries.run(query).await;
+        let (_, page) = found.or(Err(Interrupted::Failed(CloseReason::NoQuorum)))?;
+        // The session was taken over, disconnected or ended, so this socket gets nothing more.
+        page.ok_or(Interrupted::Stopped)
+    }
+
+    /// Returns how far the replay of the join directly after the cursor has been sent.
+    fn sent_of_join(&self, join: Position) -> ReplayPoint {
+        let event = Position::ZERO;
+        let sent = self.socket.within_replay();
+        sent.unwrap_or(ReplayPoint { join, event })
+    }
+
+    /// Delivers the events at these positions, and advances the cursor after each one.
+    async fn play(
+        &self,
+        session: &Session,
+        due: &[Position],
+        cursor: &mut Position,
+    ) -> Result<(), Interrupted> {
+        for (event, source) in self.read(due).await? {
+            if session.is_excepted(&event.except, event.position) {
+                continue;
+            }
+            let own = self
+                .replica
+                .event_offset(self.replica.epoch(), event.position);
+            let mut encoded = Encoded::new(&event, own.epoch, self.socket.parser);
+            let own_rooms = || session.rooms_at(&event.rooms, event.position);
+            let frames = match MetaView::of(&self.socket, &event, own_rooms) {
+                Some(meta) => encoded.with_meta(meta, &source, self.socket.recoverable, None),
+                None => encoded.frames(self.socket.recoverable),
+            };
+            self.socket.deliver_replayed(event.position, &frames)?;
+            roomcast_platform::metrics::replayed().increment(1);
+            *cursor = event.position;
+        }
+        Ok(())
+    }
+
+    /// Delivers one page of what the join directly after the cursor replays. The cursor passes the
+    /// join after the last page. `examined` is set to the end of the page.
+    async fn replay_join(
+        &self,
+        session: &Session,
+        page: Owed,
+        cursor: &mut Position,
+        examined: &mut ReplayPoint,
+    ) -> Result<(), Interrupted> {
+        let (socket, join) = (&self.socket, cursor.next());
+        let point = |event| ReplayPoint { join, event };
+        let sent = || self.sent_of_join(join);
+        if sent().event < ReplayPoint::GAP_NOTICE {
+            self.report_gap(session, point(ReplayPoint::GAP_NOTICE))?;
+        }
+        if page.lost {
+            return Err(Interrupted::Failed(CloseReason::SlowConsumer));
+        }
+        let mut skipped = limits::REPLAY_PAGE_EVENTS as u32;
+        for due in reads(&page.positions) {
+            for (event, source) in self.read(due).await? {
+                let Some(rooms) = session.replayed_rooms(join, &event) else {
+                    continue;
+                };
+                let at = replayed_offset(self.replica.epoch(), point(event.position));
+                let data: Cow<'_, [u8]> = match MetaView::of(socket, &event, || rooms) {
+                    Some(meta) => {
+                        let own = self.replica.event_offset(at.offset.epoch, event.position);
+                        meta.append_replayed(&event, own, at, &source).into()
+                    }
+                    None => event.event[..].into(),
+                };
+                let stamp = socket.recoverable.then_some(at);
+                let frames = event_frames(&event, &data, stamp, None, socket.parser);
+                socket.deliver_for_join(point(event.position), &frames)?;
+                skipped -= 1;
+                roomcast_platform::metrics::replayed().increment(1);
+            }
+        }
+        *examined = point(page.through);
+        if page.through == join {
+            *cursor = join;
+            if !session.ends_join_replay(sent()) {
+                self.trim(sent());
+            }
+        } else if skipped > 0 {
+            tokio::time::sleep(SKIP_PAUSE * skipped).await;
+        }
+        Ok(())
+    }
+
+    fn report_gap(&self, session: &Session, point: ReplayPoint) -> Result<(), Interrupted> {
+        let rooms = session.rooms_with_gap(point.join);
+        if rooms.is_empty() {
+            return Ok(());
+        }
+        let at = replayed_offset(self.replica.epoch(), point);
+        let notice = self
+            .socket
+            .notice("roomcast:gap", &json!({ "rooms": rooms }), at);
+        self.socket.deliver_for_join(point, &notice)
+    }
+
+    fn trim(&self, last: ReplayPoint) {
+        let wire = |Position { index, op }| Some(command::Position { index, op });
+        if let Some(submissions) = self.submissions.upgrade() {
+            submissions.submit_reliably(Kind::TrimReplay(TrimReplay {
+                socket: Some(socket_ref(&self.socket)),
+                join: wire(last.join),
+                last: wire(last.event),
+            }));
+        }
+    }
+
+    async fn read(&self, due: &[Position]) -> Result<Vec<(Event, Source)>, Interrupted> {
+        let events = self.history.events(due).await;
+        // Neither this node nor a peer has the events.
+        events.map_err(|_| Interrupted::Failed(CloseReason::NoQuorum))
+    }
+}
+
+/// Splits ascending positions into parts that each need one bounded read of the log.
+fn reads(mut positions: &[Position]) -> impl Iterator<Item = &[Position]> {
+    std::iter::from_fn(move || {
+        let entries = positions.chunk_by(|a, b| a.index == b.index);
+        let count = entries
+            .take(limits::REPLAY_READ_ENTRIES)
+            .map(<[Position]>::len)
+            .sum();
+        positions.split_off(..count).filter(|part| !part.is_empty())
+    })
+}

@@ -1,0 +1,101 @@
+//! Tells a thin gateway which rooms' members have changed, with one query for all rooms.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use roomcast_state::queries::{ChangedRooms, room_bucket};
+use roomcast_state::thin::LocalState;
+use roomcast_types::ids::Position;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::group::Group;
+
+/// The shortest interval between two queries.
+const QUERY_EVERY: Duration = Duration::from_millis(25);
+
+/// The recent changes of one group's rooms.
+#[derive(Debug, Default)]
+pub(crate) struct RecentChanges(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The replica's count of restores that the positions belong to.
+    restores: Option<u64>,
+    /// The changes after this position are known...
+    since: Position,
+    /// ...up to this one.
+    through: Position,
+    /// The rooms of each bucket have not changed after its position.
+    buckets: BTreeMap<u64, Position>,
+    asked: Option<Instant>,
+}
+
+impl Known {
+    /// Returns the position up to which a bucket is known not to have changed after `after`.
+    fn unchanged_through(&self, bucket: u64, after: Position) -> Option<Position> {
+        let changed = self.buckets.get(&bucket).copied().unwrap_or_default();
+        (after >= self.since.max(changed)).then(|| self.through.max(after))
+    }
+}
+
+impl Group {
+    /// Returns the position up to which a room's members have not changed after `after`, or `None`
+    /// if they may have. The caller should continue from that position, because the cost of a later
+    /// query grows with the changes of all rooms since then.
+    ///
+    /// A thin gateway learns of a change with a delay. Other nodes always return `None`, because
+    /// their queries are cheap.
+    pub async fn unchanged_through(&self, room: (&str, &str), after: Position) -> Option<Position> {
+        if self.with_state(|state| state.whole().is_some()) {
+            return None;
+        }
+        let known = &mut *self.recent_changes.0.lock().await;
+        let restores = Some(self.replica.restores());
+        if known.restores != restores {
+            let now = self.with_state(LocalState::position);
+            *known = Known::default();
+            (known.restores, known.since, known.through) = (restores, now, now);
+        }
+        if known.asked.is_none_or(|at| at.elapsed() >= QUERY_EVERY)
+            && self.with_state(|state| state.may_have_changes_after(known.through))
+        {
+            let after = known.through;
+            // After a failure, a later call asks again.
+            if let Ok((now, buckets)) = self.query(ChangedRooms { after }).await {
+                known.through = now;
+                match buckets {
+                    Some(buckets) => known.buckets.extend(buckets.into_iter().map(|b| (b, now))),
+                    None => known.since = now,
+                }
+            }
+            known.asked = Some(Instant::now());
+        }
+        known.unchanged_through(room_bucket(room.0, room.1), after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quiet_room_advances_to_the_last_known_position() {
+        let at = |index| Position::new(index, 0);
+        let known = Known {
+            since: at(10),
+            through: at(90),
+            buckets: BTreeMap::from([(1, at(50))]),
+            ..Known::default()
+        };
+        for (bucket, after, through) in [
+            (0, 9, None),
+            (0, 10, Some(90)),
+            (0, 95, Some(95)),
+            (1, 49, None),
+            (1, 50, Some(90)),
+        ] {
+            assert_eq!(known.unchanged_through(bucket, at(after)), through.map(at));
+        }
+    }
+}

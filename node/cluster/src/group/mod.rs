@@ -1,0 +1,434 @@
+//! Wires up one Raft group on this node: replica, proposer, fan-out, leadership and lease.
+//!
+//! - `changed_rooms`: which rooms a gateway's presence must query.
+
+mod changed_rooms;
+
+use std::ops::Deref;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use roomcast_platform::opaque::Opaque;
+use roomcast_platform::shares::{Shares, User};
+use roomcast_proto::command::{Settings, op::Kind};
+use roomcast_proto::socketio::Parser;
+use roomcast_raft::{Consensus, ProposeError};
+use roomcast_state::queries::Query;
+use roomcast_state::thin::LocalState;
+use roomcast_state::{Event, RecentRequests};
+use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId, Position, SocketId};
+use roomcast_types::limits;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::fanout::OwnedSockets;
+use crate::fanout::catch_up::CatchUp;
+use crate::fanout::expiries::Expiries;
+use crate::fanout::index::Index;
+use crate::fanout::requests::Requests;
+use crate::fanout::{Fanout, FanoutLatency, FanoutRequest, Progress, SocketHooks};
+use crate::propose::completion::{Completion, Failure};
+use crate::propose::disconnection::Disconnection;
+use crate::propose::leader_link::{Leader, LeaderLink};
+use crate::propose::leadership::Leadership;
+use crate::propose::lease::Lease;
+use crate::propose::pending::Pending;
+use crate::propose::proposer::Proposer;
+use crate::propose::submissions::Submissions;
+use crate::replica::history::History;
+use crate::replica::queries::{NoReplica, Queries};
+use crate::replica::setting_changes::Changes;
+use crate::replica::source::Source;
+use crate::replica::whole::WholeReplica;
+use crate::replica::{Applied, Replica};
+use crate::socket::unlogged::UnloggedClass;
+use crate::socket::{CatchUps, LocalSocket};
+use changed_rooms::RecentChanges;
+
+/// One Raft group on this node.
+#[derive(Debug)]
+pub struct Group {
+    /// The group id.
+    pub id: GroupId,
+    parts: Opaque<GroupParts>,
+}
+
+/// The fields of a [`Group`]. They are behind an [`Opaque`] to keep compile times short.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct GroupParts {
+    pub replica: Arc<Replica>,
+    /// `None` on a thin gateway.
+    leadership: Option<Arc<Leadership>>,
+    pub(crate) lease: Arc<Lease>,
+    pub(crate) pending: Arc<Pending>,
+    pub history: History,
+    pub(crate) queries: Arc<Queries>,
+    pub(crate) recent_changes: RecentChanges,
+    /// A human-readable reason why the group's leader rejects new events, if it does.
+    refuses_events: RwLock<Option<String>>,
+    progress: Arc<Progress>,
+    submissions: Arc<Submissions>,
+    inbox: mpsc::Sender<FanoutRequest>,
+    /// Each user's volatile events in the inbox.
+    volatile_shares: Arc<Shares>,
+}
+
+impl Deref for Group {
+    type Target = GroupParts;
+
+    fn deref(&self) -> &Self::Target {
+        &self.parts
+    }
+}
+
+/// The startup parameters that all groups of a node share.
+pub(crate) struct GroupSetup {
+    pub(crate) node: NodeId,
+    /// This node's peer address if it is a gateway; otherwise empty.
+    pub(crate) address: String,
+    pub(crate) groups: u32,
+    pub(crate) consensus: Consensus,
+    pub(crate) settings: Settings,
+    pub(crate) parser: Parser,
+    pub(crate) entropy: Entropy,
+    pub(crate) requests: Arc<Requests>,
+    pub(crate) expiries: Expiries,
+    /// The highest feature level that this node agrees to.
+    pub(crate) supported_level: u32,
+}
+
+impl GroupSetup {
+    fn leadership(&self, group: GroupId, replica: WholeReplica) -> Arc<Leadership> {
+        Arc::new(Leadership::new(
+            group,
+            self.groups,
+            self.consensus.clone(),
+            replica,
+            self.settings.clone(),
+            self.entropy.clone(),
+            self.supported_level,
+        ))
+    }
+}
+
+impl Group {
+    /// Returns each user's operations that have no outcome yet.
+    pub fn operation_shares(&self) -> &Arc<Shares> {
+        &self.submissions.shares
+    }
+
+    /// Starts the group's tasks.
+    pub(crate) fn start(
+        setup: &GroupSetup,
+        id: GroupId,
+        replica: Arc<Replica>,
+        applied: mpsc::Receiver<Applied>,
+    ) -> Arc<Self> {
+        let pending = Arc::new(Pending::default());
+        let lease = Arc::new(Lease::new());
+        let progress = Arc::new(Progress::default());
+        let history = History {
+            group: id,
+            consensus: setup.consensus.clone(),
+        };
+        let queries = Arc::new(Queries::new(Arc::clone(&replica), history.clone()));
+        let leadership = replica.whole().map(|whole| setup.leadership(id, whole));
+        let (submissions, submitted) = Submissions::new();
+        let submissions = Arc::new(submissions);
+        let (inbox, inbox_receiver) = mpsc::channel(limits::FANOUT_ASKS_MAX);
+        let proposer = Proposer::new(
+            setup.node,
+            setup.entropy.clone(),
+            Arc::clone(&pending),
+            Arc::clone(&lease),
+            LeaderLink::new(id, setup.consensus.clone(), leadership.clone()),
+            submitted,
+        );
+        let starter = Arc::new(Starter {
+            group: id,
+            replica: Arc::clone(&replica),
+            history: history.clone(),
+            queries: Arc::clone(&queries),
+            progress: Arc::clone(&progress),
+            submissions: Arc::downgrade(&submissions),
+        });
+        let fanout = Fanout {
+            group: id,
+            parser: setup.parser,
+            replica: Arc::clone(&replica),
+            pending: Arc::clone(&pending),
+            lease: Arc::clone(&lease),
+            requests: Arc::clone(&setup.requests),
+            recent_requests: RecentRequests::default(),
+            expiries: setup.expiries.clone(),
+            progress: Arc::clone(&progress),
+            sockets: starter,
+            index: Index::default(),
+            arriving: Vec::new(),
+            deliveries: roomcast_platform::metrics::deliveries(),
+            live: roomcast_platform::metrics::sockets(),
+            latency: FanoutLatency::new(),
+        };
+        tokio::spawn(fanout.run(applied, inbox_receiver));
+        replica.listen();
+        tokio::spawn(proposer.at(setup.address.clone()).run());
+        if let Some(leadership) = leadership.clone() {
+            tokio::spawn(leadership.run());
+        }
+        Arc::new(Self {
+            id,
+            parts: Opaque::new(GroupParts {
+                replica,
+                leadership,
+                lease,
+                pending,
+                history,
+                queries,
+                recent_changes: RecentChanges::default(),
+                refuses_events: RwLock::default(),
+                progress,
+                submissions,
+                inbox,
+                volatile_shares: Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX),
+            }),
+        })
+    }
+
+    /// Stamps and proposes a command, if this node leads the group.
+    pub(crate) async fn propose_as_leader(
+        &self,
+        command: &bytes::Bytes,
+    ) -> Result<(), ProposeError> {
+        match &self.leadership {
+            Some(leadership) => leadership.propose(command).await,
+            None => Err(ProposeError::NotLeader(
+                self.history.consensus.status(self.id).leader,
+            )),
+        }
+    }
+
+    /// Renews a node's lease, if this node leads the group and knows the incarnation.
+    pub(crate) fn renew_as_leader(&self, incarnation: Incarnation, level: u32) -> bool {
+        let leadership = self.leadership.as_ref();
+        leadership.is_some_and(|leadership| leadership.renew(incarnation, level))
+    }
+
+    /// Reads the group's state while blocking apply.
+    pub fn with_state<T>(&self, at: impl FnOnce(&LocalState) -> T) -> T {
+        self.replica.with_state(at)
+    }
+
+    /// Reads the whole state, on a replica if this node is a thin gateway. Also returns the
+    /// position of that state.
+    pub async fn query<Q: Query<Output: 'static> + 'static>(
+        &self,
+        query: Q,
+    ) -> Result<(Position, Q::Output), NoReplica> {
+        self.queries.run(query).await
+    }
+
+    /// The feature level that all nodes are known to support.
+    pub fn feature_level(&self) -> u32 {
+        self.with_state(LocalState::feature_level)
+    }
+
+    /// The approximate memory of the updates that this node retains for thin gateways.
+    pub fn gateway_update_bytes(&self) -> usize {
+        self.replica.updates.bytes()
+    }
+
+    /// The longest time for which an entry has recently locked the state.
+    pub fn longest_apply(&self) -> std::time::Duration {
+        self.replica.longest_apply()
+    }
+
+    /// Subscribes to the applied index. A view taken after a notification includes that entry.
+    pub fn applied(&self) -> watch::Receiver<u64> {
+        self.replica.applied()
+    }
+
+    /// The maximum size of an event, including attachments, from the cluster settings.
+    #[must_use]
+    pub fn event_bytes_max(&self) -> usize {
+        self.with_state(|state| state.settings().event_bytes_max as usize)
+    }
+
+    /// Which node last changed each cluster setting.
+    pub(crate) fn setting_changes(&self) -> &Changes {
+        self.replica.changes()
+    }
+
+    /// The Raft log's epoch; 0 before bootstrap.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.replica.epoch()
+    }
+
+    /// Everything up to here has been fanned out to this node's sockets.
+    pub fn fanned_out(&self) -> Position {
+        self.progress.position()
+    }
+
+    /// Waits until everything up to `position` has been fanned out.
+    pub async fn wait_for_fanout(&self, position: Position) {
+        if self.fanned_out() < position {
+            self.history.consensus.hasten(self.id);
+        }
+        self.progress.reached(position).await;
+    }
+
+    /// Submits an operation to the proposer. It fails immediately without a lease. A publish also
+    /// fails immediately if the leader's disk is full.
+    pub fn submit(&self, kind: Kind, completion: Completion) {
+        let is_rejected = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
+        if !self.holds_lease() || is_rejected {
+            completion.fail(Failure::Unavailable);
+            return;
+        }
+        self.submissions.submit(kind, completion);
+    }
+
+    /// Submits a report about this node, in order with its other operations. Returns false, and
+    /// drops the report, if there is no lease or the queue is full.
+    pub(crate) fn submit_report(&self, kind: Kind) -> bool {
+        self.lease.holds() && self.submissions.try_submit(kind)
+    }
+
+    /// Records in the Raft log that a socket has left this node.
+    pub fn disconnect(&self, socket: &LocalSocket, how: &Disconnection) {
+        self.submissions.submit_reliably(how.operation(socket));
+    }
+
+    /// Sends a command that belongs to no producer to the leader, once and with best effort.
+    pub(crate) async fn propose_command(&self, command: bytes::Bytes) {
+        let consensus = self.history.consensus.clone();
+        let mut leader = LeaderLink::new(self.id, consensus, self.leadership.clone());
+        leader.send(command).await;
+    }
+
+    /// The sockets that this node owns in the group; `None` while the list would be incomplete.
+    pub async fn owned_sockets(&self) -> Option<OwnedSockets> {
+        let (reply, owned) = oneshot::channel();
+        self.inbox
+            .send(FanoutRequest::OwnedSockets(reply))
+            .await
+            .ok()?;
+        owned.await.ok()?
+    }
+
+    /// Looks up a socket of this node.
+    pub async fn socket(&self, id: SocketId) -> Option<Arc<LocalSocket>> {
+        let (reply, socket) = oneshot::channel();
+        self.inbox
+            .send(FanoutRequest::Socket(id, reply))
+            .await
+            .ok()?;
+        socket.await.ok()?
+    }
+
+    /// Whether this node may accept work for the group and act on its behalf.
+    #[must_use]
+    pub fn holds_lease(&self) -> bool {
+        self.lease.holds() && self.history.consensus.takes_entries(self.id)
+    }
+
+    /// Whether the group's leader has no disk space for new events. If another node leads, this is
+    /// known from the last lease renewal.
+    fn refuses_new_events(&self) -> bool {
+        let consensus = &self.history.consensus;
+        let was_rejecting = self.refuses_events.read().is_some();
+        let is_in_doubt = was_rejecting || !consensus.has_space();
+        is_in_doubt
+            && match consensus.status(self.id).leading {
+                true => consensus.disk_trouble().is_some(),
+                false => was_rejecting,
+            }
+    }
+
+    /// Records why the group's leader rejects new events; `None` if it accepts them.
+    pub(crate) fn set_leader_rejection(&self, reason: Option<String>) {
+        if *self.refuses_events.read() != reason {
+            *self.refuses_events.write() = reason;
+        }
+    }
+
+    /// The disk problem, if any, because of which events are rejected as unavailable.
+    #[must_use]
+    pub fn trouble(&self) -> Option<String> {
+        let own = || self.history.consensus.disk_trouble();
+        let leader = self.refuses_events.read().clone();
+        leader.or_else(own)
+    }
+
+    /// Whether this node has operations that are queued or in flight.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.lease.holds() && (!self.submissions.is_empty() || self.pending.is_busy())
+    }
+
+    /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full,
+    /// or `user`'s share of that queue.
+    pub(crate) fn emit(
+        &self,
+        event: Arc<Event>,
+        source: Source,
+        class: UnloggedClass,
+        user: Option<User>,
+    ) {
+        let request = |charge| FanoutRequest::Emit(event, source, class, charge);
+        if !self.volatile_shares.try_send(user, &self.inbox, request) {
+            class.count_dropped(1);
+        }
+    }
+
+    /// Closes all of this node's sockets in the group, after the lease was lost.
+    pub(crate) async fn close_sockets(&self) {
+        if self.inbox.send(FanoutRequest::CloseSockets).await.is_err() {
+            tracing::debug!(group = self.id, "fan-out has stopped");
+        }
+    }
+}
+
+/// Starts catch-ups, and ends sockets whose connection closed before they were attached.
+#[derive(Debug)]
+struct Starter {
+    group: GroupId,
+    replica: Arc<Replica>,
+    history: History,
+    queries: Arc<Queries>,
+    progress: Arc<Progress>,
+    submissions: Weak<Submissions>,
+}
+
+impl CatchUps for Starter {
+    fn fanned_out(&self) -> Position {
+        self.progress.position()
+    }
+
+    fn catch_up(&self, socket: Arc<LocalSocket>, start: Position) {
+        let catch_up = CatchUp {
+            group: self.group,
+            replica: Arc::clone(&self.replica),
+            history: self.history.clone(),
+            queries: Arc::clone(&self.queries),
+            progress: Arc::clone(&self.progress),
+            submissions: Weak::clone(&self.submissions),
+            socket,
+        };
+        tokio::spawn(catch_up.run(start));
+    }
+}
+
+impl SocketHooks for Starter {
+    fn abandoned(&self, socket: &LocalSocket) {
+        socket.stop();
+        if let Some(submissions) = self.submissions.upgrade() {
+            submissions.submit_reliably(Disconnection::Away.operation(socket));
+        }
+    }
+}
+
+/// The lease duration from the cluster settings.
+pub(crate) fn lease_length(state: &LocalState) -> Duration {
+    Duration::from_millis(state.settings().lease_ms)
+}

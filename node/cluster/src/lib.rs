@@ -1,0 +1,60 @@
+//! Runs this node's part of the cluster. Operations enter a group's Raft log through its proposer,
+//! and their effects leave through its fan-out.
+//!
+//! Each module imports only those before it:
+//!
+//! - `settings`: the table of replicated settings.
+//! - `replica`: applies a group's entries, and reads its state and its events.
+//! - `socket`: the delivery state of one socket.
+//! - `propose`: the path from an operation into the Raft log.
+//! - `fanout`: the path from the Raft log to the sockets.
+//! - `group`: one group and its tasks.
+//! - `local`: all groups of this node.
+//! - `peers`: traffic between nodes that bypasses the Raft log.
+//! - `tasks`: background tasks.
+//! - `cluster`: assembles these parts.
+//! - `compat`: released items.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod cluster;
+pub mod compat;
+mod fanout;
+mod group;
+mod local;
+mod peers;
+mod propose;
+mod replica;
+mod settings;
+mod socket;
+mod tasks;
+#[cfg(test)]
+mod testing;
+
+pub use cluster::Cluster;
+pub use cluster::startup::Startup;
+pub use fanout::requests::AckArguments;
+pub use group::Group;
+pub use peers::api_requests::{ApiRequestHandler, NodeRequestError, request_node};
+pub use peers::backends::{BackendPeers, follow_backends, reach_backend};
+pub use peers::forward::Forwarder;
+pub use peers::members::MembersError;
+pub use peers::server_events::{Application, ServerAnswers, ServerEvent};
+pub use propose::completion::{Attach, Attached, Completion, Opening};
+pub use propose::completion::{Failure, Outcome};
+pub use propose::disconnection::{Disconnection, socket_ref};
+pub use replica::offset;
+pub use replica::queries::NoReplica;
+pub use replica::source::Source;
+pub use replica::whole::WholeReplica;
+pub use settings::SETTINGS;
+pub use socket::encoded::connect_response;
+pub use socket::meta::MetaView;
+pub use socket::unlogged::{Stamped, UnloggedClass};
+pub use socket::{
+    ChangedChannels, DisconnectListener, Frozen, Kick, LocalSocket, MARKER_PID_PREFIX,
+    PACKET_REQUEST, PLAIN_PID_PREFIX, PendingAck,
+};
+pub use tasks::digest::Digest;
+pub use tasks::pinned::PinnedEvents;
+pub use tasks::settings::{OwnSettings, SettingInForce, SettingsMemory};

@@ -1,0 +1,228 @@
+//! Sends unlogged events and acknowledgements to other nodes.
+//!
+//! Each peer has one stream and one bounded queue, which preserves order. A full queue drops
+//! events, which have no delivery guarantee, and acknowledgements, which then count as missing.
+//! One user's volatile events can take only a part of a queue.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use roomcast_platform::shares::{Charge, Shares, User};
+use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
+use roomcast_raft::Consensus;
+use roomcast_raft::peers;
+use roomcast_state::{Event, LEVEL_OF_THIN_GATEWAYS};
+use roomcast_types::ids::{NodeId, SocketId};
+use roomcast_types::limits;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt};
+
+use super::server_events::ServerEvent;
+use crate::fanout::requests::AckArguments;
+use crate::group::Group;
+use crate::replica::source::Source;
+use crate::socket::unlogged::UnloggedClass;
+
+/// Pause before a broken stream is opened again.
+const REOPEN_PAUSE: Duration = Duration::from_millis(200);
+
+/// The queue for one peer.
+#[derive(Debug)]
+struct Link {
+    queue: mpsc::Sender<(RelayRequest, Option<Charge>)>,
+    shares: Arc<Shares>,
+}
+
+impl Link {
+    fn new() -> (Self, impl Stream<Item = RelayRequest>) {
+        let (queue, receiver) = mpsc::channel(limits::RELAY_QUEUE_MAX);
+        let shares = Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX);
+        let requests = ReceiverStream::new(receiver).map(|(request, _charge)| request);
+        (Self { queue, shares }, requests)
+    }
+
+    /// Returns false if the request is dropped.
+    fn push(&self, request: RelayRequest, user: Option<User>) -> bool {
+        self.shares
+            .try_send(user, &self.queue, |charge| (request, charge))
+    }
+}
+
+/// The outgoing relay streams of this node.
+#[derive(Debug)]
+pub(crate) struct Relay {
+    consensus: Consensus,
+    links: Mutex<HashMap<NodeId, Link>>,
+}
+
+impl Relay {
+    pub(crate) fn new(consensus: Consensus) -> Self {
+        Self {
+            consensus,
+            links: Mutex::new(HashMap::new()),
+        }
+    }
+
+    /// Sends an unlogged event to the other nodes. The event takes a part of `user`'s share.
+    ///
+    /// A volatile event goes only to the gateways that have a socket in its rooms. A transient
+    /// event goes to all, because a second hop or a lagging replica could reorder or lose it.
+    pub(crate) fn emit(
+        &self,
+        group: &Group,
+        event: &Event,
+        source: &Source,
+        class: UnloggedClass,
+        user: Option<User>,
+    ) {
+        let strings = |names: &[Arc<str>]| names.iter().map(|n| n.to_string()).collect();
+        let emit = Emit {
+            to_gateways: false,
+            group: group.id,
+            namespace: event.namespace.to_string(),
+            rooms: strings(&event.rooms),
+            except: strings(&event.except),
+            event: event.event.clone(),
+            attachments: event.attachments.clone(),
+            volatile: class == UnloggedClass::Volatile,
+            by_server: source.by_server,
+            sender: source.sender.clone(),
+            user: user.map(|user| user.0),
+        };
+        if !emit.volatile || group.feature_level() < LEVEL_OF_THIN_GATEWAYS {
+            for node in self.consensus.others() {
+                self.send(node, Kind::Emit(emit.clone()), user);
+            }
+            return;
+        }
+        // A thin gateway has no routing table, so the replica that it follows does the routing.
+        let mut to_gateways = self.consensus.is_thin(group.id);
+        for node in self.consensus.replicas_to_read(group.id) {
+            let emit = Emit {
+                to_gateways: std::mem::take(&mut to_gateways),
+                ..emit.clone()
+            };
+            self.send(node, Kind::Emit(emit), user);
+        }
+        self.pass_on(group, self.consensus.node_id(), event, emit);
+    }
+
+    /// Sends a volatile event to the gateways that have a socket in its rooms, except `origin`.
+    pub(crate) fn pass_on(&self, group: &Group, origin: NodeId, event: &Event, mut emit: Emit) {
+        emit.to_gateways = false;
+        let gateways = group
+            .with_state(|state| Some(state.whole()?.gateways_of(&event.namespace, &event.rooms)));
+        for node in gateways.into_iter().flatten().filter(|it| *it != origin) {
+            self.send(node, Kind::Emit(emit.clone()), emit.user.map(User));
+        }
+    }
+
+    /// Sends a client's acknowledgement to the requesting node. The target derives from client
+    /// input, so a target that is not a node of the cluster gets no link.
+    pub(crate) fn send_ack(&self, to: NodeId, number: u64, socket: SocketId, ack: AckArguments) {
+        if !self.consensus.others().contains(&to) {
+            roomcast_platform::metrics::relay_dropped("answer").increment(1);
+            return;
+        }
+        let ack = peer::Answer {
+            request: number,
+            socket_id: socket.0.to_vec().into(),
+            data: ack.data,
+            attachments: ack.attachments,
+        };
+        self.send(to, Kind::Answer(ack), None);
+    }
+
+    /// Sends a server event to the application on these nodes.
+    pub(crate) fn server_event(&self, nodes: &[NodeId], event: &ServerEvent, request: Option<u64>) {
+        for node in nodes {
+            let event = peer::ServerEvent {
+                namespace: event.namespace.clone(),
+                event: event.event.clone(),
+                request,
+            };
+            self.send(*node, Kind::ServerEvent(event), None);
+        }
+    }
+
+    /// Sends the application's acknowledgement of a server event.
+    pub(crate) fn send_server_ack(&self, to: NodeId, request: u64, data: Bytes) {
+        self.send(
+            to,
+            Kind::ServerAnswer(peer::ServerAnswer { request, data }),
+            None,
+        );
+    }
+
+    /// The number of open links.
+    pub(crate) fn links(&self) -> usize {
+        self.links.lock().len()
+    }
+
+    fn send(&self, to: NodeId, kind: Kind, user: Option<User>) {
+        let header = Some(self.consensus.peers().header(to));
+        let label = match &kind {
+            Kind::Emit(_) => "emit",
+            Kind::Answer(_) => "answer",
+            Kind::ServerEvent(_) => "server_event",
+            Kind::ServerAnswer(_) => "server_answer",
+        };
+        let mut links = self.links.lock();
+        if !links.contains_key(&to) {
+            // Forget the links to nodes that have left.
+            links.retain(|_, link| !link.queue.is_closed());
+        }
+        let link = match links.entry(to) {
+            Entry::Occupied(known) => known.into_mut(),
+            // The target can derive from client input, so only known nodes get a link.
+            Entry::Vacant(new) => match self.open(to) {
+                Some(link) => new.insert(link),
+                None => return roomcast_platform::metrics::relay_dropped(label).increment(1),
+            },
+        };
+        let kind = Some(kind);
+        if link.push(RelayRequest { header, kind }, user) {
+            return roomcast_platform::metrics::relay_sent(label).increment(1);
+        }
+        roomcast_platform::metrics::relay_dropped(label).increment(1);
+        if link.queue.is_closed() {
+            links.remove(&to);
+        }
+    }
+
+    /// Opens a link; `None` if the node is unknown.
+    fn open(&self, to: NodeId) -> Option<Link> {
+        let peers = self.consensus.peers();
+        let mut client = peers.client(to, peers::Class::Traffic)?;
+        let (link, requests) = Link::new();
+        tokio::spawn(async move {
+            if let Err(status) = client.relay(requests).await {
+                tracing::debug!(to, %status, "relay stream ended");
+            }
+            // The sender notices that this stream is closed and opens a new one.
+            tokio::time::sleep(REOPEN_PAUSE).await;
+        });
+        Some(link)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_flood_of_one_user_leaves_space_for_other_users_and_acknowledgements() {
+        let (link, mut requests) = Link::new();
+        let push = |user: Option<&str>| link.push(RelayRequest::default(), user.map(User::new));
+        let queued = (0..limits::RELAY_QUEUE_MAX).filter(|_| push(Some("eve")));
+        assert_eq!(queued.count(), limits::VOLATILE_PER_USER_MAX);
+        assert!(push(Some("ada")) && push(None));
+        requests.next().await.unwrap();
+        assert_eq!([push(Some("eve")), push(Some("eve"))], [true, false]);
+    }
+}

@@ -1,0 +1,142 @@
+//! The outcome of an operation, and the action that runs on this node once it is known.
+//!
+//! The fan-out runs each completion in log order, at the operation's position among the effects.
+
+use std::fmt;
+use std::sync::Arc;
+
+use roomcast_engine::SessionHandle;
+use roomcast_proto::offset::Offset;
+use roomcast_proto::peer::{MovedChannel, SenderRooms};
+use roomcast_state::{JoinOutcome, Refusal, ResumeRefusal};
+use roomcast_types::ids::{Pid, SocketId};
+use tokio::sync::oneshot;
+
+use crate::socket::{LocalSocket, PendingAck};
+
+/// The outcome of an operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Outcome {
+    /// The operation was applied at this offset.
+    Applied(Offset),
+    /// The publish repeated an idempotency key. This is the offset of the original.
+    Duplicate(Offset),
+    /// The state machine rejected the operation.
+    Refused(Refusal),
+    /// The operation did not reach the Raft log, or its outcome is unknown.
+    Failed(Failure),
+}
+
+/// Why an operation has no log position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    /// Not applied: no leader was available in time, or this node has no lease.
+    Unavailable,
+    /// The operation may or may not have been applied.
+    UnknownOutcome,
+    /// Not applied: a queue on this node is full.
+    Overloaded,
+    /// Not applied: the operation exceeds the maximum size of a log entry.
+    TooLarge,
+}
+
+/// Receives an outcome, with the details of a join that asked for a replay.
+type Callback = dyn FnOnce(Outcome, Option<&JoinOutcome>) + Send;
+
+/// Executed when the outcome of an operation is known.
+pub enum Completion {
+    /// A connect or resume: makes the socket live on this node.
+    Attach(Box<Attach>),
+    /// A callback, for any other operation. It runs in the fan-out task, so it MUST be short and
+    /// never block.
+    Call(Box<Callback>),
+    /// No caller waits for the outcome.
+    Nothing,
+}
+
+impl fmt::Debug for Completion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Attach(_) => "Attach",
+            Self::Call(_) => "Call",
+            Self::Nothing => "Nothing",
+        })
+    }
+}
+
+impl Completion {
+    /// Completes with a failure.
+    pub(crate) fn fail(self, failure: Failure) {
+        match self {
+            Self::Attach(attach) => {
+                attach.finish(Attached::Failed(failure));
+            }
+            Self::Call(call) => call(Outcome::Failed(failure), None),
+            Self::Nothing => {}
+        }
+    }
+}
+
+/// What the fan-out needs to make a socket live.
+#[derive(Debug)]
+pub struct Attach {
+    pub session: SessionHandle,
+    pub namespace: Arc<str>,
+    pub identity: Option<Arc<str>>,
+    pub recoverable: bool,
+    pub resumable: bool,
+    /// Set if the client receives event metadata.
+    pub meta: Option<SenderRooms>,
+    pub pid: Pid,
+    /// The id of a new socket. For a resume, the id comes with the result.
+    pub id: Option<SocketId>,
+    /// What the client receives first.
+    pub opening: Opening,
+    pub reply: oneshot::Sender<Attached>,
+}
+
+/// How a socket begins on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Opening {
+    /// The client receives CONNECT, possibly after a failed resume.
+    Connect {
+        /// Why the resume was rejected.
+        resume_rejection: Option<ResumeRefusal>,
+        /// Whether CONNECT waits until the socket's backend knows the socket.
+        is_gated: bool,
+        /// Whether the client connects as a durable subscriber.
+        is_subscriber: bool,
+        /// Whether CONNECT has a marker in place of a `pid`.
+        has_marker: bool,
+    },
+    /// The connection moved here. The client already received CONNECT from the previous node.
+    Moved {
+        /// The ack requests that the client has not acknowledged, oldest first.
+        pending_acks: Vec<PendingAck>,
+        /// The socket's channel, with the instance name of its backend.
+        channel: Option<(Arc<str>, MovedChannel)>,
+    },
+}
+
+/// The result of an attach.
+#[derive(Debug)]
+pub enum Attached {
+    /// The socket is live; its CONNECT is in the outbox.
+    Socket {
+        socket: Arc<LocalSocket>,
+        recovered: bool,
+    },
+    /// The resume was rejected, so the client starts a new session.
+    NotRecovered(ResumeRefusal),
+    /// The state machine rejected the connect.
+    Refused(Refusal),
+    /// The connect or resume has no outcome in the log.
+    Failed(Failure),
+}
+
+impl Attach {
+    /// Sends the result to the connection. Returns false if the connection stopped waiting.
+    pub(crate) fn finish(self, attached: Attached) -> bool {
+        self.reply.send(attached).is_ok()
+    }
+}

@@ -1,0 +1,450 @@
+//! The duties of a group's leader in addition to Raft.
+//!
+//! The leader stamps commands with log time, bootstraps the log, and starts a new epoch after a
+//! rollback. It tracks the producers' leases in memory, and proposes ticks while a timer is due or
+//! the state has a backlog.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
+use prost::Message;
+use roomcast_platform::clock::unix_ms;
+use roomcast_platform::edge::{is_planted, tuned};
+use roomcast_platform::probe;
+use roomcast_proto::command::{
+    Command, Detach, Founding, NewEpoch, RaiseLevel, Settings, command::Body,
+};
+use roomcast_raft::{Consensus, ProposeError};
+use roomcast_state::{GroupState, LEVEL_OF_EPOCHS};
+use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::encode;
+use super::lease_table::LeaseTable;
+use crate::replica::whole::WholeReplica;
+
+/// How often the leader checks for due work.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The clock advances by at most this much per sample. A paused process or suspended machine
+/// therefore does not expire leases and sessions that it could not serve.
+const STEP_MAX: Duration = Duration::from_millis(500);
+/// How long the leader waits before it repeats one of its own proposals.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
+
+/// One group's leadership duties; idle while another node leads.
+#[derive(Debug)]
+pub(crate) struct Leadership {
+    group: GroupId,
+    groups: u32,
+    consensus: Consensus,
+    replica: WholeReplica,
+    settings: Settings,
+    entropy: Entropy,
+    /// The highest feature level that this node agrees to.
+    supported_level: u32,
+    clock: Mutex<LogClock>,
+    /// Ensures that commands are proposed in the order in which they were stamped.
+    order: tokio::sync::Mutex<()>,
+    lease_table: Mutex<LeaseTable>,
+    /// Signals that the state has a backlog.
+    backlog: Notify,
+}
+
+/// The leader's monotonic clock, which stops while the process is paused.
+#[derive(Debug)]
+struct LogClock {
+    sampled: Instant,
+    now: Duration,
+    /// The term in which `stamped` was taken; 0 while this node does not lead.
+    term: u64,
+    /// How much of this term's time the Raft log already contains.
+    stamped: Duration,
+}
+
+impl LogClock {
+    fn new() -> Self {
+        Self {
+            sampled: Instant::now(),
+            now: Duration::ZERO,
+            term: 0,
+            stamped: Duration::ZERO,
+        }
+    }
+
+    fn sample(&mut self) -> Duration {
+        let now = Instant::now();
+        self.now += now.duration_since(self.sampled).min(STEP_MAX);
+        self.sampled = now;
+        self.now
+    }
+
+    /// The time since the previous stamp in this term, or since this node was first seen to lead in
+    /// it. An idle leader must still notice due timers.
+    fn elapsed(&mut self, term: u64) -> Duration {
+        let now = self.sample();
+        if self.term != term {
+            self.term = term;
+            self.stamped = now;
+        }
+        now.saturating_sub(self.stamped)
+    }
+
+    /// Records that `elapsed` was written to the log. Ignored if `term` is over.
+    fn stamp(&mut self, term: u64, elapsed: Duration) {
+        if self.term == term {
+            self.stamped += elapsed;
+        }
+    }
+
+    /// Records that this node does not lead, so the time that passes is not log time.
+    fn step_down(&mut self) {
+        self.term = 0;
+    }
+}
+
+impl Leadership {
+    pub(crate) fn new(
+        group: GroupId,
+        groups: u32,
+        consensus: Consensus,
+        replica: WholeReplica,
+        settings: Settings,
+        entropy: Entropy,
+        supported_level: u32,
+    ) -> Self {
+        Self {
+            group,
+            groups,
+            consensus,
+            replica,
+            settings,
+            entropy,
+            supported_level,
+            clock: Mutex::new(LogClock::new()),
+            order: tokio::sync::Mutex::new(()),
+            lease_table: Mutex::default(),
+            backlog: Notify::new(),
+        }
+    }
+
+    /// Stamps a command and proposes it. The commands of one caller keep their order.
+    pub(crate) async fn propose(&self, command: &Bytes) -> Result<(), ProposeError> {
+        let _ordered = self.order.lock().await;
+        let status = self.consensus.status(self.group);
+        if !status.leading {
+            return Err(ProposeError::NotLeader(status.leader));
+        }
+        if !self.consensus.takes_entries(self.group) {
+            // Entries that the disk cannot take must not pile up in memory. This node is about to
+            // transfer leadership.
+            return Err(ProposeError::NotLeader(None));
+        }
+        if self.missing_epoch().is_some() && !self.leads_to_epoch(command) {
+            return Err(ProposeError::NotLeader(None));
+        }
+        let elapsed = self.clock.lock().elapsed(status.term);
+        let stamp = Command {
+            elapsed_us: u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
+            wall_ms: unix_ms(),
+            ..Command::default()
+        };
+        // Encoded protobuf messages merge by concatenation: the payload is not decoded here.
+        let mut stamped = BytesMut::with_capacity(stamp.encoded_len() + command.len());
+        stamped.extend_from_slice(&stamp.encode_to_vec());
+        stamped.extend_from_slice(command);
+        self.consensus.propose(self.group, stamped.freeze()).await?;
+        self.clock.lock().stamp(status.term, elapsed);
+        Ok(())
+    }
+
+    /// The epoch that the log must start before it accepts operations again.
+    fn missing_epoch(&self) -> Option<NewEpoch> {
+        let new = self.consensus.required_epoch(self.group)?;
+        let is_begun = self.replica.read(|it| it.has_had_epoch(new.epoch));
+        (!is_begun).then_some(new)
+    }
+
+    /// Whether a command may precede a missing epoch. If the feature level is too low for the
+    /// epoch, the nodes must first register and report their levels.
+    fn leads_to_epoch(&self, command: &Bytes) -> bool {
+        match Command::decode(command.clone()).ok().and_then(|it| it.body) {
+            Some(Body::NewEpoch(_) | Body::Founding(_)) => true,
+            Some(Body::Register(_) | Body::Detach(_) | Body::RaiseLevel(_)) => {
+                self.replica.read(GroupState::feature_level) < LEVEL_OF_EPOCHS
+            }
+            _ => false,
+        }
+    }
+
+    /// Continues without a missing epoch if the group cannot reach the level that it needs.
+    fn waive_unsupported_epoch(&self, now: Duration, lease: Duration) {
+        if self.supported_level >= LEVEL_OF_EPOCHS
+            && self
+                .lease_table
+                .lock()
+                .may_reach(LEVEL_OF_EPOCHS, now, lease)
+        {
+            return;
+        }
+        tracing::warn!(
+            group = self.group,
+            "the group continues from copies of its disks, but a new epoch needs feature level \
+             {LEVEL_OF_EPOCHS}: if the copies are old, offsets are reused and readers can miss \
+             events unknowingly"
+        );
+        self.consensus.waive_epoch(self.group);
+    }
+
+    /// Renews a lease, if this node leads and knows the incarnation. `level` is the feature level
+    /// that the producer's node supports.
+    pub(crate) fn renew(&self, incarnation: Incarnation, level: u32) -> bool {
+        let status = self.consensus.status(self.group);
+        let sequence = self
+            .replica
+            .read(|state| state.producer_sequence(incarnation));
+        if !status.leading || sequence.is_none() {
+            return false;
+        }
+        let now = self.clock.lock().sample();
+        self.lease_table.lock().renew(incarnation, now, level);
+        true
+    }
+
+    /// Runs until the task is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.run_checks() => {}
+            () = self.run_slices() => {}
+        }
+    }
+
+    /// Proposes one tick after the other while the state has a backlog.
+    async fn run_slices(&self) {
+        loop {
+            self.backlog.notified().await;
+            while self.replica.read(GroupState::has_backlog) {
+                let (began, applied) = (Instant::now(), self.replica.next_tick());
+                if self.propose(&encode_tick()).await.is_err()
+                    || timeout(REPEAT_AFTER, applied).await.is_err()
+                {
+                    break;
+                }
+                probe!("backlog continued by a tick");
+                // The pause leaves half of the time to clients, and lets slower nodes keep up.
+                sleep(began.elapsed().min(CHECK_INTERVAL)).await;
+            }
+        }
+    }
+
+    async fn run_checks(&self) {
+        let mut interval = tokio::time::interval(CHECK_INTERVAL);
+        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut acted = None;
+        let mut statuses = self.consensus.watch(self.group);
+        loop {
+            interval.tick().await;
+            let now = self.clock.lock().sample();
+            let status = self.consensus.status(self.group);
+            if !status.leading {
+                self.clock.lock().step_down();
+                acted = None;
+                // A follower sleeps until it becomes the leader.
+                if statuses.wait_for(|status| status.leading).await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            if self.replica.read(GroupState::has_backlog) {
+                self.backlog.notify_one();
+            }
+            if acted.is_some_and(|at: Duration| now < at + REPEAT_AFTER) {
+                continue;
+            }
+            if let Some(body) = self.due(status.term, now) {
+                acted = Some(now);
+                for command in body {
+                    if let Err(error) = self.propose(&command).await {
+                        let group = self.group;
+                        tracing::debug!(group, %error, "the leader's own proposal was rejected");
+                    }
+                }
+            }
+        }
+    }
+
+    /// The commands that the leader must propose now.
+    fn due(&self, term: u64, now: Duration) -> Option<Vec<Bytes>> {
+        let view = self.replica.view();
+        if view.epoch().is_none() {
+            tracing::info!(group = self.group, "bootstrapping the group's Raft log");
+            return Some(vec![encode(Body::Founding(self.bootstrap_command()))]);
+        }
+        let missing_epoch = self.missing_epoch();
+        if let Some(new) = missing_epoch.filter(|_| view.feature_level() >= LEVEL_OF_EPOCHS) {
+            tracing::warn!(
+                group = self.group,
+                shared_through = new.shared_through,
+                "starting a new epoch, because the group continues from copies of its disks"
+            );
+            return Some(vec![encode(Body::NewEpoch(new))]);
+        }
+        let lease = Duration::from_millis(view.settings().lease_ms);
+        let producers = view.producer_incarnations();
+        let expired = self
+            .lease_table
+            .lock()
+            .expired(term, now, lease, &producers);
+        if !expired.is_empty() && !is_planted("dead-node-not-detached") {
+            tracing::info!(
+                group = self.group,
+                count = expired.len(),
+                "node leases expired: their sessions count as disconnected until they resume"
+            );
+            roomcast_platform::metrics::detaches().increment(expired.len() as u64);
+            let detach = |incarnation| encode(Body::Detach(Detach { incarnation }));
+            return Some(expired.into_iter().map(detach).collect());
+        }
+        if let Some(raise) = self.raise(view.feature_level(), &producers) {
+            return Some(vec![encode(Body::RaiseLevel(raise))]);
+        }
+        if missing_epoch.is_some() {
+            self.waive_unsupported_epoch(now, lease);
+            return None;
+        }
+        let ahead = self.clock.lock().elapsed(term);
+        let log_time = view.log_time_us().saturating_add(ahead.as_micros() as u64);
+        let due = view.next_due().is_some_and(|due| due <= log_time);
+        (due && !view.has_backlog()).then(|| vec![encode_tick()])
+    }
+
+    /// The feature level to raise the group to, once every node supports a higher one.
+    fn raise(&self, present: u32, producers: &[(NodeId, Incarnation)]) -> Option<RaiseLevel> {
+        if present >= self.supported_level {
+            return None;
+        }
+        let members = self.consensus.members().into_iter().map(|member| member.id);
+        let common = self.lease_table.lock().common_level(members, producers);
+        let feature_level = common.min(self.supported_level);
+        if feature_level <= present {
+            return None;
+        }
+        let group = self.group;
+        tracing::info!(
+            group,
+            feature_level,
+            "raising the feature level: every node supports it"
+        );
+        Some(RaiseLevel { feature_level })
+    }
+
+    fn bootstrap_command(&self) -> Founding {
+        let sweep_sessions_max = tuned("sweep_sessions_max", u64::MAX);
+        Founding {
+            sweep_sessions_max: u32::try_from(sweep_sessions_max).unwrap_or(0),
+            epoch: self.entropy.bits64(),
+            group: self.group,
+            table: roomcast_state::default_table(self.groups),
+            settings: Some(self.settings.clone()),
+            feature_level: self.supported_level,
+        }
+    }
+}
+
+fn encode_tick() -> Bytes {
+    Command {
+        version: roomcast_state::COMMAND_VERSION,
+        ..Command::default()
+    }
+    .encode_to_vec()
+    .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(100);
+
+    fn clock() -> LogClock {
+        LogClock::new()
+    }
+
+    async fn pass(time: Duration) {
+        tokio::time::advance(time).await;
+    }
+
+    /// Advances time as in a running process, which samples its clock regularly.
+    async fn run(clock: &mut LogClock, time: Duration) {
+        for _ in 0..time.as_millis() / STEP.as_millis() {
+            pass(STEP).await;
+            clock.sample();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_clock_follows_time_and_never_goes_back() {
+        let mut clock = clock();
+        let mut last = clock.sample();
+        for step in [0, 1, 70, 0, 499, 500] {
+            pass(Duration::from_millis(step)).await;
+            let now = clock.sample();
+            assert_eq!(now - last, Duration::from_millis(step));
+            last = now;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_clock_advances_by_at_most_one_step_while_the_process_is_paused() {
+        let mut clock = clock();
+        run(&mut clock, Duration::from_secs(1)).await;
+        let before = clock.sample();
+        pass(Duration::from_secs(3600)).await;
+        assert_eq!(clock.sample() - before, STEP_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn elapsed_time_starts_at_zero_when_a_new_term_is_first_observed() {
+        let mut clock = clock();
+        run(&mut clock, Duration::from_secs(1)).await;
+        assert_eq!(clock.elapsed(1), Duration::ZERO);
+        run(&mut clock, Duration::from_secs(2)).await;
+        assert_eq!(
+            clock.elapsed(1),
+            Duration::from_secs(2),
+            "a quiet log's ticks rest on this"
+        );
+        assert_eq!(clock.elapsed(2), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stamps_add_up_to_the_time_that_passed() {
+        let mut clock = clock();
+        assert_eq!(clock.elapsed(1), Duration::ZERO);
+        clock.stamp(1, Duration::ZERO);
+        let mut sum = Duration::ZERO;
+        for _ in 0..10 {
+            run(&mut clock, Duration::from_millis(300)).await;
+            let elapsed = clock.elapsed(1);
+            // A rejected proposal is not stamped, so its time carries over.
+            assert_eq!(clock.elapsed(1), elapsed);
+            clock.stamp(1, elapsed);
+            sum += elapsed;
+        }
+        assert_eq!(sum, Duration::from_secs(3));
+        assert_eq!(clock.elapsed(1), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timestamp_from_an_earlier_term_is_ignored() {
+        let mut clock = clock();
+        let elapsed = clock.elapsed(1);
+        assert_eq!(clock.elapsed(2), Duration::ZERO);
+        run(&mut clock, Duration::from_secs(1)).await;
+        clock.stamp(1, elapsed);
+        assert_eq!(clock.elapsed(2), Duration::from_secs(1));
+    }
+}

@@ -1,0 +1,138 @@
+//! The leader's in-memory record of each producer's last lease renewal and supported feature level
+//! (docs/internals/design.md, "Leases", "Rolling updates").
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use roomcast_types::ids::{Incarnation, NodeId};
+
+/// The last renewal of each producer in a group.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseTable {
+    /// The term in which the renewals were received.
+    term: u64,
+    /// When this node began to lead in that term.
+    since: Duration,
+    known: HashMap<Incarnation, Producer>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Producer {
+    renewed: Duration,
+    /// 0 until the producer has reported its level.
+    level: u32,
+}
+
+impl LeaseTable {
+    /// Records a renewal and the feature level that the producer supports.
+    pub(crate) fn renew(&mut self, incarnation: Incarnation, renewed: Duration, level: u32) {
+        self.known.insert(incarnation, Producer { renewed, level });
+    }
+
+    /// The producers whose leases have expired.
+    pub(crate) fn expired(
+        &mut self,
+        term: u64,
+        now: Duration,
+        lease: Duration,
+        producers: &[(NodeId, Incarnation)],
+    ) -> Vec<Incarnation> {
+        if self.term != term {
+            // A new leader does not know earlier renewals, so every producer gets a full lease.
+            *self = Self {
+                term,
+                since: now,
+                known: HashMap::new(),
+            };
+        }
+        let is_producer = |of: &Incarnation| producers.iter().any(|(_, one)| one == of);
+        self.known.retain(|incarnation, _| is_producer(incarnation));
+        let mut expired = Vec::new();
+        for &(_, incarnation) in producers {
+            let new = Producer {
+                renewed: now,
+                level: 0,
+            };
+            let known = self.known.entry(incarnation).or_insert(new);
+            if now.saturating_sub(known.renewed) > lease {
+                expired.push(incarnation);
+            }
+        }
+        expired
+    }
+
+    /// Whether all nodes may still report `level` soon. It takes a lease to detach a dead gateway.
+    pub(crate) fn may_reach(&self, level: u32, now: Duration, lease: Duration) -> bool {
+        let is_older = |producer: &Producer| (1..level).contains(&producer.level);
+        !self.known.values().any(is_older) && now.saturating_sub(self.since) < lease * 3
+    }
+
+    /// The highest feature level that all members and registered gateways support; 0 until each of
+    /// them has reported one.
+    pub(crate) fn common_level(
+        &self,
+        members: impl Iterator<Item = NodeId>,
+        producers: &[(NodeId, Incarnation)],
+    ) -> u32 {
+        let level_of = |member: NodeId| {
+            let own = producers.iter().filter(|(node, _)| *node == member);
+            let known = own.filter_map(|(_, incarnation)| self.known.get(incarnation));
+            known.map(|known| known.level).max().unwrap_or_default()
+        };
+        let nodes = members.chain(producers.iter().map(|(node, _)| *node));
+        nodes.map(level_of).min().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_for_a_feature_level_ends_on_an_older_node_or_a_timeout() {
+        let (mut lease_table, lease) = (LeaseTable::default(), Duration::from_secs(5));
+        lease_table.expired(1, lease, lease, &[(1, 10), (2, 20)]);
+        lease_table.renew(10, lease, 9);
+        assert!(lease_table.may_reach(9, lease * 3, lease));
+        assert!(!lease_table.may_reach(9, lease * 4, lease));
+        lease_table.renew(20, lease, 8);
+        assert!(!lease_table.may_reach(9, lease, lease));
+    }
+
+    #[test]
+    fn the_feature_level_is_the_lowest_of_all_nodes_and_zero_if_a_member_is_down() {
+        let mut lease_table = LeaseTable::default();
+        let producers = [(1, 10), (2, 20), (3, 30)];
+        let now = Duration::from_secs(1);
+        assert!(lease_table.expired(1, now, now, &producers).is_empty());
+        let level =
+            |lease_table: &LeaseTable, producers| lease_table.common_level(1..=3, producers);
+        assert_eq!(
+            level(&lease_table, &producers),
+            0,
+            "nobody has said anything"
+        );
+        lease_table.renew(10, now, 3);
+        lease_table.renew(20, now, 2);
+        assert_eq!(level(&lease_table, &producers), 0);
+        lease_table.renew(30, now, 1);
+        assert_eq!(level(&lease_table, &producers), 1);
+        lease_table.renew(30, now, 4);
+        assert_eq!(level(&lease_table, &producers), 2);
+        assert_eq!(level(&lease_table, &producers[..2]), 0, "node 3 is away");
+        let with_gateway = [(1, 10), (2, 20), (3, 30), (9, 90)];
+        assert_eq!(level(&lease_table, &with_gateway), 0);
+        lease_table.renew(90, now, 1);
+        assert_eq!(
+            level(&lease_table, &with_gateway),
+            1,
+            "a gateway that is there"
+        );
+        assert!(lease_table.expired(2, now, now, &producers).is_empty());
+        assert_eq!(
+            level(&lease_table, &producers),
+            0,
+            "a new leader collects the levels again"
+        );
+    }
+}

@@ -1,0 +1,35 @@
+//! Proposes operations to a group's Raft log, and tracks them until this node has applied them.
+//!
+//! - `completion`: outcomes, and the actions that wait for them.
+//! - `disconnection`: the operation for a socket that leaves.
+//! - `submissions`: the bounded queue in front of the proposer.
+//! - `proposer`: batches operations, and resends them until they are applied.
+//! - `pending`: the batches in flight.
+//! - `leader_link`: sends commands to the leader.
+//! - `leadership`: the leader's duties: log time, bootstrap, lease expiry.
+//! - `lease_table`: the leader's record of lease renewals.
+//! - `lease`: this node's lease, without which it accepts no work.
+
+pub(crate) mod completion;
+pub(crate) mod disconnection;
+pub(crate) mod leader_link;
+pub(crate) mod leadership;
+pub(crate) mod lease;
+mod lease_table;
+pub(crate) mod pending;
+pub(crate) mod proposer;
+pub(crate) mod submissions;
+
+use bytes::Bytes;
+use prost::Message;
+use roomcast_proto::command::{Command, command::Body};
+
+/// Encodes a command without its time fields, which the leader adds.
+pub(crate) fn encode(body: Body) -> Bytes {
+    let command = Command {
+        version: roomcast_state::COMMAND_VERSION,
+        body: Some(body),
+        ..Command::default()
+    };
+    command.encode_to_vec().into()
+}

@@ -1,0 +1,446 @@
+//! Applies committed entries to one group's state, and passes their effects to the fan-out.
+//!
+//! Readers clone a view under a short lock, so building a snapshot never blocks apply. A thin
+//! gateway receives the effects from another replica, and passes them on in the same way.
+//!
+//! - `whole`: access to the whole state, which a thin gateway cannot obtain.
+//! - `queries`: runs a query on this node, or sends it to a replica.
+//! - `history`: reads events back from the log.
+//! - `source`: who published an event.
+//! - `updates`: a replica's recent updates, and the feeds that wait for them.
+//! - `setting_changes`: which node changed each setting, and when.
+//! - `apply_time`: the longest time that an entry has recently taken.
+
+pub(crate) mod apply_time;
+pub(crate) mod history;
+pub(crate) mod queries;
+pub(crate) mod setting_changes;
+pub(crate) mod source;
+pub(crate) mod updates;
+pub(crate) mod whole;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::RwLock;
+use roomcast_platform::opaque::Opaque;
+use roomcast_platform::{edge, probe};
+use roomcast_proto::offset::Offset;
+use roomcast_raft::{
+    Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
+};
+use roomcast_state::thin::{LocalState, Page};
+use roomcast_state::{Effect, EffectDetails, GroupState, LEVEL_OF_THIN_GATEWAYS, RecentRequests};
+use roomcast_types::ids::{GroupId, NodeId, Position};
+use roomcast_types::limits;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, mpsc, watch};
+
+use apply_time::ApplyTime;
+use setting_changes::Changes;
+use updates::Updates;
+
+/// The exit code when a committed entry cannot be applied (`EX_SOFTWARE`).
+const EXIT_CANNOT_APPLY: i32 = 70;
+
+/// After this much work, apply lets the other tasks of its thread run.
+const YIELD_AFTER: Duration = Duration::from_millis(2);
+
+/// The contract of [`StateMachine::following`].
+const ONLY_EFFECTS: &str = "consensus passes only effects to a thin state";
+
+/// A message to the fan-out. Messages are in log order.
+#[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly every message is an entry"
+)]
+pub(crate) enum Applied {
+    /// One entry and its effects.
+    Entry {
+        index: u64,
+        effects: Vec<Effect>,
+        details: EffectDetails,
+        /// The encoded entry, which has the sources of its events.
+        command: Bytes,
+        /// When it was applied.
+        at: Instant,
+    },
+    /// A snapshot replaced the state. This node did not see the entries that it skipped.
+    Restored,
+    /// On a thin gateway: no other entry up to this index concerns it.
+    Through(u64),
+    /// On a thin gateway: the earlier ack requests for the sockets that the next entry attaches.
+    Requests(RecentRequests),
+}
+
+/// How a node holds a group's state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Holding {
+    /// The whole state, and the recent updates for gateways.
+    Member,
+    /// The whole state, for an application that reads it synchronously.
+    FullGateway,
+    /// Only this gateway's part, as soon as the feature level allows it.
+    ThinGateway(NodeId),
+}
+
+impl Holding {
+    pub(crate) fn of(config: &roomcast_raft::Config, may_be_thin: bool) -> Self {
+        match (config.is_gateway, may_be_thin) {
+            (false, _) => Self::Member,
+            (true, false) => Self::FullGateway,
+            (true, true) => Self::ThinGateway(config.node_id),
+        }
+    }
+}
+
+/// The state machine of one group on this node.
+pub struct Replica {
+    group: GroupId,
+    holding: Holding,
+    /// Every socket can reach the replica, so its large types are opaque to the compiler.
+    state: Opaque<RwLock<LocalState>>,
+    pub(crate) updates: Opaque<Updates>,
+    /// The Raft log's epoch; 0 before the bootstrap entry.
+    epoch: AtomicU64,
+    effects: Opaque<mpsc::Sender<Applied>>,
+    /// Whether the fan-out is listening. Entries replayed at startup concern no socket of this
+    /// process.
+    listening: AtomicBool,
+    entries_applied: metrics::Counter,
+    /// Bytes of commands applied by this process.
+    bytes_applied: AtomicU64,
+    /// The number of snapshots that have replaced the state.
+    restores: AtomicU64,
+    /// The value of `restores` at which the log last had all retained events.
+    backfilled: AtomicU64,
+    /// Which node last changed each of the group's settings.
+    changes: Changes,
+    /// The index of the last applied entry.
+    applied: watch::Sender<u64>,
+    ticked: Notify,
+    apply_time: ApplyTime,
+}
+
+impl std::fmt::Debug for Replica {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Replica")
+            .field("group", &self.group)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Replica {
+    pub(crate) fn new(group: GroupId, effects: mpsc::Sender<Applied>) -> Self {
+        Self {
+            group,
+            holding: Holding::Member,
+            state: Opaque::new(RwLock::default()),
+            updates: Opaque::new(Updates::default()),
+            epoch: AtomicU64::new(0),
+            effects: Opaque::new(effects),
+            listening: AtomicBool::new(false),
+            entries_applied: roomcast_platform::metrics::entries_applied(),
+            bytes_applied: AtomicU64::new(0),
+            restores: AtomicU64::new(0),
+            backfilled: AtomicU64::new(0),
+            changes: Changes::default(),
+            applied: watch::Sender::new(0),
+            ticked: Notify::new(),
+            apply_time: ApplyTime::new(),
+        }
+    }
+
+    fn is_always_whole(&self) -> bool {
+        !matches!(self.holding, Holding::ThinGateway(_))
+    }
+
+    /// Sets how the state is held. The default is that of a member.
+    pub(crate) fn holding(self, holding: Holding) -> Self {
+        Self { holding, ..self }
+    }
+
+    /// Subscribes to the applied index. A view taken after a notification includes that entry.
+    pub(crate) fn applied(&self) -> watch::Receiver<u64> {
+        self.applied.subscribe()
+    }
+
+    /// Returns a future that completes after the next tick is applied.
+    pub(crate) fn next_tick(&self) -> Notified<'_> {
+        self.ticked.notified()
+    }
+
+    /// The longest time for which an entry has locked the state in the last one or two minutes.
+    pub(crate) fn longest_apply(&self) -> Duration {
+        self.apply_time.longest(Instant::now())
+    }
+
+    /// Starts to report effects to the fan-out.
+    pub(crate) fn listen(&self) {
+        self.listening.store(true, Ordering::Release);
+    }
+
+    /// The id, address and connected client count of each gateway registered in this group.
+    pub(crate) fn gateways(&self) -> Vec<(NodeId, Arc<str>, usize)> {
+        self.with_state(LocalState::gateways)
+    }
+
+    /// Which node last changed each of the group's settings.
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
+    /// Bytes of commands applied by this process.
+    pub(crate) fn bytes_applied(&self) -> u64 {
+        self.bytes_applied.load(Ordering::Relaxed)
+    }
+
+    /// How often a snapshot has replaced the state, including at startup. After a restore, the Raft
+    /// log may lack entries that the state refers to.
+    pub(crate) fn restores(&self) -> u64 {
+        self.restores.load(Ordering::Acquire)
+    }
+
+    /// Records that the log has all events of the state after this number of restores.
+    pub(crate) fn set_backfilled(&self, restores: u64) {
+        self.backfilled.store(restores, Ordering::Release);
+    }
+
+    async fn report(&self, applied: Applied) {
+        if self.listening.load(Ordering::Acquire) && self.effects.send(applied).await.is_err() {
+            tracing::debug!(group = self.group, "fan-out has stopped");
+        }
+    }
+
+    /// An immutable view of the whole state, or `None` on a thin gateway. It is cheap to take and
+    /// to hold.
+    pub fn whole_view(&self) -> Option<GroupState> {
+        self.state.read().whole().cloned()
+    }
+
+    /// Reads the state while blocking apply. This is cheaper than a view, which forces apply to
+    /// copy the data that it changes.
+    pub(crate) fn with_state<T>(&self, at: impl FnOnce(&LocalState) -> T) -> T {
+        at(&self.state.read())
+    }
+
+    /// The Raft log's epoch; 0 before bootstrap.
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::Acquire)
+    }
+
+    /// The offset of a stored event that was read in `epoch`. An event from copies of disks keeps
+    /// the offset that it was published with.
+    pub fn event_offset(&self, epoch: u64, position: Position) -> Offset {
+        let kept = self.state.read().kept_epoch(position.index);
+        offset(kept.unwrap_or(epoch), position)
+    }
+
+    fn apply_one(&self, committed: &Committed) -> (Vec<Effect>, EffectDetails) {
+        let mut state = self.state.write();
+        let state = state.whole_mut().expect(ONLY_EFFECTS);
+        match state.apply_with_details(committed.index, &committed.command) {
+            Ok(effects) => {
+                if effects.1.changes_header {
+                    self.epoch
+                        .store(state.epoch().unwrap_or(0), Ordering::Release);
+                }
+                self.changes.applied(state.settings(), &committed.command);
+                if self.holding == Holding::Member {
+                    self.updates.applied(state, &effects.0, &effects.1);
+                }
+                effects
+            }
+            Err(error) => {
+                tracing::error!(group = self.group, index = committed.index, %error,
+                    "cannot apply a committed entry, so this node exits rather than diverge from \
+                     the other replicas; the Raft log may have been written by a newer version");
+                edge::exit(EXIT_CANNOT_APPLY);
+            }
+        }
+    }
+
+    /// Keeps only this gateway's part of a whole state. Its sockets do not notice.
+    async fn become_thin(&self) -> Result<(), RestoreError> {
+        let (Holding::ThinGateway(node), Some(view)) = (self.holding, self.whole_view()) else {
+            return Ok(());
+        };
+        let part = edge::spawn_blocking(move || LocalState::thin_part(&view, node)).await;
+        let part = part.map_err(|error| RestoreError(error.to_string()))?;
+        probe!("gateway became thin with sessions", part.held_count() > 0);
+        *self.state.write() = part;
+        tracing::info!(
+            group = self.group,
+            "this gateway now holds only its own sessions"
+        );
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl StateMachine for Replica {
+    async fn apply(&self, entries: Vec<Committed>) {
+        let mut busy = Duration::ZERO;
+        for committed in entries {
+            if busy >= YIELD_AFTER {
+                busy = Duration::ZERO;
+                tokio::task::yield_now().await;
+            }
+            let began = Instant::now();
+            let (effects, details) = self.apply_one(&committed);
+            let at = Instant::now();
+            busy += at - began;
+            self.apply_time.record(at - began);
+            if details.is_tick {
+                self.ticked.notify_waiters();
+            }
+            self.applied.send_replace(committed.index);
+            self.entries_applied.increment(1);
+            let bytes = committed.command.len() as u64;
+            self.bytes_applied.fetch_add(bytes, Ordering::Relaxed);
+            self.report(Applied::Entry {
+                command: committed.command,
+                index: committed.index,
+                effects,
+                details,
+                at,
+            })
+            .await;
+        }
+    }
+
+    fn freeze(&self) -> Box<dyn FrozenState> {
+        Box::new(Frozen(self.whole_view().expect(ONLY_EFFECTS)))
+    }
+
+    fn lacks_entries(&self) -> bool {
+        self.backfilled.load(Ordering::Acquire) != self.restores()
+    }
+
+    async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {
+        // Decoding a large state is slow, so keep it off the async workers.
+        let decoded = edge::spawn_blocking(move || {
+            GroupState::decode(&snapshot).map_err(|error| RestoreError(error.to_string()))
+        });
+        let state = decoded
+            .await
+            .map_err(|error| RestoreError(error.to_string()))??;
+        self.epoch
+            .store(state.epoch().unwrap_or(0), Ordering::Release);
+        let index = state.position().index;
+        self.changes.restored(state.settings());
+        let updates = self.updates.restored(&state);
+        let former = std::mem::replace(&mut *self.state.write(), state.into());
+        // Freeing a large state is slow too, and must not hold a lock.
+        drop(edge::spawn_blocking(move || drop((former, updates))));
+        self.applied.send_replace(index);
+        self.restores.fetch_add(1, Ordering::Release);
+        self.report(Applied::Restored).await;
+        Ok(())
+    }
+
+    fn log_epoch(&self) -> u64 {
+        self.epoch()
+    }
+
+    fn following(&self) -> Following {
+        let state = self.state.read();
+        let is_supported = state.feature_level() >= LEVEL_OF_THIN_GATEWAYS;
+        match self.holding {
+            _ if state.whole().is_none() => Following::Effects,
+            Holding::ThinGateway(_) if is_supported || self.restores() == 0 => Following::Either,
+            _ => Following::Entries,
+        }
+    }
+
+    async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError> {
+        if self.is_always_whole() {
+            return Err(RestoreError(
+                "this node needs entries, not effects".to_owned(),
+            ));
+        }
+        let invalid = |error| RestoreError(format!("a page of effects is invalid: {error}"));
+        let page = Page::decode(&page).map_err(invalid)?;
+        let (through, is_start) = (page.mark.through, page.is_start());
+        if !is_start {
+            self.become_thin().await?;
+        }
+        let (origins, at) = (page.origins().map(<[_]>::to_vec), Instant::now());
+        let (entries, before, index) = {
+            let mut state = self.state.write();
+            let before = state.position().index;
+            let misplaced = || RestoreError("a page of effects is out of order".to_owned());
+            let entries = state.apply_page(page).ok_or_else(misplaced)?;
+            self.epoch
+                .store(state.epoch().unwrap_or(0), Ordering::Release);
+            if let Some(origins) = origins {
+                self.changes.given(state.settings(), &origins);
+            }
+            if let Some(former) = state.take_former() {
+                drop(edge::spawn_blocking(move || drop(former)));
+            }
+            (entries, before, state.position().index)
+        };
+        self.apply_time.record(at.elapsed());
+        self.applied.send_replace(index);
+        let mut reported = before;
+        if is_start {
+            let has_restarted = self.restores.fetch_add(1, Ordering::Release) > 0;
+            roomcast_platform::metrics::gateway_restarts().increment(has_restarted.into());
+            self.report(Applied::Restored).await;
+            reported = index;
+        }
+        self.entries_applied.increment(entries.len() as u64);
+        for entry in entries {
+            if let Some(requests) = entry.requests {
+                self.report(Applied::Requests(requests)).await;
+            }
+            reported = entry.index;
+            self.report(Applied::Entry {
+                index: entry.index,
+                effects: entry.effects,
+                details: entry.details,
+                command: entry.command,
+                at,
+            })
+            .await;
+        }
+        if index > reported {
+            self.report(Applied::Through(index)).await;
+        }
+        Ok(EffectsApplied { through, is_start })
+    }
+
+    fn for_gateway(&self, gateway: NodeId, command: &Bytes) -> Option<Bytes> {
+        let bytes_min = limits::OMITTED_BYTES_MIN;
+        let may_be_less = command.len() >= bytes_min;
+        // Use a view, because holding the lock would block apply.
+        may_be_less.then(|| self.whole_view()?.for_gateway(gateway, command, bytes_min))?
+    }
+}
+
+struct Frozen(GroupState);
+
+impl FrozenState for Frozen {
+    fn encode(&self) -> Bytes {
+        self.0.encode()
+    }
+
+    fn seeded_hash(&self, seed: u64) -> u64 {
+        self.0.digest(seed).digest()
+    }
+}
+
+/// Converts a log position to the offset that clients see.
+pub fn offset(epoch: u64, position: Position) -> Offset {
+    Offset {
+        epoch,
+        index: position.index,
+        op: position.op,
+    }
+}

@@ -1,0 +1,213 @@
+//! Runs a query of the whole state: on this node if it has a replica, otherwise on another node
+//! (docs/internals/design.md, "Reads").
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use roomcast_platform::edge::{self, is_planted};
+use roomcast_platform::metrics;
+use roomcast_proto::peer::{Piece, QueryRequest};
+use roomcast_raft::peers::{Class, PieceStream};
+use roomcast_state::queries::{self, Query};
+use roomcast_state::thin::LocalState;
+use roomcast_types::ids::{NodeId, Position};
+use roomcast_types::limits;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use super::Replica;
+use super::history::History;
+
+/// How long a replica waits until it has applied as much as the gateway has seen.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+/// How long a gateway waits for each message of a result before it asks the next replica.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a slow query.
+const SLOW_MESSAGE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// No replica has responded to a thin gateway's query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("no member that has the group's state responds to this gateway")]
+pub struct NoReplica;
+
+/// Runs the queries of one group.
+#[derive(Debug)]
+pub(crate) struct Queries {
+    replica: Arc<Replica>,
+    history: History,
+    /// The free slots of each kind of query, so that one kind cannot starve another.
+    slots: Mutex<BTreeMap<Option<u8>, Arc<Semaphore>>>,
+    /// Lets the unpaged queries of all gateways occupy at most one thread of this replica.
+    unpaged: Arc<Semaphore>,
+    /// The latest entry that a result has reflected, and the replica's count of restores then.
+    seen: Mutex<(u64, u64)>,
+}
+
+impl Queries {
+    pub(crate) fn new(replica: Arc<Replica>, history: History) -> Self {
+        Self {
+            replica,
+            history,
+            slots: Mutex::default(),
+            unpaged: Arc::new(Semaphore::new(1)),
+            seen: Mutex::default(),
+        }
+    }
+
+    /// Returns a query's result, and the position of the state that it was read from. That state
+    /// has everything that this node has applied, and everything that earlier results had.
+    pub(crate) async fn run<Q: Query + 'static>(
+        &self,
+        query: Q,
+    ) -> Result<(Position, Q::Output), NoReplica>
+    where
+        Q::Output: 'static,
+    {
+        if let Some(view) = self.replica.whole_view() {
+            let run = move || (view.position(), query.run(&view));
+            return match Q::IS_SLOW {
+                true => edge::spawn_blocking(run).await.or(Err(NoReplica)),
+                false => Ok(run()),
+            };
+        }
+        let restores = self.replica.restores();
+        let response = self.send(query.encode()).await?;
+        let (position, output) = Q::decode(&response).map_err(|error| {
+            tracing::warn!(%error, "a replica's response to a query cannot be decoded");
+            NoReplica
+        })?;
+        let mut seen = self.seen.lock();
+        *seen = (restores, position.index).max(*seen);
+        Ok((position, output))
+    }
+
+    /// Asks one replica after the other. The future is boxed, because it would enlarge those of all
+    /// callers.
+    fn send(&self, query: Bytes) -> BoxFuture<'_, Result<Bytes, NoReplica>> {
+        Box::pin(async move {
+            let (consensus, group) = (&self.history.consensus, self.history.group);
+            let slots = self.slots_of(&query);
+            let turn = timeout(limits::GATEWAY_QUERY_DEADLINE, slots.acquire());
+            let Ok(Ok(_turn)) = turn.await else {
+                metrics::gateway_queries("overloaded").increment(1);
+                return Err(NoReplica);
+            };
+            let nodes = consensus.replicas_to_read(group);
+            // A sole replica is asked twice, because the connection to it may just have broken.
+            let attempts = nodes.len().max(2);
+            // The simulation also starts at the second replica, which may be behind the gateway.
+            let skipped = 1 - edge::tuned("reads_from_source", 1) as usize;
+            for &node in nodes.iter().cycle().skip(skipped).take(attempts) {
+                match self.send_to(node, query.clone()).await {
+                    Ok(response) => {
+                        metrics::gateway_queries("done").increment(1);
+                        return Ok(response);
+                    }
+                    Err(status) => {
+                        tracing::debug!(group, node, %status, "a query has failed");
+                        // A sole replica may still be working on a slow query.
+                        let is_late = status.code() == Code::DeadlineExceeded;
+                        if is_late && nodes.len() == 1 && queries::is_slow(&query) {
+                            break;
+                        }
+                    }
+                }
+            }
+            metrics::gateway_queries("failed").increment(1);
+            Err(NoReplica)
+        })
+    }
+
+    fn slots_of(&self, query: &[u8]) -> Arc<Semaphore> {
+        let new = || Arc::new(Semaphore::new(limits::GATEWAY_QUERIES_MAX));
+        let (kind, mut slots) = (query.first().copied(), self.slots.lock());
+        Arc::clone(slots.entry(kind).or_insert_with(new))
+    }
+
+    async fn send_to(&self, node: NodeId, query: Bytes) -> Result<Bytes, Status> {
+        let (class, limit) = match queries::is_slow(&query) {
+            true => (Class::Bulk, SLOW_MESSAGE_TIMEOUT),
+            false => (Class::Forward, MESSAGE_TIMEOUT),
+        };
+        let peers = self.history.consensus.peers();
+        let mut client = peers.try_client(node, class)?;
+        let request = QueryRequest {
+            header: Some(peers.header(node)),
+            group: self.history.group,
+            epoch: self.replica.epoch(),
+            index_min: self.index_min(),
+            query,
+        };
+        let late = |_| Status::deadline_exceeded("the replica did not respond in time");
+        let pieces = timeout(limit, client.query(request)).await.map_err(late)?;
+        let (mut pieces, mut response) = (pieces?.into_inner(), BytesMut::new());
+        // Read to the end, because dropping an open stream costs both nodes a reset.
+        let mut is_whole = false;
+        while let Some(piece) = timeout(limit, pieces.message()).await.map_err(late)?? {
+            response.extend_from_slice(&piece.data);
+            is_whole = !piece.more;
+        }
+        let truncated = || Status::unavailable("the response is truncated");
+        is_whole.then(|| response.freeze()).ok_or_else(truncated)
+    }
+
+    fn index_min(&self) -> u64 {
+        if is_planted("gateway-reads-stale-replica") {
+            return 0;
+        }
+        let applied = self.replica.with_state(LocalState::position).index;
+        // A restore can replace the log by a shorter one.
+        let current = (self.replica.restores(), applied);
+        current.max(*self.seen.lock()).1
+    }
+
+    /// Responds to a thin gateway's query.
+    pub(crate) async fn respond(&self, request: QueryRequest) -> Result<PieceStream, Status> {
+        let (consensus, group) = (&self.history.consensus, self.history.group);
+        let reaches = async |index| {
+            let reached = timeout(CATCH_UP_MAX, consensus.reaches(group, index)).await;
+            let behind = || Status::out_of_range("this replica is behind the gateway");
+            (reached == Ok(true)).then_some(()).ok_or_else(behind)
+        };
+        reaches(request.index_min).await?;
+        let is_unpaged = queries::is_unpaged(&request.query);
+        let turn = match is_unpaged && !queries::is_slow(&request.query) {
+            true => Arc::clone(&self.unpaged).acquire_owned().await.ok(),
+            false => None,
+        };
+        let view = self.replica.whole_view();
+        let view = view.filter(|view| view.epoch().unwrap_or(0) == request.epoch);
+        let view =
+            view.ok_or_else(|| Status::unavailable("this node has no replica of that log"))?;
+        let index = view.position().index;
+        let respond = move || {
+            // The work goes on if the gateway cancels its request, so the work holds the turn.
+            let _turn = turn;
+            queries::respond(&view, &request.query)
+        };
+        let response = match is_unpaged {
+            true => edge::spawn_blocking(respond).await,
+            false => Ok(respond()),
+        };
+        let response = response.map_err(|_| Status::unavailable("this node is shutting down"))?;
+        let response = response.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        // The gateway may next read the entries that the result names.
+        reaches(index).await?;
+        Ok(stream::iter(pieces(response).map(Ok)).boxed())
+    }
+}
+
+/// Splits a page or a query result into messages.
+pub(crate) fn pieces(mut rest: Bytes) -> impl Iterator<Item = Piece> {
+    std::iter::from_fn(move || {
+        let data = rest.split_to(rest.len().min(limits::GATEWAY_MESSAGE_BYTES_MAX));
+        let more = !rest.is_empty();
+        (!data.is_empty()).then_some(Piece { data, more })
+    })
+}

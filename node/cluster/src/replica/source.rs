@@ -1,0 +1,68 @@
+//! Who published an event: the server or a client.
+//!
+//! The released `roomcast_state::Event` cannot gain a field, so a [`Source`] travels beside it.
+
+use bytes::Bytes;
+use prost::Message as _;
+use roomcast_proto::socketio::{binary, plain};
+use roomcast_proto::{api, command};
+use roomcast_state::Session;
+use roomcast_types::ids::SocketId;
+use roomcast_types::json_object::JsonObject;
+
+/// The publisher of an event. The default is an unknown client, so that an event never passes for
+/// the server's by omission.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Source {
+    pub by_server: bool,
+    /// An encoded [`command::Sender`], or empty.
+    pub sender: Bytes,
+}
+
+impl Source {
+    pub const SERVER: Self = Self {
+        by_server: true,
+        sender: Bytes::new(),
+    };
+
+    pub fn client(session: &Session) -> Self {
+        let sender = command::Sender {
+            id: Bytes::copy_from_slice(&session.id.0),
+            identity: session.identity.as_deref().map(str::to_owned),
+            data: session.data.clone(),
+        };
+        Self {
+            by_server: false,
+            sender: sender.encode_to_vec().into(),
+        }
+    }
+
+    /// Returns the value of `origin` on the wire.
+    pub fn origin(&self) -> &'static str {
+        if self.by_server { "server" } else { "client" }
+    }
+
+    /// Returns the client that published the event, if it is known.
+    pub fn sender(&self) -> Option<api::Sender> {
+        let sender = command::Sender::decode(self.sender.clone()).ok()?;
+        Some(api::Sender {
+            id: SocketId(sender.id[..].try_into().ok()?).to_string(),
+            identity: sender.identity,
+            data: plain::without_undefined(&String::from_utf8_lossy(&sender.data)).into_owned(),
+        })
+    }
+
+    /// Returns the sender as a Socket.IO client sees it. In a packet with attachments, data that
+    /// imitates a placeholder would be read as one, so such data is withheld.
+    pub(crate) fn sender_json(&self) -> Option<JsonObject> {
+        let api::Sender { id, identity, data } = self.sender()?;
+        let data = Some(Bytes::from(data)).filter(|data| !binary::has_false_placeholder(data, 0));
+        let data = data.and_then(|data| plain::compact(&data));
+        Some(
+            JsonObject::default()
+                .with("identity", identity)
+                .with("id", id)
+                .with("data", data),
+        )
+    }
+}

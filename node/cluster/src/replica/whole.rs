@@ -1,0 +1,77 @@
+//! Access to a group's whole state, which a thin gateway cannot obtain.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use roomcast_state::GroupState;
+use roomcast_state::thin::SettingOrigin;
+
+use super::Replica;
+
+/// A replica that always has the whole state: that of a member or of a full gateway.
+///
+/// Code that runs on every kind of node reads the `LocalState` instead, or runs a query.
+#[derive(Debug, Clone)]
+pub struct WholeReplica(Arc<Replica>);
+
+impl Replica {
+    /// Returns `None` on a gateway that is thin or may become thin.
+    pub fn whole(self: &Arc<Self>) -> Option<WholeReplica> {
+        self.is_always_whole()
+            .then(|| WholeReplica(Arc::clone(self)))
+    }
+}
+
+impl WholeReplica {
+    /// Reads the state while blocking apply.
+    pub fn read<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+        let state = self.state.read();
+        at(state
+            .whole()
+            .expect("this replica rejects the pages that make a state thin"))
+    }
+
+    /// Returns an immutable view of the state. It is cheap to take and to hold.
+    #[must_use]
+    pub fn view(&self) -> GroupState {
+        self.read(GroupState::clone)
+    }
+
+    /// Returns a view, and the origins of its settings.
+    pub(crate) fn view_with_origins(&self) -> (GroupState, Vec<SettingOrigin>) {
+        self.read(|state| (state.clone(), self.changes.origins()))
+    }
+}
+
+impl Deref for WholeReplica {
+    type Target = Replica;
+
+    fn deref(&self) -> &Replica {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_raft::StateMachine;
+    use roomcast_state::thin::Page;
+
+    use super::*;
+    use crate::replica::Holding;
+
+    #[tokio::test]
+    async fn a_replica_either_grants_the_whole_state_or_can_become_thin() {
+        for (holding, is_whole) in [
+            (Holding::Member, true),
+            (Holding::FullGateway, true),
+            (Holding::ThinGateway(9), false),
+        ] {
+            let (effects, _applied) = tokio::sync::mpsc::channel(1);
+            let replica = Arc::new(Replica::new(0, effects).holding(holding));
+            assert_eq!(replica.whole().is_some(), is_whole);
+            let start = Page::encode_start(&GroupState::new(), Vec::new());
+            assert_eq!(replica.apply_effects(start).await.is_err(), is_whole);
+            assert_eq!(replica.whole_view().is_some(), is_whole);
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The metadata argument, which a client can request on every event
+//! (docs/internals/design.md, "Event metadata").
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use roomcast_platform::clock::unix_time;
+use roomcast_proto::offset::{Offset, ResumeOffset};
+use roomcast_proto::peer::SenderRooms;
+use roomcast_state::Event;
+use roomcast_types::ids::SocketId;
+use roomcast_types::rights::Rights;
+use serde_json::Value;
+
+use super::LocalSocket;
+use crate::replica::Replica;
+use crate::replica::source::Source;
+
+/// `@roomcast/backend` addresses a socket through a room with this prefix before the socket's ID.
+const BACKEND_ROOM_PREFIX: &str = "roomcast:socket:";
+
+/// Decides in which rooms a socket with metadata sees senders.
+#[derive(Debug)]
+pub struct SenderAccess {
+    by_policy: Mutex<SenderRooms>,
+    /// Whether the session may have room tokens. Only then does a delivery read the state.
+    has_room_grants: AtomicBool,
+    replica: Arc<Replica>,
+}
+
+impl SenderAccess {
+    pub(crate) fn new(by_policy: SenderRooms, replica: &Arc<Replica>, socket: SocketId) -> Self {
+        let has_room_grants = replica.with_state(|state| {
+            let session = state.own_session(&socket);
+            session.is_some_and(|session| !session.room_grants().is_empty())
+        });
+        Self {
+            by_policy: Mutex::new(by_policy),
+            has_room_grants: AtomicBool::new(has_room_grants),
+            replica: Arc::clone(replica),
+        }
+    }
+
+    pub fn by_policy(&self) -> SenderRooms {
+        self.by_policy.lock().clone()
+    }
+
+    pub fn set_by_policy(&self, rooms: SenderRooms) {
+        *self.by_policy.lock() = rooms;
+    }
+
+    /// Must be called before a join with a room token is submitted.
+    pub fn expect_room_grants(&self) {
+        self.has_room_grants.store(true, Ordering::Release);
+    }
+
+    fn allows(&self, socket: &LocalSocket, room: &str) -> bool {
+        let by_policy = self.by_policy.lock();
+        if room == &*socket.id_text {
+            return by_policy.private;
+        }
+        if by_policy
+            .rooms
+            .binary_search_by(|name| name.as_str().cmp(room))
+            .is_ok()
+            || by_policy
+                .prefixes
+                .iter()
+                .any(|prefix| room.starts_with(prefix))
+        {
+            return true;
+        }
+        drop(by_policy);
+        self.has_room_grants.load(Ordering::Acquire)
+            && self.replica.with_state(|state| {
+                let session = state.own_session(&socket.id);
+                let grant = session.and_then(|of| of.room_grant(room, unix_time().as_secs()));
+                grant
+                    .is_some_and(|of| Rights::parse_known(&of.permissions).contains(Rights::SENDER))
+            })
+    }
+}
+
+/// The part of the metadata that depends on the receiver. Receivers with equal views share a frame.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MetaView {
+    /// The sorted target rooms that the receiver is in. `None` stands for all target rooms.
+    rooms: Option<Vec<Arc<str>>>,
+    shows_sender: bool,
+}
+
+impl MetaView {
+    /// Returns a recipient's view of an event, or `None` if it has not asked for metadata.
+    /// `own_rooms` returns the target rooms that it is in. It is called only if there are several.
+    pub fn of(
+        socket: &LocalSocket,
+        event: &Event,
+        own_rooms: impl FnOnce() -> Vec<Arc<str>>,
+    ) -> Option<Self> {
+        let access = socket.meta.as_ref()?;
+        let is_alias =
+            |room: &str| room.strip_prefix(BACKEND_ROOM_PREFIX) == Some(&*socket.id_text);
+        let rooms = match &event.rooms[..] {
+            [] => None,
+            [room] => is_alias(room).then(|| event.rooms.clone()),
+            _ => Some(own_rooms()),
+        };
+        let rooms = rooms.map(|mut rooms| {
+            for room in rooms.iter_mut().filter(|room| is_alias(room)) {
+                *room = Arc::from(&*socket.id_text);
+            }
+            rooms.sort_unstable();
+            rooms.dedup();
+            rooms
+        });
+        let mut shown = rooms.as_ref().unwrap_or(&event.rooms).iter();
+        let shows_sender = shown.any(|room| access.allows(socket, room));
+        Some(Self {
+            rooms,
+            shows_sender,
+        })
+    }
+
+    /// Formats the fields `rooms`, `origin` and `sender`, each after a comma.
+    pub fn fields(&self, targets: &[Arc<str>], source: &Source) -> String {
+        let rooms = self.rooms.as_deref().unwrap_or(targets);
+        let rooms: Value = rooms.iter().map(|room| &**room).collect();
+        let fields = format!(r#","rooms":{rooms},"origin":"{}""#, source.origin());
+        match self.shows_sender.then(|| source.sender_json()).flatten() {
+            Some(sender) => format!(r#"{fields},"sender":{sender}"#),
+            None => fields,
+        }
+    }
+
+    /// Appends the metadata to the JSON array of an event.
+    pub(crate) fn append(
+        &self,
+        event: &[u8],
+        at: Offset,
+        targets: &[Arc<str>],
+        source: &Source,
+    ) -> Vec<u8> {
+        let fields = self.fields(targets, source);
+        Self::close(event, &format!(r#",{{"offset":"{at}"{fields}}}]"#))
+    }
+
+    /// Like [`Self::append`] for an event of a join's replay, which continues at `resume`.
+    pub(crate) fn append_replayed(
+        &self,
+        event: &Event,
+        at: Offset,
+        resume: ResumeOffset,
+        source: &Source,
+    ) -> Vec<u8> {
+        let fields = self.fields(&event.rooms, source);
+        let meta = format!(r#",{{"offset":"{at}","resume":"{resume}"{fields}}}]"#);
+        Self::close(&event.event, &meta)
+    }
+
+    fn close(event: &[u8], meta: &str) -> Vec<u8> {
+        let open = event.trim_ascii_end().strip_suffix(b"]").unwrap_or(event);
+        [open, meta.as_bytes()].concat()
+    }
+}

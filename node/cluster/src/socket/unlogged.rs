@@ -1,0 +1,204 @@
+//! Events that bypass the Raft log. (docs/internals/design.md, "Classes of events".)
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use roomcast_engine::Frames;
+use roomcast_proto::socketio::Parser;
+use roomcast_state::Event;
+use roomcast_types::ids::Position;
+use roomcast_types::limits;
+
+use super::LocalSocket;
+use super::encoded::event_frames;
+use super::meta::MetaView;
+use crate::replica::offset;
+use crate::replica::source::Source;
+
+/// How an unlogged event is delivered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UnloggedClass {
+    /// On every node, in order per origin, queued like any other frame.
+    Transient,
+    /// On every node, but only to transports that are currently writable.
+    Volatile,
+    /// On this node only, and only to transports that are currently writable.
+    Local,
+}
+
+impl UnloggedClass {
+    /// Counts drops of this class. A drop affects either a whole event or one socket's copy.
+    pub(crate) fn count_dropped(self, count: u64) {
+        match self {
+            Self::Transient => roomcast_platform::metrics::transient_dropped().increment(count),
+            Self::Volatile | Self::Local => {
+                roomcast_platform::metrics::volatile_dropped().increment(count)
+            }
+        }
+    }
+}
+
+/// An unlogged event, which is stamped with each recipient's delivered position. Recipients
+/// share the bytes if they get no stamp, the common position, or that of the previous one.
+#[derive(Debug)]
+pub struct Stamped {
+    event: Arc<Event>,
+    epoch: u64,
+    parser: Parser,
+    /// The fan-out had reached this position before the first delivery, so it is a valid stamp for
+    /// every live socket.
+    pub(crate) common: Position,
+    /// The last encoding without a stamp, with the common position, and with any other.
+    cached: [Option<(Option<Position>, Arc<Frames>)>; 3],
+    pub(crate) source: Source,
+    /// The view of the next recipient, if it receives metadata.
+    pub(crate) view: MetaView,
+    /// The encodings with metadata, by view, recovery and position.
+    with_meta: BTreeMap<(MetaView, bool, Position), Arc<Frames>>,
+}
+
+impl Stamped {
+    pub fn new(event: Arc<Event>, epoch: u64, parser: Parser) -> Self {
+        Self {
+            event,
+            epoch,
+            parser,
+            common: Position::ZERO,
+            cached: [None, None, None],
+            source: Source::SERVER,
+            view: MetaView::default(),
+            with_meta: BTreeMap::new(),
+        }
+    }
+
+    /// Stamps the event with at least a position that the fan-out has reached. Otherwise sockets
+    /// that joined at different positions would each need a copy.
+    pub fn not_before(self, common: Position) -> Self {
+        Self { common, ..self }
+    }
+
+    /// The frames for a socket that has every event up to `position`. Only a recoverable socket
+    /// gets the stamp.
+    pub fn frames(&mut self, recoverable: bool, position: Position) -> Arc<Frames> {
+        let stamp = recoverable.then_some(position);
+        let slot = stamp.map_or(0, |at| if at == self.common { 1 } else { 2 });
+        match &self.cached[slot] {
+            Some((cached, frames)) if *cached == stamp => Arc::clone(frames),
+            _ => {
+                let stamped = stamp.map(|at| offset(self.epoch, at));
+                let frames =
+                    event_frames(&self.event, &self.event.event, stamped, None, self.parser);
+                self.cached[slot] = Some((stamp, Arc::clone(&frames)));
+                frames
+            }
+        }
+    }
+
+    /// Like `frames`, with metadata if the socket has asked for it.
+    pub(crate) fn frames_for(&mut self, socket: &LocalSocket, position: Position) -> Arc<Frames> {
+        if socket.meta.is_none() {
+            return self.frames(socket.recoverable, position);
+        }
+        let (event, at) = (&self.event, offset(self.epoch, position));
+        let frames = self
+            .with_meta
+            .entry((self.view.clone(), socket.recoverable, position));
+        let frames = frames.or_insert_with(|| {
+            let data = self
+                .view
+                .append(&event.event, at, &event.rooms, &self.source);
+            event_frames(
+                event,
+                &data,
+                socket.recoverable.then_some(at),
+                None,
+                self.parser,
+            )
+        });
+        Arc::clone(frames)
+    }
+
+    /// A copy of the event, to be stamped later.
+    fn later(&self) -> Self {
+        Self {
+            source: self.source.clone(),
+            view: self.view.clone(),
+            ..Self::new(Arc::clone(&self.event), self.epoch, self.parser)
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let attachments = self.event.attachments.iter();
+        self.event.event.len() + attachments.map(bytes::Bytes::len).sum::<usize>()
+    }
+}
+
+/// The transient events buffered for a socket that is catching up, in order.
+#[derive(Debug, Default)]
+pub(crate) struct HeldTransients {
+    queue: VecDeque<Stamped>,
+    bytes: usize,
+}
+
+impl HeldTransients {
+    /// Buffers an event, or drops it at the limit.
+    pub(crate) fn hold(&mut self, event: &Stamped) {
+        let bytes = self.bytes + event.bytes();
+        if self.queue.len() == limits::SOCKET_TRANSIENTS_HELD_MAX
+            || bytes > limits::SOCKET_TRANSIENTS_HELD_BYTES_MAX
+        {
+            return UnloggedClass::Transient.count_dropped(1);
+        }
+        self.bytes = bytes;
+        self.queue.push_back(event.later());
+    }
+
+    /// Takes all buffered events.
+    pub(crate) fn take(&mut self) -> VecDeque<Stamped> {
+        std::mem::take(self).queue
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::event;
+
+    fn stamped(bytes: usize) -> Stamped {
+        let mut event = event(Position::ZERO, &[], &[]);
+        event.attachments = vec![vec![0; bytes].into()];
+        Stamped::new(Arc::new(event), 35, Parser::Json)
+    }
+
+    #[test]
+    fn sockets_at_the_same_offset_share_the_encoded_bytes() {
+        let event = event(Position::ZERO, &[], &[]);
+        let mut stamped = Stamped::new(Arc::new(event), 35, Parser::Json);
+        let first = stamped.frames(true, Position::new(36, 1));
+        assert_eq!(&first.packets().0[..], br#"42["e","z.10.1"]"#);
+        assert!(Arc::ptr_eq(
+            &first,
+            &stamped.frames(true, Position::new(36, 1))
+        ));
+        let plain = stamped.frames(false, Position::new(36, 1));
+        assert_eq!(&plain.packets().0[..], br#"42["e"]"#);
+        assert!(Arc::ptr_eq(
+            &plain,
+            &stamped.frames(false, Position::new(40, 0))
+        ));
+    }
+
+    #[test]
+    fn held_transient_events_are_limited_by_count_and_by_bytes() {
+        let mut held = HeldTransients::default();
+        for _ in 0..=limits::SOCKET_TRANSIENTS_HELD_MAX {
+            held.hold(&stamped(0));
+        }
+        assert_eq!(held.take().len(), limits::SOCKET_TRANSIENTS_HELD_MAX);
+        held.hold(&stamped(limits::SOCKET_TRANSIENTS_HELD_BYTES_MAX));
+        held.hold(&stamped(limits::SOCKET_TRANSIENTS_HELD_BYTES_MAX / 2));
+        held.hold(&stamped(limits::SOCKET_TRANSIENTS_HELD_BYTES_MAX / 2));
+        assert_eq!(held.take().len(), 1, "only what fits");
+        assert_eq!(held.take().len(), 0);
+    }
+}

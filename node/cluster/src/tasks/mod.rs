@@ -1,0 +1,21 @@
+//! The background tasks of a node.
+//!
+//! - `acknowledge`: reports which events the clients have received.
+//! - `pinned`: pins events while a backup reads them.
+//! - `retention`: takes snapshots, purges the log and reclaims files.
+//! - `backfill`: fetches the events that are missing after a snapshot install.
+//! - `expiries`: passes expired sessions to the application.
+//! - `settings`: proposes and tracks cluster settings.
+//! - `digest`: hashes the state, to compare replicas.
+//! - `leaders`: balances group leadership.
+//! - `renewal`: the task that renews this node's leases.
+
+pub(crate) mod acknowledge;
+pub(crate) mod backfill;
+pub(crate) mod digest;
+pub(crate) mod expiries;
+pub(crate) mod leaders;
+pub(crate) mod pinned;
+pub(crate) mod renewal;
+pub(crate) mod retention;
+pub(crate) mod settings;

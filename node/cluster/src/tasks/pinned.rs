@@ -1,0 +1,112 @@
+//! Pins the events of all groups in this node's log while a backup reads them.
+//!
+//! A backup can take longer than the retention period. Only one pin exists at a time, which bounds
+//! the disk space that it costs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use roomcast_platform::edge;
+use roomcast_proto::command::{Acknowledge, op::Kind};
+use roomcast_state::GroupState;
+use roomcast_state::queries::WholeState;
+use roomcast_types::limits;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use crate::group::Group;
+use crate::local::LocalNode;
+use crate::propose::completion::{Completion, Outcome};
+
+/// The pause before a barrier that failed is submitted again.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// The pinned states, shared with the task that reclaims log files.
+pub(crate) type PinnedStates = Arc<Mutex<Option<Vec<GroupState>>>>;
+
+/// The states of all groups at one moment. Their events stay readable until this is dropped.
+#[derive(Debug)]
+pub struct PinnedEvents {
+    /// Indexed by group id.
+    pub views: Vec<GroupState>,
+    pinned: PinnedStates,
+}
+
+impl Drop for PinnedEvents {
+    fn drop(&mut self) {
+        *self.pinned.lock() = None;
+    }
+}
+
+/// Catches up with the leaders, then pins the current state of every group.
+pub(crate) async fn pin(local: &LocalNode, states: &PinnedStates) -> Result<PinnedEvents, String> {
+    let in_progress = || Err("a backup of this node is already in progress".to_owned());
+    // This check spares a thin gateway the transfer of the state. The one under the lock decides.
+    if states.lock().is_some() {
+        return in_progress();
+    }
+    catch_up(local).await?;
+    let mut views = Vec::new();
+    for group in &local.groups {
+        views.push(match group.replica.whole_view() {
+            Some(view) => view,
+            None => fetch_state(group).await?,
+        });
+    }
+    let mut pinned = states.lock();
+    if pinned.is_some() {
+        return in_progress();
+    }
+    // Take the views again under the lock, so that any later reclaim sees them.
+    for (view, group) in views.iter_mut().zip(&local.groups) {
+        if let Some(replica) = group.replica.whole() {
+            *view = replica.view();
+        }
+    }
+    *pinned = Some(views.clone());
+    Ok(PinnedEvents {
+        views,
+        pinned: Arc::clone(states),
+    })
+}
+
+/// Fetches a group's whole state for a thin gateway, which holds it only during the backup.
+async fn fetch_state(group: &Group) -> Result<GroupState, String> {
+    let (_, state) = group.query(WholeState).await.map_err(|it| it.to_string())?;
+    let decoded = edge::spawn_blocking(move || GroupState::decode(&state)).await;
+    let decoded = decoded.map_err(|error| error.to_string())?;
+    decoded.map_err(|error| error.to_string())
+}
+
+/// Waits until this node has applied everything that is committed now, in every group.
+async fn catch_up(local: &LocalNode) -> Result<(), String> {
+    let barriers = join_all(local.groups.iter().map(|group| pass_barrier(group)));
+    if timeout(limits::BACKUP_CATCH_UP_DEADLINE, barriers)
+        .await
+        .is_ok()
+    {
+        return Ok(());
+    }
+    let reason = local.serves().err();
+    Err(reason.unwrap_or_else(|| "this node lags behind its leaders".into()))
+}
+
+/// Sends a no-op through the Raft log, and waits until this node has applied it. Querying the
+/// leader would not be enough, because it may have been replaced without knowing it yet.
+async fn pass_barrier(group: &Group) {
+    loop {
+        let (reply, outcome) = oneshot::channel();
+        let completion = Completion::Call(Box::new(move |outcome, _| drop(reply.send(outcome))));
+        // It names no socket, so every version rejects it when it is applied.
+        group.submit(Kind::Acknowledge(Acknowledge::default()), completion);
+        if outcome
+            .await
+            .is_ok_and(|outcome| !matches!(outcome, Outcome::Failed(_)))
+        {
+            return;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}

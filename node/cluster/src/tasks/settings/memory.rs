@@ -1,0 +1,142 @@
+//! Persists what a node knows about cluster settings in its data directory.
+//!
+//! The file records what the node has proposed, so that a restart does not propose it again. It
+//! also records the values in effect, so that the node can report since when they apply.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use roomcast_platform::files::replace_file;
+use roomcast_types::ids::NodeId;
+use serde::{Deserialize, Serialize};
+
+use crate::replica::setting_changes::Change;
+
+const FILE_NAME: &str = "settings.json";
+
+/// A node's persistent record of cluster settings.
+///
+/// Open it before the node joins its cluster. After that, a new data directory looks the same as
+/// one from a version without this file.
+#[derive(Debug, Clone)]
+pub struct SettingsMemory {
+    /// `None` if nothing is persisted.
+    dir: Option<PathBuf>,
+    pub(super) content: Content,
+}
+
+/// The content of `settings.json`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Content {
+    /// This node's configured values when they were last proposed, by flag. If `None`, the current
+    /// configuration counts as already proposed and changes nothing.
+    pub(super) proposed: Option<BTreeMap<String, String>>,
+    /// The values in effect when this node last checked, by flag.
+    pub(super) in_force: BTreeMap<String, InForce>,
+}
+
+/// One setting in effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct InForce {
+    pub(super) value: String,
+    /// The node whose configuration supplied the value, if known.
+    pub(super) node: Option<NodeId>,
+    /// Unix milliseconds; `None` if unknown.
+    pub(super) since_ms: Option<u64>,
+}
+
+impl InForce {
+    pub(super) fn new(value: String, change: Option<Change>) -> Self {
+        Self {
+            value,
+            node: change.and_then(|change| change.node),
+            since_ms: change.map(|change| change.at_ms),
+        }
+    }
+}
+
+impl SettingsMemory {
+    /// Reads the record from a data directory, with blocking I/O. If the file is unreadable, the
+    /// node proposes only future changes.
+    #[must_use]
+    pub fn open(dir: &Path) -> Self {
+        let read = std::fs::read(dir.join(FILE_NAME));
+        let is_missing = matches!(&read, Err(error) if error.kind() == io::ErrorKind::NotFound);
+        let content = match read {
+            Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
+                tracing::warn!(%error, "{FILE_NAME} is damaged: starting with an empty record");
+                Content::default()
+            }),
+            Err(_) if is_missing => {
+                // A node without a cluster has proposed nothing yet.
+                let is_new = matches!(roomcast_raft::stored_groups(dir), Ok(None));
+                Content {
+                    proposed: is_new.then(BTreeMap::new),
+                    ..Content::default()
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot read {FILE_NAME}: starting with an empty record");
+                Content::default()
+            }
+        };
+        let memory = Self {
+            dir: Some(dir.to_owned()),
+            content,
+        };
+        if is_missing {
+            memory.store();
+        }
+        memory
+    }
+
+    /// An in-memory record for a gateway, which has no disk. The gateway's configuration at startup
+    /// counts as already proposed.
+    #[must_use]
+    pub fn of_gateway() -> Self {
+        Self {
+            dir: None,
+            content: Content::default(),
+        }
+    }
+
+    /// Writes the record durably, with blocking I/O. A failure, such as a full disk, is only
+    /// logged, and the next start then has an outdated record.
+    pub(super) fn store(&self) {
+        let Some(dir) = &self.dir else {
+            return;
+        };
+        let text = serde_json::to_vec_pretty(&self.content)
+            .expect("strings and numbers serialize to JSON");
+        let stored =
+            std::fs::create_dir_all(dir).and_then(|()| replace_file(dir, FILE_NAME, &text));
+        if let Err(error) = stored {
+            tracing::warn!(%error, "cannot write {FILE_NAME}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proposed_settings_are_empty_in_a_new_directory_and_unknown_in_an_older_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let new = dir.path().join("new");
+        let memory = SettingsMemory::open(&new);
+        assert_eq!(memory.content.proposed, Some(BTreeMap::new()));
+        assert_eq!(SettingsMemory::open(&new).content, memory.content);
+
+        let older = dir.path().join("older");
+        std::fs::create_dir(&older).unwrap();
+        let identity = r#"{"version":2,"node_id":1,"stage":"member","cluster_id":"c","groups":4,
+            "initialized":true,"founders":[]}"#;
+        std::fs::write(older.join("node.json"), identity).unwrap();
+        assert_eq!(SettingsMemory::open(&older).content.proposed, None);
+
+        std::fs::write(new.join(FILE_NAME), "{").unwrap();
+        assert_eq!(SettingsMemory::open(&new).content, Content::default());
+    }
+}

@@ -1,0 +1,330 @@
+//! Proposes changes in this node's configuration as cluster settings, and reports those in effect.
+//!
+//! - `memory`: the record in the data directory.
+//! - `propose`: applies settings to every group.
+//!
+//! The state machine reads settings only from the Raft log, never from the local configuration.
+
+mod memory;
+mod propose;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use memory::SettingsMemory;
+use memory::{Content, InForce};
+use parking_lot::Mutex;
+use roomcast_platform::edge;
+use roomcast_platform::metrics;
+use roomcast_proto::command::Settings;
+use roomcast_types::ids::NodeId;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use crate::local::LocalNode;
+use crate::settings::{SETTINGS, Setting};
+
+/// How often a deferred setting checks whether the feature level has risen.
+const LEVEL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The cluster settings as given in this node's configuration.
+#[derive(Debug, Clone)]
+pub struct OwnSettings {
+    /// The values of all settings.
+    pub settings: Settings,
+    /// The flags that were set explicitly. The other values are defaults.
+    pub given: Vec<&'static str>,
+}
+
+/// One cluster setting in effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingInForce {
+    /// The flag's name, without leading dashes.
+    pub key: String,
+    /// The value, in configuration syntax.
+    pub value: String,
+    /// The node whose configuration supplied the value; `None` if it is unknown or from bootstrap.
+    pub node: Option<NodeId>,
+    /// When the value took effect, in Unix milliseconds; `None` if unknown.
+    pub since_ms: Option<u64>,
+    /// This node's configured value, if it differs.
+    pub here: Option<String>,
+}
+
+/// Proposes this node's settings, and maintains its record of them.
+#[derive(Debug)]
+pub(crate) struct SettingsTracker {
+    own: watch::Sender<OwnSettings>,
+    memory: Mutex<SettingsMemory>,
+    /// Held while the record is written, so that the latest version wins.
+    storing: tokio::sync::Mutex<()>,
+    /// The differing keys that were already logged; `None` until the first proposal has finished.
+    differing: Mutex<Option<BTreeSet<String>>>,
+}
+
+/// Proposes every setting, regardless of the values in effect.
+pub(crate) async fn propose_all(local: &LocalNode, settings: &Settings) {
+    let keys: Vec<_> = SETTINGS.iter().collect();
+    propose::propose(local, settings, &keys).await;
+}
+
+impl OwnSettings {
+    /// The explicitly set values, by flag.
+    fn texts(&self) -> BTreeMap<String, String> {
+        let given = SETTINGS.iter().filter(|key| self.given.contains(&key.flag));
+        given
+            .map(|key| (key.flag.to_owned(), key.text(&self.settings)))
+            .collect()
+    }
+
+    /// The settings that differ from what was last proposed. A removed key means its default.
+    fn changed(&self, proposed: &BTreeMap<String, String>) -> Vec<&'static Setting> {
+        let texts = self.texts();
+        let is_changed = |key: &&Setting| match (texts.get(key.flag), proposed.get(key.flag)) {
+            (Some(now), before) => before != Some(now),
+            (None, Some(before)) => *before != key.text(&self.settings),
+            (None, None) => false,
+        };
+        SETTINGS.iter().filter(is_changed).collect()
+    }
+}
+
+impl SettingsTracker {
+    pub(crate) fn new(own: OwnSettings, memory: SettingsMemory) -> Self {
+        Self {
+            own: watch::Sender::new(own),
+            memory: Mutex::new(memory),
+            storing: tokio::sync::Mutex::default(),
+            differing: Mutex::default(),
+        }
+    }
+
+    /// Passes on this node's reloaded configuration.
+    pub(crate) fn change(&self, own: OwnSettings) {
+        self.own.send_replace(own);
+    }
+
+    /// Proposes local changes and tracks cluster-wide changes until the node stops.
+    pub(crate) async fn run(self: Arc<Self>, local: Arc<LocalNode>) {
+        let first = &local.groups[0];
+        let mut changes = first.setting_changes().subscribe();
+        propose::wait_for_lease(first).await;
+        if !local.consensus.is_founder() {
+            self.join().await;
+        }
+        self.refresh(&local).await;
+        let follow = async {
+            while changes.changed().await.is_ok() {
+                self.refresh(&local).await;
+            }
+        };
+        let mut own = self.own.subscribe();
+        let propose = async {
+            loop {
+                let is_deferred = self.propose(&local).await;
+                tokio::select! {
+                    biased;
+                    changed = own.changed() => if changed.is_err() { return },
+                    () = tokio::time::sleep(LEVEL_CHECK_INTERVAL), if is_deferred => {}
+                }
+            }
+        };
+        tokio::join!(propose, follow);
+    }
+
+    /// Treats the initial configuration of a joining node as already proposed. The cluster has its
+    /// settings, and a node whose disk was replaced may have an outdated configuration file.
+    async fn join(&self) {
+        self.update(|content| {
+            if content.in_force.is_empty() {
+                content.proposed = None;
+            }
+        })
+        .await;
+    }
+
+    /// Returns whether a setting must be proposed later, because it needs a higher feature level.
+    async fn propose(&self, local: &LocalNode) -> bool {
+        let own = self.own.borrow().clone();
+        let mut proposed = self.memory.lock().content.proposed.clone();
+        let changed = proposed.as_ref().map(|proposed| own.changed(proposed));
+        let (changed, deferred): (Vec<_>, Vec<_>) = changed
+            .into_iter()
+            .flatten()
+            .partition(|key| propose::is_supported(local, key, &own.settings));
+        if !changed.is_empty() && !propose::is_in_force(local, &own.settings, &changed).await {
+            let keys: Vec<_> = changed.iter().map(|key| key.flag).collect();
+            tracing::info!(?keys, "this node's configuration has changed: proposing it");
+            propose::propose(local, &own.settings, &changed).await;
+        }
+        let mut texts = own.texts();
+        for key in &deferred {
+            texts.remove(key.flag);
+            texts.extend(proposed.as_mut().and_then(|it| it.remove_entry(key.flag)));
+        }
+        self.update(|content| content.proposed = Some(texts)).await;
+        self.warn(local);
+        !deferred.is_empty()
+    }
+
+    /// Records the settings in effect, and logs those that changed.
+    async fn refresh(&self, local: &LocalNode) {
+        let present = propose::in_force(&local.groups[0]);
+        let changes = local.groups[0].setting_changes();
+        self.update(|content| {
+            for key in SETTINGS {
+                let now = InForce::new(key.text(&present), changes.last(key.flag));
+                remember(content, key.flag, now);
+            }
+        })
+        .await;
+        for (key, now) in SETTINGS.iter().zip(self.in_force(local)) {
+            metrics::setting(key.flag).set(key.number(&present) as f64);
+            metrics::setting_node(key.flag).set(now.node.unwrap_or_default() as f64);
+            let seconds = now.since_ms.unwrap_or_default() as f64 / 1000.0;
+            metrics::setting_changed(key.flag).set(seconds);
+        }
+        if self.differing.lock().is_some() {
+            self.warn(local);
+        }
+    }
+
+    /// Warns once about each key whose configured value differs from the value in effect, because
+    /// the configuration would mislead its reader.
+    fn warn(&self, local: &LocalNode) {
+        let all = self.in_force(local);
+        let other = all.iter().filter(|setting| setting.here.is_some());
+        let mut differing = self.differing.lock();
+        let logged = differing.take().unwrap_or_default();
+        for setting in other
+            .clone()
+            .filter(|setting| !logged.contains(&setting.key))
+        {
+            tracing::warn!(
+                key = setting.key,
+                here = setting.here,
+                in_force = setting.value,
+                node = setting.node,
+                "this node's configuration differs from the value in effect"
+            );
+        }
+        let keys: BTreeSet<_> = other.map(|setting| setting.key.clone()).collect();
+        metrics::settings_differing().set(keys.len() as f64);
+        *differing = Some(keys);
+    }
+
+    /// The settings in effect, in the order of their keys.
+    pub(crate) fn in_force(&self, local: &LocalNode) -> Vec<SettingInForce> {
+        let present = propose::in_force(&local.groups[0]);
+        let known = self.memory.lock().content.in_force.clone();
+        let own = self.own.borrow().clone();
+        let one = |key: &Setting| {
+            let value = key.text(&present);
+            let known = known.get(key.flag).filter(|known| known.value == value);
+            let here = key.text(&own.settings);
+            let differs = own.given.contains(&key.flag) && here != value;
+            SettingInForce {
+                key: key.flag.to_owned(),
+                node: known.and_then(|known| known.node),
+                since_ms: known.and_then(|known| known.since_ms),
+                here: differs.then_some(here),
+                value,
+            }
+        };
+        SETTINGS.iter().map(one).collect()
+    }
+
+    /// Modifies the record, and stores it if it changed.
+    async fn update(&self, change: impl FnOnce(&mut Content)) {
+        let is_other = {
+            let mut memory = self.memory.lock();
+            let before = memory.content.clone();
+            change(&mut memory.content);
+            memory.content != before
+        };
+        if is_other {
+            let _guard = self.storing.lock().await;
+            let memory = self.memory.lock().clone();
+            let stored = edge::spawn_blocking(move || memory.store());
+            if stored.await.is_err() {
+                tracing::debug!("the settings record was not stored: the node is stopping");
+            }
+        }
+    }
+}
+
+/// Records a value. An unchanged value that came from a snapshot keeps its known origin.
+fn remember(content: &mut Content, flag: &'static str, now: InForce) {
+    match content.in_force.get(flag) {
+        Some(known) if known.value == now.value && now.since_ms.is_none() => return,
+        Some(known) if known.value != now.value => {
+            let (old, new) = (&known.value, &now.value);
+            tracing::info!(
+                key = flag,
+                old,
+                new,
+                node = now.node,
+                "a cluster setting has changed"
+            );
+        }
+        _ => {}
+    }
+    content.in_force.insert(flag.to_owned(), now);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn own(settings: Settings, given: &[&'static str]) -> OwnSettings {
+        OwnSettings {
+            settings,
+            given: given.to_vec(),
+        }
+    }
+
+    fn changed(own: &OwnSettings, proposed: &OwnSettings) -> Vec<&'static str> {
+        let changed = own.changed(&proposed.texts());
+        changed.iter().map(|key| key.flag).collect()
+    }
+
+    #[test]
+    fn only_settings_that_changed_in_the_local_configuration_are_proposed() {
+        let defaults = roomcast_state::Settings::DEFAULT.to_command();
+        let half_an_hour = Settings {
+            retention_ms: 1_800_000,
+            ..defaults.clone()
+        };
+        let nothing = own(defaults.clone(), &[]);
+        let old = own(half_an_hour.clone(), &["retention"]);
+        assert_eq!(
+            changed(&old, &nothing),
+            ["retention"],
+            "given for the first time"
+        );
+        assert_eq!(
+            changed(&old, &old),
+            [] as [&str; 0],
+            "an old file changes nothing"
+        );
+        assert_eq!(
+            changed(&nothing, &old),
+            ["retention"],
+            "gone: its default is back"
+        );
+        let spelled_out = own(defaults.clone(), &["retention"]);
+        assert_eq!(
+            changed(&spelled_out, &nothing),
+            ["retention"],
+            "said on purpose"
+        );
+        assert_eq!(changed(&nothing, &spelled_out), [] as [&str; 0]);
+        let both = Settings {
+            keys_max: 5,
+            ..half_an_hour
+        };
+        let both = own(both, &["retention", "keys-max"]);
+        assert_eq!(changed(&both, &old), ["keys-max"]);
+    }
+}
