@@ -73,7 +73,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill \
-	differential bench-node release-node python python-lint
+	differential bench-node release-node python python-lint client-dependencies
 
 include .ci/release.mk
 
@@ -143,7 +143,12 @@ check: lint ## The fast check before a commit: Rust formatting, clippy, unit tes
 generate: ## Rewrite the generated files: API listings, alert rules and the generated reference pages
 	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- generated_pages api::the_documented
 
-lint:
+client-dependencies:
+	@set -e; tree=$$($(CARGO) tree -p roomcast-client --edges no-dev --prefix none); \
+		if grep -E '^(axum|prost|protox|tonic)[ -]' <<< "$$tree"; then \
+			echo "roomcast-client must not depend on the packages above" >&2; exit 1; fi
+
+lint: client-dependencies
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --keep-going -- -D warnings
 
@@ -158,8 +163,10 @@ main-programs test-programs:
 releases: build
 	@for release in "" b9a3b6e; do .ci/released $$release || [ $$? = 3 ] || exit 1; done
 
+# Only a build of the client alone compiles roomcast-proto without its feature `protobuf`.
 verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready ## Check formatting, lints and types in every language
 	$(CARGO) clippy $(SIM_PACKAGE) -- -D warnings
+	$(CARGO) check -p roomcast-client
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
 		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded .ci/test

@@ -1,5 +1,9 @@
 //! Compiles the protobuf files with a pure-Rust compiler: no system `protoc` is needed.
 
+#[cfg(not(feature = "protobuf"))]
+fn main() {}
+
+#[cfg(feature = "protobuf")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "proto/command.proto",

@@ -19,7 +19,8 @@ UNTAGGED = {
 }
 # Each pattern finds the places in a file that state the version.
 VERSIONS = {
-    "Cargo.toml": r'^(?:roomcast-proto = .*)?version = "([^"]+)"',
+    "Cargo.toml": r'^version = "([^"]+)"',
+    "client-sdk/Cargo.toml": r'^roomcast-proto = .*version = "([^"]+)"',
     "helm/Chart.yaml": r'^(?:version|appVersion): "?([^"\n]+)',
     "client-sdk/node-backend/package.json": r'^  "version": "([^"]+)"',
     "compose.yaml": r":-roomcast:([^}]+)}",

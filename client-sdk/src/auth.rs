@@ -2,18 +2,15 @@
 //! for each connect.
 
 use std::fmt;
-use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value};
-use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::backoff::{Backoff, BackoffOptions};
-use crate::socket_core::SocketCore;
+use crate::backoff::BackoffOptions;
 
 /// Fetches credentials from the application. The error is a human-readable message.
 pub(crate) type Provider = Arc<dyn Fn() -> BoxFuture<'static, Result<Value, String>> + Send + Sync>;
@@ -127,71 +124,4 @@ pub(crate) enum Credentials {
 }
 
 /// A task that calls the provider until it succeeds. Dropping this aborts the task.
-pub(crate) struct FetchTask(AbortHandle);
-
-impl FetchTask {
-    /// Starts fetching credentials for the next CONNECT of `socket`.
-    pub(crate) fn start(
-        provider: Provider,
-        socket: Weak<SocketCore>,
-        retry_policy: RetryPolicy,
-    ) -> Self {
-        let fetch = fetch_with_retries(provider, socket, retry_policy, SocketCore::on_auth);
-        Self(tokio::spawn(fetch).abort_handle())
-    }
-
-    /// Starts fetching a token for the open connection of `socket`.
-    pub(crate) fn renew(
-        provider: Provider,
-        socket: Weak<SocketCore>,
-        retry_policy: RetryPolicy,
-    ) -> Self {
-        let fetch = fetch_with_retries(provider, socket, retry_policy, SocketCore::on_renewal);
-        Self(tokio::spawn(fetch).abort_handle())
-    }
-}
-
-impl Drop for FetchTask {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-async fn fetch_with_retries(
-    provider: Provider,
-    socket: Weak<SocketCore>,
-    retry_policy: RetryPolicy,
-    then: fn(&SocketCore, Map<String, Value>),
-) {
-    let mut backoff = Backoff::new(retry_policy.backoff);
-    loop {
-        let result = call_provider(&provider, retry_policy.timeout).await;
-        // The client may have been dropped meanwhile.
-        let Some(socket) = socket.upgrade() else {
-            return;
-        };
-        match result {
-            Ok(auth) => return then(&socket, auth),
-            Err(error) => socket.on_auth_failure(error),
-        }
-        drop(socket);
-        sleep(backoff.next_delay(rand::random())).await;
-    }
-}
-
-/// Calls the provider once. Catches panics, which would leave the socket waiting forever.
-async fn call_provider(
-    provider: &Provider,
-    deadline: Duration,
-) -> Result<Map<String, Value>, String> {
-    let call = AssertUnwindSafe(async { provider().await }).catch_unwind();
-    match timeout(deadline, call).await {
-        Ok(Ok(Ok(Value::Object(auth)))) => Ok(auth),
-        Ok(Ok(Ok(_))) => Err("the auth provider did not return a JSON object".to_owned()),
-        Ok(Ok(Err(error))) => Err(error),
-        Ok(Err(_panic)) => Err("the auth provider panicked".to_owned()),
-        Err(_elapsed) => Err(format!(
-            "the auth provider did not return within {deadline:?}"
-        )),
-    }
-}
+pub(crate) type FetchTask = AbortOnDropHandle<()>;

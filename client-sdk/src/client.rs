@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::auth::{Auth, RetryPolicy, Source};
-use crate::connection::{Action, Command, Connection, Shared};
+use crate::connection::{Action, ClientHandle, Command, Connection, Shared};
 use crate::endpoint::{Endpoint, EndpointList};
 use crate::error::ClientError;
 use crate::options::{ClientOptions, SocketOptions};
@@ -30,16 +30,6 @@ const COMMANDS_MAX: usize = 16;
 pub struct Client {
     /// Shared with sockets and inboxes.
     handle: Arc<ClientHandle>,
-}
-
-/// Keeps the connection task alive.
-#[derive(Debug)]
-pub(crate) struct ClientHandle {
-    /// The task ends when this sender is dropped.
-    commands: mpsc::Sender<Command>,
-    /// Shared with the task.
-    shared: Arc<Shared>,
-    retry_policy: RetryPolicy,
 }
 
 /// Configures a [`Client`]. [`Client::builder`] creates it.

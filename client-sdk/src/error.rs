@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::event::DisconnectReason;
-use crate::state::rejection_message;
+use crate::state::{DisconnectReason, rejection_message};
 
 /// A client or a socket could not be set up.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

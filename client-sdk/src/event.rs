@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Weak;
 
 use bytes::Bytes;
+use roomcast_proto::socketio::plain;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::socket::Responder;
+use crate::error::EmitError;
+use crate::state::{Connected, DisconnectReason};
 
 /// The arguments of an event or an acknowledgement: JSON values, and binary attachments that
 /// the values refer to by placeholders.
@@ -58,7 +61,7 @@ impl Args {
     #[must_use]
     pub fn raw_json(mut self, json: &RawValue) -> Self {
         self.texts.insert(self.values.len(), json.get().to_owned());
-        self.json(crate::wire::read::<Value>(json.get().as_bytes()).unwrap_or_default())
+        self.json(plain::read::<Value>(json.get().as_bytes()).unwrap_or_default())
     }
 
     /// Inserts an argument before all others.
@@ -158,6 +161,43 @@ pub struct Event {
     pub ack: Option<Responder>,
 }
 
+/// The socket through which a [`Responder`] sends.
+pub(crate) trait SendAck: Send + Sync {
+    /// Queues the acknowledgement of the event `id`, which arrived on `connection`.
+    fn send_ack(&self, connection: u64, id: u64, args: Args) -> Result<(), EmitError>;
+}
+
+/// Acknowledges one event from the server. The server ignores all but the first acknowledgement.
+#[derive(Debug, Clone)]
+pub struct Responder {
+    /// Weak, because a responder is stored in the inbox, which the core owns.
+    core: Weak<dyn SendAck>,
+    /// The number of the connection on which the event arrived.
+    connection: u64,
+    /// The event's ack id.
+    id: u64,
+}
+
+impl Responder {
+    pub(crate) fn new(core: Weak<dyn SendAck>, connection: u64, id: u64) -> Self {
+        Self {
+            core,
+            connection,
+            id,
+        }
+    }
+
+    /// Queues the acknowledgement.
+    ///
+    /// # Errors
+    /// [`EmitError::StaleAck`] if the connection on which the event arrived has closed. Otherwise
+    /// the same as for an emit.
+    pub fn send(&self, args: impl Into<Args>) -> Result<(), EmitError> {
+        let core = self.core.upgrade().ok_or(EmitError::StaleAck)?;
+        core.send_ack(self.connection, self.id, args.into())
+    }
+}
+
 /// An item of an [`Inbox`](crate::Inbox). Notices arrive in the order in which they happened.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -186,31 +226,6 @@ pub enum Notice {
     },
 }
 
-/// The namespace was connected.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Connected {
-    /// The socket's id; also the name of its own room.
-    pub id: String,
-    /// Whether the previous session was recovered, with the same id and rooms and no missed events.
-    pub recovered: bool,
-    /// The server's report on the attempt to resume, if there was one.
-    pub resume: Option<ResumeReport>,
-    /// The endpoint that the client is connected to.
-    pub endpoint: String,
-}
-
-/// The `resume` field of the server's CONNECT, sent after every attempt to resume.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ResumeReport {
-    /// Whether the session was resumed.
-    pub ok: bool,
-    /// The position from which events follow.
-    pub from: Option<String>,
-    /// Why resuming failed: `unknown`, `expired`, `dropped`, `other_identity`, `invalid` or
-    /// `limit`.
-    pub reason: Option<String>,
-}
-
 /// The values needed to resume a session on any connection, from any process. This is a bearer
 /// secret: it is enough to take the session over.
 #[derive(Clone, PartialEq, Eq)]
@@ -228,62 +243,5 @@ impl fmt::Debug for ResumeToken {
         f.debug_struct("ResumeToken")
             .field("offset", &self.offset)
             .finish_non_exhaustive()
-    }
-}
-
-/// Why a namespace was disconnected. The texts match the official client's where it has one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum DisconnectReason {
-    /// The server closed the transport. The fields come from its WebSocket close frame, if any.
-    TransportClose {
-        /// The close code. Roomcast's own codes are 4001 to 4007.
-        code: Option<u16>,
-        /// The close reason.
-        word: String,
-    },
-    /// The transport failed.
-    TransportError(String),
-    /// No ping within the server's ping interval + ping timeout.
-    PingTimeout,
-    /// The server sent something that the protocol does not allow.
-    ParseError(String),
-    /// The server disconnected this socket. It does not reconnect automatically.
-    ServerDisconnect,
-    /// The application disconnected this socket or closed the client.
-    ClientDisconnect,
-    /// The application broke the connection on purpose, for a test.
-    Cut,
-    /// Another client connected with the name of this durable subscriber. This socket does not
-    /// reconnect automatically.
-    TakenOver,
-}
-
-impl DisconnectReason {
-    /// Whether the socket stays disconnected until `Socket::connect` is called.
-    pub fn is_final(&self) -> bool {
-        matches!(
-            self,
-            Self::ServerDisconnect | Self::ClientDisconnect | Self::TakenOver
-        )
-    }
-}
-
-impl fmt::Display for DisconnectReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TransportClose { code: None, .. } => f.write_str("transport close"),
-            Self::TransportClose {
-                code: Some(code),
-                word,
-            } => write!(f, "transport close ({code} {word})"),
-            Self::TransportError(error) => write!(f, "transport error ({error})"),
-            Self::PingTimeout => f.write_str("ping timeout"),
-            Self::ParseError(error) => write!(f, "parse error ({error})"),
-            Self::ServerDisconnect => f.write_str("io server disconnect"),
-            Self::ClientDisconnect => f.write_str("io client disconnect"),
-            Self::Cut => f.write_str("cut"),
-            Self::TakenOver => f.write_str("taken over by a client with the same subscriber name"),
-        }
     }
 }

@@ -175,7 +175,7 @@ impl InboxQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::{Connected, DisconnectReason};
+    use crate::state::{Connected, DisconnectReason};
 
     fn event(name: &str) -> Event {
         Event {

@@ -56,14 +56,14 @@ pub use backoff::BackoffOptions;
 pub use client::{Client, ClientBuilder};
 pub use endpoint::{Endpoint, EndpointOrder};
 pub use error::{AckError, ClientError, ConnectError, EmitError, RenewError};
-pub use event::{Args, Connected, DisconnectReason, Event, Notice, ResumeReport, ResumeToken};
+pub use event::{Args, Event, Notice, Responder, ResumeToken};
 pub use options::{Acknowledgement, ClientOptions, SocketOptions};
 pub use pubsub::{
     ErrorCode, History, HistoryQuery, Joined, LoggedEvent, Member, Members, MembersQuery, Presence,
     PresenceMember, Publish, Published, Pubsub, PubsubError,
 };
-pub use socket::{AckPending, Inbox, Responder, Socket};
-pub use state::ConnectionState;
+pub use socket::{AckPending, Inbox, Socket};
+pub use state::{Connected, ConnectionState, DisconnectReason, ResumeReport};
 pub use subscription::{
     Checkpoint, FileStore, Gap, HandlerResult, Handlers, Message, OffsetStore, Subscription,
     SubscriptionBuilder, SubscriptionError,

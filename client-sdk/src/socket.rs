@@ -1,8 +1,8 @@
 //! The application's handles on one namespace: [`Socket`] to send, [`Inbox`] to receive,
-//! [`AckPending`] and [`Responder`] for acknowledgements in either direction.
+//! [`AckPending`] to wait for an acknowledgement.
 
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -11,15 +11,14 @@ use serde_json::Value;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::ClientHandle;
+use crate::connection::ClientHandle;
 use crate::error::{AckError, ClientError, ConnectError, EmitError, RenewError};
-use crate::event::{Args, Connected, Event, Notice, ResumeToken};
+use crate::event::{Args, Event, Notice, ResumeToken};
 use crate::inbox::Entry;
 use crate::outgoing::AckResult;
-use crate::pubsub::Pubsub;
 use crate::resume::SessionNumber;
 use crate::socket_core::SocketCore;
-use crate::state::ConnectionState;
+use crate::state::{Connected, ConnectionState};
 
 /// How long the server may take to verify a token. It may have to fetch the issuer's keys.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
@@ -134,11 +133,6 @@ impl Socket {
             timeout,
             deadline: Instant::now() + timeout,
         })
-    }
-
-    /// The operations of the server's built-in `pubsub` handler on this namespace.
-    pub fn pubsub(&self) -> Pubsub {
-        Pubsub::new(self.clone())
     }
 
     /// Marks everything up to `offset` as handled, so that the next resume starts there. Use it
@@ -297,36 +291,5 @@ impl AckPending {
 impl Drop for AckPending {
     fn drop(&mut self) {
         self.core.forget(self.id);
-    }
-}
-
-/// Acknowledges one event from the server. The server ignores all but the first acknowledgement.
-#[derive(Debug, Clone)]
-pub struct Responder {
-    /// Weak, because a responder is stored in the inbox, which the core owns.
-    core: Weak<SocketCore>,
-    /// The number of the connection on which the event arrived.
-    connection: u64,
-    /// The event's ack id.
-    id: u64,
-}
-
-impl Responder {
-    pub(crate) fn new(core: Weak<SocketCore>, connection: u64, id: u64) -> Self {
-        Self {
-            core,
-            connection,
-            id,
-        }
-    }
-
-    /// Queues the acknowledgement.
-    ///
-    /// # Errors
-    /// [`EmitError::StaleAck`] if the connection on which the event arrived has closed. Otherwise
-    /// the same as for an emit.
-    pub fn send(&self, args: impl Into<Args>) -> Result<(), EmitError> {
-        let core = self.core.upgrade().ok_or(EmitError::StaleAck)?;
-        core.send_ack(self.connection, self.id, args.into())
     }
 }

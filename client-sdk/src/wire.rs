@@ -7,8 +7,9 @@ use roomcast_proto::socketio::{Limits, Namespace, encode};
 use serde_json::{Map, Value};
 
 use crate::error::EmitError;
-use crate::event::{Args, ResumeReport};
+use crate::event::Args;
 use crate::outgoing::{Outgoing, OutgoingKind};
+use crate::state::ResumeReport;
 
 /// Limits for what comes from a server.
 pub(crate) fn limits(attachments_max: usize) -> Limits {

@@ -6,18 +6,27 @@
 //! - [`socketio`]: Socket.IO packets, as JSON or msgpack.
 //! - [`offset`], [`base36`]: log positions as clients see them.
 //! - [`error`]: decoding errors.
+//!
+//! The default feature `protobuf` adds these modules:
+//!
 //! - [`command`], [`peer`], [`api`], [`backup`]: generated protobuf.
 //! - [`ops`]: reads single operations from an encoded batch.
 //! - [`kept`]: trims a batch for an archive.
 //! - [`omitted`]: removes payloads from a batch for a gateway.
+//!
+//! Any release can add fields to the generated structs, so end their literals with
+//! `..Default::default()`. Generated enums can gain variants, so match them with a wildcard arm.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::string_slice))]
 
 pub mod base36;
 pub mod engineio;
 pub mod error;
+#[cfg(feature = "protobuf")]
 pub mod kept;
 pub mod offset;
+#[cfg(feature = "protobuf")]
 pub mod omitted;
+#[cfg(feature = "protobuf")]
 pub mod ops;
 pub mod socketio;
 pub mod websocket;
@@ -26,6 +35,7 @@ pub use error::DecodeError;
 pub use offset::Offset;
 
 /// The replicated commands: the format of the log.
+#[cfg(feature = "protobuf")]
 #[allow(
     missing_debug_implementations,
     unreachable_pub,
@@ -37,6 +47,7 @@ pub mod command {
 }
 
 /// The protocol between nodes, on the peer port.
+#[cfg(feature = "protobuf")]
 #[allow(
     missing_debug_implementations,
     unreachable_pub,
@@ -48,6 +59,7 @@ pub mod peer {
 }
 
 /// The protocols of API clients and backends, on the API port.
+#[cfg(feature = "protobuf")]
 #[allow(
     missing_debug_implementations,
     unreachable_pub,
@@ -59,6 +71,7 @@ pub mod api {
 }
 
 /// The backup file format.
+#[cfg(feature = "protobuf")]
 #[allow(
     missing_debug_implementations,
     unreachable_pub,

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use crate::connection::heartbeat::Heartbeat;
 use crate::connection::write_half::{Sockets, WriteHalf};
-use crate::event::DisconnectReason;
 use crate::options::ClientOptions;
+use crate::state::DisconnectReason;
 use crate::transport::{Message, Reader, TransportError, Writer};
 use crate::wire;
 

@@ -13,4 +13,4 @@ mod live;
 mod run;
 mod write_half;
 
-pub(crate) use run::{Action, Command, Connection, Shared};
+pub(crate) use run::{Action, ClientHandle, Command, Connection, Shared};

@@ -10,19 +10,30 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
+use crate::auth::RetryPolicy;
 use crate::backoff::Backoff;
 use crate::connection::live::{Incoming, OpenTransport};
 use crate::connection::write_half::{Sockets, WriteHalf};
 use crate::endpoint::{Endpoint, EndpointList};
-use crate::event::DisconnectReason;
 use crate::options::ClientOptions;
 use crate::socket_core::SocketCore;
+use crate::state::DisconnectReason;
 use crate::transport::{Connector, Negotiated, Opened, Reader, TransportError};
 
 /// How long a closing client keeps writing queued packets.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of abandoned transports kept open. The oldest is dropped first.
 const ABANDONED_MAX: usize = 64;
+
+/// Keeps the connection task alive.
+#[derive(Debug)]
+pub(crate) struct ClientHandle {
+    /// The task ends when this sender is dropped.
+    pub(crate) commands: mpsc::Sender<Command>,
+    /// Shared with the task.
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) retry_policy: RetryPolicy,
+}
 
 /// State shared by the client and its connection task.
 #[derive(Debug, Default)]

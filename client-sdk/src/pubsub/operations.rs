@@ -24,15 +24,18 @@ pub struct Pubsub {
     pub(super) retry_timeout: Duration,
 }
 
-impl Pubsub {
-    pub(crate) fn new(socket: Socket) -> Self {
-        Self {
-            socket,
+impl Socket {
+    /// The operations of the server's built-in `pubsub` handler on this namespace.
+    pub fn pubsub(&self) -> Pubsub {
+        Pubsub {
+            socket: self.clone(),
             timeout: TIMEOUT,
             retry_timeout: RETRY_TIMEOUT,
         }
     }
+}
 
+impl Pubsub {
     /// Sets the timeout for each operation. The default is 10 s.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {

@@ -7,12 +7,12 @@ use serde_json::{Map, Value};
 use tokio::sync::{broadcast, oneshot, watch};
 
 use crate::error::EmitError;
-use crate::event::{Args, DisconnectReason, Notice, ResumeToken};
+use crate::event::{Args, Notice, ResumeToken, SendAck};
 use crate::inbox::Entry;
 use crate::outgoing::{AckResult, Outgoing, OutgoingKind};
 use crate::resume::SessionNumber;
 use crate::socket_core::state::{Phase, SocketCore};
-use crate::state::ConnectionState;
+use crate::state::{ConnectionState, DisconnectReason};
 use crate::wire;
 
 /// The application's side.
@@ -168,20 +168,6 @@ impl SocketCore {
         Ok(())
     }
 
-    /// Queues the acknowledgement of an event that arrived on connection number `connection`.
-    pub(crate) fn send_ack(&self, connection: u64, id: u64, args: Args) -> Result<(), EmitError> {
-        let packet = wire::ack(&self.namespace, id, args);
-        self.negotiated.check_size(&packet)?;
-        let mut state = self.lock();
-        if state.connection != connection || state.phase != Phase::Connected {
-            return Err(EmitError::StaleAck);
-        }
-        state.outgoing.push(packet)?;
-        drop(state);
-        self.wake.notify_one();
-        Ok(())
-    }
-
     /// Stops waiting for the acknowledgement with this `id`.
     pub(crate) fn forget(&self, id: u64) {
         let mut state = self.lock();
@@ -233,5 +219,20 @@ impl SocketCore {
         }
         drop(state);
         self.wake.notify_one();
+    }
+}
+
+impl SendAck for SocketCore {
+    fn send_ack(&self, connection: u64, id: u64, args: Args) -> Result<(), EmitError> {
+        let packet = wire::ack(&self.namespace, id, args);
+        self.negotiated.check_size(&packet)?;
+        let mut state = self.lock();
+        if state.connection != connection || state.phase != Phase::Connected {
+            return Err(EmitError::StaleAck);
+        }
+        state.outgoing.push(packet)?;
+        drop(state);
+        self.wake.notify_one();
+        Ok(())
     }
 }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::auth::FetchTask;
-use crate::event::DisconnectReason;
 use crate::socket_core::state::{SocketCore, State};
+use crate::state::DisconnectReason;
 
 impl SocketCore {
     /// Returns true if the event was consumed. `args` do not include the offset.
@@ -35,8 +34,7 @@ impl SocketCore {
                 let Some(provider) = state.provider.clone() else {
                     return false;
                 };
-                let socket = Arc::downgrade(self);
-                state.renewal = Some(FetchTask::renew(provider, socket, self.retry_policy));
+                state.renewal = Some(self.fetch_credentials(provider, Self::on_renewal));
             }
             "presence" => {
                 let is_forged = state.has_meta && args[args.len() - 1]["origin"] != "server";

@@ -4,11 +4,13 @@
 //! - [`application`]: the operations that the handles call.
 //! - [`task`]: the operations that the connection task calls.
 //! - [`control`]: the node's own events.
+//! - [`credentials`]: calls the auth provider.
 //!
 //! Every phase change is a method here. The task only decides when to call it.
 
 mod application;
 mod control;
+mod credentials;
 mod state;
 mod task;
 

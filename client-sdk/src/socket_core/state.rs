@@ -11,12 +11,12 @@ use serde_json::{Map, Value};
 use tokio::sync::{Notify, broadcast, watch};
 
 use crate::auth::{Credentials, FetchTask, Provider, RetryPolicy};
-use crate::event::{DisconnectReason, Notice};
+use crate::event::Notice;
 use crate::inbox::InboxQueue;
 use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{PendingAcks, SendQueue};
 use crate::resume::ResumeState;
-use crate::state::ConnectionState;
+use crate::state::{ConnectionState, DisconnectReason};
 use crate::transport::Negotiated;
 
 /// A socket's connection phase.

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use crate::auth::{Credentials, FetchTask};
+use crate::auth::Credentials;
 use crate::error::AckError;
-use crate::event::{Args, Connected, DisconnectReason, Event, Notice};
+use crate::event::{Args, Event, Notice, Responder};
 use crate::inbox::Entry;
 use crate::outgoing::{Outgoing, OutgoingKind};
-use crate::socket::Responder;
 use crate::socket_core::state::{Phase, SocketCore, after_leave};
-use crate::state::ConnectionState;
+use crate::state::{Connected, ConnectionState, DisconnectReason};
 use crate::wire;
 
 /// The connection task's side.
@@ -50,8 +49,7 @@ impl SocketCore {
                     return None;
                 }
                 Credentials::NotRequested => {
-                    let (provider, socket) = (provider.clone(), Arc::downgrade(self));
-                    let fetch_task = FetchTask::start(provider, socket, self.retry_policy);
+                    let fetch_task = self.fetch_credentials(provider.clone(), Self::on_auth);
                     state.credentials = Credentials::Fetching(fetch_task);
                     return None;
                 }
@@ -212,7 +210,7 @@ impl SocketCore {
             args,
             attachments,
             offset: offset.map(str::to_owned),
-            ack: id.map(|id| Responder::new(Arc::downgrade(self), state.connection, id)),
+            ack: id.map(|id| Responder::new(Arc::<Self>::downgrade(self), state.connection, id)),
         };
         state.inbox.push_event(event, data, mark, state.has_meta);
         self.readable.wake();

@@ -8,9 +8,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::event::{Connected, ResumeToken};
+use crate::event::ResumeToken;
 use crate::pubsub::Joined;
 use crate::resume::log_position;
+use crate::state::Connected;
 use crate::subscription::Gap;
 use crate::typed::Meta;
 

@@ -16,11 +16,12 @@ use tokio::time::sleep;
 
 use crate::backoff::Backoff;
 use crate::error::ConnectError;
-use crate::event::{DisconnectReason, Notice};
+use crate::event::Notice;
 use crate::inbox::Entry;
 use crate::pubsub::{ErrorCode, Joined, Pubsub, PubsubError, RETRY_BACKOFF};
 use crate::resume::SessionNumber;
 use crate::socket::{Inbox, Socket};
+use crate::state::DisconnectReason;
 use crate::subscription::store::DynStore;
 use crate::subscription::{Checkpoint, Gap, Message, SubscriptionError};
 use crate::typed::Meta;

@@ -1,12 +1,15 @@
 //! Sends one HTTP/1 request on a connection of its own.
 //!
-//! The command line, readiness probes and the Kubernetes client use it.
+//! The command line, readiness probes and the Kubernetes client use it. Unlike `https`, it never
+//! uses a proxy, and it connects through `edge`.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, header};
+use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
@@ -15,6 +18,8 @@ use crate::tls::{MaybeTlsStream, Trust};
 
 /// The maximum size of a response body.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
+type Connection = http1::Connection<TokioIo<MaybeTlsStream>, Full<Bytes>>;
 
 /// Why a request got no complete response.
 #[derive(Debug, thiserror::Error)]
@@ -67,10 +72,7 @@ impl<'a> ApiRequest<'a> {
     }
 
     /// Builds the request for a server at this address.
-    ///
-    /// # Errors
-    /// The path or the token contains characters that HTTP does not allow.
-    pub fn into_http(self, address: &str) -> Result<Request<Full<Bytes>>, http::Error> {
+    fn into_http(self, address: &str) -> Result<Request<Full<Bytes>>, http::Error> {
         let ApiRequest { path, body, token } = self;
         let mut request = Request::builder().uri(path).header(header::HOST, address);
         if body.is_some() {
@@ -117,11 +119,22 @@ pub async fn request_trusting(
     }
 }
 
-/// Connects to the address, over TLS if `trust` is given.
+/// Connects to the address, over TLS if `trust` is given. Returns the connection and the response,
+/// which makes progress only while the caller polls the connection.
 ///
 /// # Errors
-/// The connection or the TLS handshake failed.
-pub async fn connect(address: &str, trust: Option<&Trust>) -> Result<MaybeTlsStream, RequestError> {
+/// The connection or the TLS handshake failed, or the request is invalid.
+pub async fn start(
+    address: &str,
+    trust: Option<&Trust>,
+    api_request: ApiRequest<'_>,
+) -> Result<
+    (
+        Connection,
+        impl Future<Output = hyper::Result<Response<Incoming>>> + use<>,
+    ),
+    RequestError,
+> {
     let connected = async {
         let stream = TcpStream::connect(address).await?;
         match trust {
@@ -129,10 +142,16 @@ pub async fn connect(address: &str, trust: Option<&Trust>) -> Result<MaybeTlsStr
             Some(trust) => trust.secure(address, stream).await,
         }
     };
-    connected.await.map_err(|source| RequestError::Connect {
+    let stream = connected.await.map_err(|source| RequestError::Connect {
         address: address.to_owned(),
         source,
-    })
+    })?;
+    let handshake = http1::handshake(TokioIo::new(stream)).await;
+    let (mut sender, connection) = handshake.map_err(|error| broken(address, error))?;
+    let request = api_request.into_http(address);
+    let request = request.map_err(|error| broken(address, error))?;
+    let response = async move { sender.send_request(request).await };
+    Ok((connection, response))
 }
 
 /// The error for a connection that failed during a request.
@@ -152,15 +171,9 @@ async fn exchange(
     api_request: ApiRequest<'_>,
 ) -> Result<(StatusCode, Bytes), RequestError> {
     let broken = |source: Box<dyn std::error::Error + Send + Sync>| broken(address, source);
-    let stream = connect(address, trust).await?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| broken(error.into()))?;
-    let request = api_request
-        .into_http(address)
-        .map_err(|error| broken(error.into()))?;
+    let (connection, response) = start(address, trust, api_request).await?;
     let receiving = async {
-        let response = sender.send_request(request).await?;
+        let response = response.await?;
         let status = response.status();
         let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
             .collect()

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+
 /// The id of one process of the cluster.
 pub type NodeId = u64;
 /// The id of one Raft group.
@@ -120,15 +122,11 @@ impl SocketId {
     }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 /// Encodes 16 bytes as base64 without allocating, and passes the text to `read`.
 fn with_base64<T>(bytes: &[u8; 16], read: impl FnOnce(&str) -> T) -> T {
-    let value = u128::from_be_bytes(*bytes);
-    let mut text = [ALPHABET[((value & 3) << 4) as usize]; 22];
-    for (at, letter) in text[..21].iter_mut().enumerate() {
-        *letter = ALPHABET[((value >> (122 - 6 * at)) & 63) as usize];
-    }
+    let mut text = [0; 22];
+    let written = BASE64_URL_SAFE_NO_PAD.encode_slice(bytes, &mut text);
+    written.expect("16 bytes take 22 characters");
     read(str::from_utf8(&text).expect("the alphabet is ASCII"))
 }
 
@@ -136,18 +134,9 @@ fn decode_base64(text: &str) -> Option<[u8; 16]> {
     if text.len() != 22 {
         return None;
     }
-    let mut value: u128 = 0;
-    for (i, byte) in text.bytes().enumerate() {
-        let sextet = ALPHABET.iter().position(|&c| c == byte)? as u128;
-        if i < 21 {
-            value = (value << 6) | sextet;
-        } else if sextet & 15 != 0 {
-            return None;
-        } else {
-            value = (value << 2) | (sextet >> 4);
-        }
-    }
-    Some(value.to_be_bytes())
+    let mut bytes = [0; 16];
+    BASE64_URL_SAFE_NO_PAD.decode_slice(text, &mut bytes).ok()?;
+    Some(bytes)
 }
 
 /// The source of random numbers. It is injected so that a simulation can seed it.

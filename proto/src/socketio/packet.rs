@@ -10,6 +10,21 @@ use bytes::Bytes;
 
 use crate::error::DecodeError;
 
+/// An event on its way to a client.
+#[derive(Debug, Clone, Copy)]
+pub struct Outgoing<'a> {
+    /// The namespace.
+    pub namespace: &'a str,
+    /// A checked JSON array: the name, then the arguments.
+    pub data: &'a [u8],
+    /// Becomes the last argument; see [`crate::socketio::encode::event`].
+    pub offset: Option<&'a str>,
+    /// Set if an acknowledgement is requested.
+    pub id: Option<u64>,
+    /// The attachments that the placeholders in `data` refer to.
+    pub attachments: &'a [Bytes],
+}
+
 /// A decoded packet. BINARY_EVENT and BINARY_ACK are [`Packet::Event`] and [`Packet::Ack`] with
 /// attachments, which follow as binary messages; see [`crate::socketio::Assembler`].
 #[derive(Debug, Clone, PartialEq, Eq)]

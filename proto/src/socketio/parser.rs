@@ -12,6 +12,7 @@ use crate::socketio::binary::{Assembled, Assembler, without_false_placeholders};
 use crate::socketio::decode::{Limits, decode_lenient, without_payload};
 use crate::socketio::encode;
 use crate::socketio::msgpack;
+pub use crate::socketio::packet::Outgoing;
 use crate::socketio::plain::without_undefined;
 
 /// The supported parsers. Both carry the same data: JSON with placeholders, plus attachments.
@@ -22,21 +23,6 @@ pub enum Parser {
     Json,
     /// `socket.io-msgpack-parser`: one binary message, which holds the attachments.
     Msgpack,
-}
-
-/// An event on its way to a client.
-#[derive(Debug, Clone, Copy)]
-pub struct Outgoing<'a> {
-    /// The namespace.
-    pub namespace: &'a str,
-    /// A checked JSON array: the name, then the arguments.
-    pub data: &'a [u8],
-    /// Becomes the last argument; see [`encode::event`].
-    pub offset: Option<&'a str>,
-    /// Set if an acknowledgement is requested.
-    pub id: Option<u64>,
-    /// The attachments that the placeholders in `data` refer to.
-    pub attachments: &'a [Bytes],
 }
 
 impl Parser {

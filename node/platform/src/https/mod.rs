@@ -26,10 +26,11 @@ use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 pub use proxies::Proxies;
 use roomcast_types::limits;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::RootCertStore;
 pub use url::{is_loopback, redacted, uses_tls};
 
 use crate::logging::with_causes;
+use crate::tls::Trust;
 
 const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 
@@ -51,22 +52,13 @@ impl Client {
         proxies: Proxies,
         connect_timeout: Duration,
     ) -> io::Result<Self> {
-        let mut roots = match ca_file {
+        let roots = match ca_file {
             Some(path) => crate::tls::roots(path)
                 .map_err(|problem| io::Error::other(format!("`{}` {problem}", path.display())))?,
             None => RootCertStore::empty(),
         };
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if needs_tls && roots.is_empty() {
-            return Err(io::Error::other("this machine has no root certificates"));
-        }
-        let provider = rustls::crypto::ring::default_provider();
-        let tls = ClientConfig::builder_with_provider(provider.into())
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let (tls, proxies) = (Arc::new(tls), Arc::new(proxies));
+        let Trust(tls) = Trust::system_and(roots, needs_tls).map_err(io::Error::other)?;
+        let proxies = Arc::new(proxies);
         let connector = Connector::new(Arc::clone(&tls), Arc::clone(&proxies), connect_timeout);
         let http = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())

@@ -5,7 +5,7 @@
 //! - `port`: server TLS for the client and API ports.
 //! - `stream`: a TCP stream with optional TLS.
 //! - `members`: mutual TLS between nodes.
-//! - `trust`: client TLS for command-line tools.
+//! - `trust`: client TLS for outgoing HTTP requests.
 //! - `failure`: the handshake timeout and failure metric.
 //! - `testing`: generates certificates for tests.
 

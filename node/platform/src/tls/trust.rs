@@ -1,4 +1,4 @@
-//! Client TLS for command-line tools that connect to a node.
+//! Client TLS for all outgoing HTTP requests.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::edge::TcpStream;
 
 /// A set of trusted CAs. The server's host name is verified against its certificate.
 #[derive(Clone)]
-pub struct Trust(TlsConnector);
+pub struct Trust(pub(crate) Arc<ClientConfig>);
 
 impl std::fmt::Debug for Trust {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -37,9 +37,13 @@ impl Trust {
     /// # Errors
     /// This machine has no root certificates.
     pub fn system() -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
+        Self::system_and(RootCertStore::empty(), true)
+    }
+
+    /// Trusts this machine's root certificates and `roots`. With `needs_tls`, there must be some.
+    pub(crate) fn system_and(mut roots: RootCertStore, needs_tls: bool) -> Result<Self, String> {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        match roots.is_empty() {
+        match needs_tls && roots.is_empty() {
             true => Err("this machine has no root certificates".to_owned()),
             false => Self::of(roots),
         }
@@ -51,7 +55,7 @@ impl Trust {
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        Ok(Self(TlsConnector::from(Arc::new(config))))
+        Ok(Self(Arc::new(config)))
     }
 
     /// Performs the client handshake on a connection to `address` (`HOST:PORT`).
@@ -59,7 +63,8 @@ impl Trust {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let stream = self.0.connect(name, stream).await?;
+        let connector = TlsConnector::from(Arc::clone(&self.0));
+        let stream = connector.connect(name, stream).await?;
         Ok(MaybeTlsStream::Tls(Box::new(stream.into())))
     }
 }

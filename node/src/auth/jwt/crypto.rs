@@ -159,3 +159,23 @@ impl Material {
         }
     }
 }
+
+/// A key and the restrictions on its use.
+#[derive(PartialEq, Eq)]
+pub(super) struct Key {
+    /// The `kid` by which tokens refer to the key.
+    pub(super) id: Option<String>,
+    /// The only algorithm that the key may be used with, if its owner named one.
+    pub(super) algorithm: Option<Algorithm>,
+    pub(super) material: Material,
+}
+
+impl From<Material> for Key {
+    fn from(material: Material) -> Self {
+        Self {
+            id: None,
+            algorithm: None,
+            material,
+        }
+    }
+}

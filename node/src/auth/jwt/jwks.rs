@@ -4,8 +4,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::crypto::{Algorithm, Curve, Material, UNSUPPORTED_KEY};
-use super::keys::Key;
+use super::crypto::{Algorithm, Curve, Key, Material, UNSUPPORTED_KEY};
 
 const DAMAGED: &str = "has a missing or invalid member";
 

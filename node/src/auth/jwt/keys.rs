@@ -4,7 +4,7 @@ use std::fmt;
 
 use roomcast_platform::files::{credential_lines, credential_warnings, wrapped_credential};
 
-use super::crypto::{Algorithm, Material};
+use super::crypto::{Algorithm, Key, Material};
 use super::{jwks, pem};
 
 /// The minimum length of a secret. Any token lets an attacker test guesses offline (RFC 7518, 3.2).
@@ -18,26 +18,6 @@ const PUBLIC_KEYS_MAX: usize = 64;
 const WARNINGS_MAX: usize = 8;
 
 const NO_KEY: &str = "has no public key that verifies tokens";
-
-/// A key and the restrictions on its use.
-#[derive(PartialEq, Eq)]
-pub(super) struct Key {
-    /// The `kid` by which tokens refer to the key.
-    pub(super) id: Option<String>,
-    /// The only algorithm that the key may be used with, if its owner named one.
-    pub(super) algorithm: Option<Algorithm>,
-    pub(super) material: Material,
-}
-
-impl From<Material> for Key {
-    fn from(material: Material) -> Self {
-        Self {
-            id: None,
-            algorithm: None,
-            material,
-        }
-    }
-}
 
 /// The keys from one source: either secrets or public keys.
 pub(crate) struct Keys {

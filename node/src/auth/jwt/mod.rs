@@ -1,14 +1,17 @@
 //! Parses, validates and signs JSON Web Tokens (RFC 7519).
 //!
-//! - `keys`: the keys that verify tokens, and the algorithms that each allows.
+//! - `keys`: the sets of keys that verify tokens.
 //! - `jwks`: parses JSON Web Key Sets.
 //! - `pem`: parses PEM-encoded public keys.
 //! - `id`: reads names and IDs, which may be strings or numbers.
-//! - `crypto`: the signature algorithms.
+//! - `crypto`: the signature algorithms and their keys.
 //!
 //! This module does no I/O and reads no clock. Callers supply the keys and the time. A token starts
 //! as an `UnverifiedToken`, and becomes a `VerifiedToken` with trusted [`Claims`] after its
 //! signature has been verified.
+//!
+//! The crate `jsonwebtoken` lacks ES512 (as of version 12), so it serves only as the reference of
+//! `tests::differential`.
 
 mod crypto;
 pub(crate) mod id;

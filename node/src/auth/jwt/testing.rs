@@ -7,8 +7,8 @@ use ring::hmac;
 use ring::rand::SystemRandom;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair,
-    EcdsaSigningAlgorithm, Ed25519KeyPair, RSA_PKCS1_SHA256, RSA_PSS_SHA384, RsaEncoding,
-    RsaKeyPair,
+    EcdsaSigningAlgorithm, Ed25519KeyPair, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512,
+    RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512, RsaEncoding, RsaKeyPair,
 };
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
@@ -60,7 +60,7 @@ pub(crate) fn token_by_secret(claims: &Value) -> String {
     super::sign(claims.as_object().unwrap(), SECRET)
 }
 
-fn signature(algorithm: &str, key: &str, message: &[u8]) -> Vec<u8> {
+pub(super) fn signature(algorithm: &str, key: &str, message: &[u8]) -> Vec<u8> {
     let random = SystemRandom::new();
     let der = || {
         let pem = file(&format!("for-tests-only.{key}.pem"));
@@ -78,22 +78,24 @@ fn signature(algorithm: &str, key: &str, message: &[u8]) -> Vec<u8> {
         let pair = EcdsaKeyPair::from_pkcs8(algorithm, &der(), &random).unwrap();
         pair.sign(&random, message).unwrap().as_ref().to_vec()
     };
+    // Use `key` itself as the secret, as an algorithm confusion attack would.
+    let mac = |hash| hmac::sign(&hmac::Key::new(hash, key.as_bytes()), message);
     match algorithm {
         "RS256" => rsa(&RSA_PKCS1_SHA256),
+        "RS384" => rsa(&RSA_PKCS1_SHA384),
+        "RS512" => rsa(&RSA_PKCS1_SHA512),
+        "PS256" => rsa(&RSA_PSS_SHA256),
         "PS384" => rsa(&RSA_PSS_SHA384),
+        "PS512" => rsa(&RSA_PSS_SHA512),
         "ES256" => curve(&ECDSA_P256_SHA256_FIXED_SIGNING),
         "ES384" => curve(&ECDSA_P384_SHA384_FIXED_SIGNING),
         "EdDSA" => {
             let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der()).unwrap();
             pair.sign(message).as_ref().to_vec()
         }
-        // Use `key` itself as the secret, as an algorithm confusion attack would.
-        "HS512" => hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, key.as_bytes()), message)
-            .as_ref()
-            .to_vec(),
-        "HS256" => hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), message)
-            .as_ref()
-            .to_vec(),
+        "HS256" => mac(hmac::HMAC_SHA256).as_ref().to_vec(),
+        "HS384" => mac(hmac::HMAC_SHA384).as_ref().to_vec(),
+        "HS512" => mac(hmac::HMAC_SHA512).as_ref().to_vec(),
         _ => Vec::new(),
     }
 }
@@ -102,6 +104,6 @@ fn part(value: &Value) -> String {
     url_safe(value.to_string().as_bytes())
 }
 
-fn url_safe(bytes: &[u8]) -> String {
+pub(super) fn url_safe(bytes: &[u8]) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }

@@ -1,5 +1,6 @@
 //! Tests which tokens are accepted, and the errors for the others.
 
+mod differential;
 mod key_files;
 
 use serde_json::{Value, json};

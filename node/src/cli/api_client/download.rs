@@ -6,8 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
-use roomcast_platform::request::{ApiRequest, RequestError, broken, connect};
+use roomcast_platform::request::{ApiRequest, RequestError, broken, start};
 use roomcast_platform::tls::Trust;
 use tokio::time::timeout;
 
@@ -30,15 +29,10 @@ impl Download {
         idle_timeout: Duration,
     ) -> Result<Self, RequestError> {
         let started = async {
-            let stream = TokioIo::new(connect(address, trust).await?);
-            let connected = hyper::client::conn::http1::handshake(stream).await;
-            let (mut sender, connection) = connected.map_err(|error| broken(address, error))?;
+            let (connection, response) = start(address, trust, request).await?;
             // The connection task ends when the response is complete or dropped.
             tokio::spawn(connection);
-            let request = request.into_http(address);
-            let request = request.map_err(|error| broken(address, error))?;
-            let response = sender.send_request(request).await;
-            response.map_err(|error| broken(address, error))
+            response.await.map_err(|error| broken(address, error))
         };
         let response = timeout(idle_timeout, started).await;
         let response = response.map_err(|_| timed_out(address, idle_timeout))??;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::insert;
 use super::writer::Writer;
-use crate::socketio::parser::Outgoing;
+use crate::socketio::packet::Outgoing;
 
 /// Capacity for a packet's map, excluding namespace and data.
 const HEAD_BYTES: usize = 64;
