@@ -1,6 +1,6 @@
 apiVersion: v2
 name: roomcast
-description: A clustered realtime server for stock Socket.IO clients, without Redis and without sticky sessions
+description: A clustered realtime server for unmodified Socket.IO clients, without Redis and without sticky sessions
 type: application
 version: 0.3.0
 appVersion: "0.3.0"

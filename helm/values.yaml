@@ -1,4 +1,4 @@
-# Every key is checked by values.schema.json; an unknown key is refused.
+# Every key is checked by values.schema.json; an unknown key is rejected.
 
 # For the `condition` of a parent chart. This chart does not read it.
 enabled: true
@@ -6,36 +6,36 @@ enabled: true
 # Labels for all objects and pods, except the volume claims.
 commonLabels: {}
 
-# Part of the names of all objects; empty: <release>-roomcast, or <release> if it says roomcast.
+# Part of the names of all objects; empty: <release>-roomcast, or <release> if it contains roomcast.
 nameOverride: ""
 fullnameOverride: ""
 
 image:
-  # `make image` builds it; push it to a registry of yours. It needs nothing but `roomcast` on its
+  # `make image` builds the image; push it to your registry. The image needs only `roomcast` on its
   # PATH, in the chart's appVersion.
   repository: roomcast
   # Empty: the chart's appVersion.
   tag: ""
-  # sha256:…; wins over the tag.
+  # sha256:…; overrides the tag.
   digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The pods with disks, which vote and store: 1, 3, 5 or 7.
+# The pods with disks, which are the Raft voters: 1, 3, 5 or 7.
 replicas: 3
 
 core:
-  # How they find each other.
+  # How the nodes discover each other.
   # seeds: nodes get their ids from the cluster. An upgrade may change `replicas`, and a lost disk is
   # replaced.
-  # static: as the first version of this chart: `replicas` is fixed at the first install.
+  # static: as in the first version of this chart, `replicas` is fixed at the first install.
   membership: seeds
   # With seeds: how many pods bootstrap a new cluster. null: three, or fewer if there are fewer.
   bootstrapExpect: null
   # With seeds: the nodes remove members whose pods were scaled away. They read their own StatefulSet
   # from the Kubernetes API for that. With false, an upgrade cannot lower `replicas`.
   leaveWhenScaledDown: true
-  # all: they serve clients, too. core: they do not. Empty: all without gateways, and core with them,
+  # all: the nodes serve clients. core: they do not. Empty: all without gateways, and core with them,
   # but a running release changes to core only when an upgrade finds the gateways ready.
   role: ""
 
@@ -58,21 +58,21 @@ gateway:
   # Pods without disks that only serve clients; then the pods with disks do not. Small clusters need
   # none.
   enabled: false
-  # Without autoscaling.
+  # Used only without autoscaling.
   replicas: 2
   autoscaling:
-    # By connections, which takes something that gives Kubernetes the metrics of pods, such as the
+    # Scales by the number of connections. This needs a provider of pod metrics, such as the
     # Prometheus adapter.
     enabled: false
     minReplicas: 2
     maxReplicas: 10
-    # Connections for each pod.
+    # The target number of connections per pod.
     sessions: 5000
-    # The metric that counts them, as Kubernetes knows it.
+    # The name of the connection metric in the custom metrics API.
     metric: roomcast_sessions
-    # More metrics, as an autoscaler has them: CPU, for example.
+    # Additional HorizontalPodAutoscaler metrics, such as CPU.
     metrics: []
-    # Fast up, slow down: each pod that goes sends its clients to others.
+    # Scales up quickly and down slowly, because the clients of a removed pod must reconnect.
     behavior:
       scaleUp:
         stabilizationWindowSeconds: 0
@@ -84,27 +84,27 @@ gateway:
         policies:
           - {type: Pods, value: 1, periodSeconds: 120}
           - {type: Percent, value: 10, periodSeconds: 120}
-  # Seconds until the pods of a machine that does not answer are replaced on others.
+  # Seconds until the pods of an unreachable machine are rescheduled.
   deadMachineSeconds: 30
-  # What is otherwise than at the pods with disks, by the same names: antiAffinity, zoneSpread,
+  # Overrides of these top-level values for the gateway pods: antiAffinity, zoneSpread,
   # affinity, nodeSelector, tolerations, priorityClassName, podAnnotations, podLabels, resources,
   # extraArgs, extraEnv, extraEnvFrom, extraVolumes, extraVolumeMounts, extraContainers,
   # initContainers, drain. {resources: {requests: {cpu: "1"}}}
   pods: {}
 
-# production: nothing is open until it is allowed. development: everybody may join and publish.
+# production: access is denied by default. development: any client may join and publish.
 # In production a namespace is served by a backend, a webhook, or the handler that `backends` names.
 mode: production
 
-# Raft groups; read when the cluster is founded, ignored afterwards.
+# The number of Raft groups. It is read only when the cluster is bootstrapped.
 groups: 4
 
 # Limits that the whole cluster shares. They are proposed to the log when a node starts.
 # null: the binary's own default.
 cluster:
-  retention: null          # "10m": how long an event is kept for those who are away
+  retention: null          # "10m": how long an event is retained for disconnected clients
   retentionBytes: null     # "256MiB": per namespace
-  resumeWindow: null       # "2m": how long a dropped client may take to come back
+  resumeWindow: null       # "2m": how long a disconnected client can recover its session
 
 # The longest expected round trip between pods, for example "300ms" across regions. It scales
 # heartbeats, election timeouts and leases. null: the binary's own default.
@@ -114,21 +114,21 @@ peerRoundTrip: null
 # Empty: the binary's own default.
 log: ""
 
-# More flags for `roomcast serve`, as they stand: ["--ping-interval-ms", "10000"].
+# More flags for `roomcast serve`, passed unchanged: ["--ping-interval-ms", "10000"].
 extraArgs: []
 # More variables: [{name: X, value: "y"}], or whole Secrets and ConfigMaps:
 # [{secretRef: {name: x}}].
 extraEnv: []
 extraEnvFrom: []
 
-# More of what a pod may have, as Kubernetes writes it. The nodes read files that change again, so
-# mount folders, never a `subPath`: that would stay as it was.
+# Additions to the pod, in Kubernetes syntax. The nodes reload changed files, so mount whole
+# directories: Kubernetes never updates a `subPath` mount.
 extraVolumes: []
 extraVolumeMounts: []
 initContainers: []
 extraContainers: []
 
-# Any other objects of the release; templates work within.
+# Additional objects for the release. They may contain templates.
 extraObjects: []
 
 # Where the listeners bind. "[::]" on an IPv6-only or dual-stack cluster.
@@ -137,38 +137,38 @@ listenHost: "0.0.0.0"
 ports:
   client: 3000
   api: 4000
-  # Fixed at the first install: the nodes know each other by it.
+  # Fixed at the first install: the stored addresses of the nodes include this port.
   peer: 5000
 
 api:
-  # false: it listens on loopback only and is reached by `kubectl exec` or `kubectl port-forward`.
-  # true: it listens on the pod's address too, and <name>-api leads to it: for backends, HTTP and
-  # gRPC, and a scraper of /metrics.
+  # false: the API port listens on loopback only; use `kubectl exec` or `kubectl port-forward`.
+  # true: it also listens on the pod's address, behind the Service <name>-api. Backends, HTTP and gRPC
+  # clients, and scrapers of /metrics need this.
   expose: false
-  # A Secret of yours whose key `tokens` has a token on each line (openssl rand -hex 32), alone or
-  # behind a name and scopes: `billing publish,read 4f…`. Without it programs are refused in
-  # production, and whoever reaches the port can drain a node. It may change while nodes run.
+  # An existing Secret whose key `tokens` has one token per line (openssl rand -hex 32), alone or
+  # after a name and scopes: `billing publish,read 4f…`. Without it, production nodes reject API
+  # clients, and any client that reaches the port can drain a node. Nodes reload it when it changes.
   tokenSecret: ""
-  # What the port tells without a token: none, or some of status,metrics,openapi. Empty: all three.
-  # Needs tokenSecret.
+  # The endpoints that need no token: none, or some of status,metrics,openapi. Empty: all three. Needs
+  # tokenSecret.
   open: ""
 
 tls:
-  # Secrets of yours with tls.crt and tls.key, as cert-manager writes them. A port without one has no
-  # TLS. A changed Secret is taken into use without a restart.
+  # Existing Secrets with tls.crt and tls.key, as cert-manager writes them. A port without a Secret
+  # has no TLS. Nodes reload a changed Secret without a restart.
   clientSecret: ""
   apiSecret: ""
-  # Between the nodes; also with ca.crt. Whoever shows a certificate of that CA is a member, so it
-  # signs nothing else.
+  # For connections between nodes; also needs ca.crt. Every certificate of that CA is accepted as a
+  # cluster member, so use the CA for nothing else.
   peerSecret: ""
-  # optional: nodes without TLS are members, too, while a running cluster changes to it.
+  # optional: nodes without TLS are also accepted. Use this while a running cluster migrates to TLS.
   peers: required
-  # A ConfigMap of yours whose key `ca.crt` has private CAs to trust for identity providers, webhooks
+  # An existing ConfigMap whose key `ca.crt` has private CAs to trust for identity providers, webhooks
   # and the trace collector. Nodes read it when they start.
   outgoingCaConfigMap: ""
 
-# Proxies that are believed when they say who the client is: addresses and networks, for example
-# ["10.0.0.0/8"]. Their X-Forwarded-For, Forwarded and PROXY protocol headers count.
+# Addresses and networks of the proxies that may report a client's address, for example
+# ["10.0.0.0/8"]. Nodes trust their X-Forwarded-For, Forwarded and PROXY protocol headers.
 trustedProxies: []
 # The header that these proxies write: x-forwarded-for, forwarded or none. Empty: either header.
 forwardedHeader: ""
@@ -177,25 +177,25 @@ clients:
   # Origins of web pages that may use long-polling (CORS): ["https://app.example.com"], or ["*"].
   # Empty: only the same origin in production, any origin in development.
   origins: []
-  # Who may connect in production: providers of tokens (JWT), each exactly as the `iss` of its tokens,
-  # ["https://acme.eu.auth0.com/"], and what their tokens are for.
+  # The accepted issuers of client tokens (JWT), each exactly as in the `iss` claim, for example
+  # ["https://acme.eu.auth0.com/"], and the audience that the tokens must have.
   issuers: []
   audience: ""
   # Key set URLs that replace OpenID discovery: {"ISSUER": "URL"} (docs/guides/identity-providers.md).
   jwksUrls: {}
   # The claim that identifies a user. Empty: sub.
   identityClaim: ""
-  # Or a Secret of yours whose key `secrets` has what your own server signs with, a line each
-  # (openssl rand -hex 32). It may change while nodes run.
+  # Or an existing Secret whose key `secrets` has your own server's signing secrets, one per line
+  # (openssl rand -hex 32). Nodes reload it when it changes.
   tokenSecret: ""
-  # What they may do: the text of a policy file (docs/guides/permissions.md), best given by
+  # The clients' permissions: the text of a policy file (docs/guides/permissions.md). Set it with
   # --set-file clients.policy=policy.toml. A change reaches the nodes within a minute or two.
   policy: ""
-  # Or a ConfigMap of yours whose key `policy.toml` has it.
+  # Or an existing ConfigMap with the policy under the key `policy.toml`.
   policyConfigMap: ""
 
 backends:
-  # What becomes of a namespace's clients while no backend serves it: wait, refuse or builtin.
+  # What happens to a namespace's clients while no backend serves it: wait, refuse or builtin.
   # {"/chat": wait, "/lab-*": builtin}; on a command line:
   # --set-json 'backends.policies={"/chat":"wait"}'
   policies: {}
@@ -203,8 +203,8 @@ backends:
 webhooks:
   # Applications that serve namespaces over HTTP: {"/orders": "https://app.example/hooks"}
   urls: {}
-  # A Secret of yours whose key `secrets` has what they are signed with, whsec_… a line; required
-  # in production when there are urls.
+  # An existing Secret whose key `secrets` has the signing secrets (whsec_…), one per line. Required
+  # in production if `urls` is set.
   secret: ""
 
 service:
@@ -215,7 +215,7 @@ service:
   annotations: {}
   # Local keeps the clients' addresses, and balances by machines instead of pods. Empty: Cluster.
   externalTrafficPolicy: ""
-  # For LoadBalancer: who may connect, ["203.0.113.0/24"], and which kind of balancer it is.
+  # For LoadBalancer: the allowed source ranges, ["203.0.113.0/24"], and the load balancer class.
   loadBalancerSourceRanges: []
   loadBalancerClass: ""
   # SingleStack, PreferDualStack or RequireDualStack, and for example [IPv6, IPv4]. Empty: the
@@ -223,12 +223,12 @@ service:
   ipFamilyPolicy: ""
   ipFamilies: []
 
-# Both lead to the service; any request may go to any pod, so neither needs affinity. An idle client
-# is silent for 45 s at most: time-outs must be longer. See README.md for those of some controllers.
+# The Ingress and the HTTPRoute both route to the Service, and need no session affinity. Timeouts must
+# exceed 45 s, the longest silence of an idle client. README.md has the settings for some controllers.
 ingress:
   enabled: false
   className: ""
-  # Those of ingress-nginx; others ignore them.
+  # These annotations are for ingress-nginx; other controllers ignore them.
   annotations:
     nginx.ingress.kubernetes.io/proxy-read-timeout: "3600"
     nginx.ingress.kubernetes.io/proxy-send-timeout: "3600"
@@ -240,36 +240,37 @@ ingress:
 httpRoute:
   enabled: false
   annotations: {}
-  # Gateways of yours: [{name: public, namespace: gateways}]
+  # Your Gateway objects: [{name: public, namespace: gateways}]
   parentRefs: []
   hostnames: []
   path: /socket.io/
-  # Empty: the gateway's own. GKE refuses a route that has any; Envoy Gateway and Istio want
-  # {request: 0s}, or they cut WebSockets.
+  # Empty: the Gateway's defaults. GKE rejects a route with timeouts. Envoy Gateway and Istio need
+  # {request: 0s}, or they close WebSockets.
   timeouts: {}
 
 networkPolicy:
   # With this, only pods of the same release reach the peer port; needed without tls.peerSecret.
   enabled: true
-  # Who may reach the API port when api.expose is true: a list of NetworkPolicyPeer. Empty: nobody.
+  # The sources that may reach the API port with api.expose: a list of NetworkPolicyPeer. Empty: none.
   apiFrom: []
 
-# DNS suffix of the Kubernetes cluster; the nodes' addresses are full names.
+# DNS suffix of the Kubernetes cluster; the nodes' addresses are fully qualified.
 clusterDomain: cluster.local
 
 persistence:
   size: 10Gi
-  # null: the cluster's default class. Take a class whose disks honour fdatasync.
+  # null: the cluster's default class. Choose a class whose disks honour fdatasync.
   storageClassName: null
   # Annotations of the claims. Like the size, they are fixed at the first install.
   annotations: {}
 
 drain:
-  # Between "take me off the service" and SIGTERM: no new client arrives while the node drains.
+  # Between the pod's removal from the Service and SIGTERM: no new client arrives while the node drains.
   endpointDelaySeconds: 5
-  # After SIGTERM: the node hands its leaderships over and closes its sockets at a pace; then it ends.
+  # The time after SIGTERM in which the node transfers leadership and gradually closes its sockets.
   timeoutSeconds: 40
-  # Sockets closed per second; null: the binary's default. pace times timeout covers a full node.
+  # Sockets closed per second; null: the binary's default. pace times timeoutSeconds should cover all
+  # sockets of a node.
   pace: null
   # From the pod's deletion to SIGKILL; at least 15 s more than the delay and the timeout
   # together: the streams of backends end last. In a scale-down, a node may use the time beyond that
@@ -278,7 +279,7 @@ drain:
 
 probes:
   startup:
-    # 120 times 5 s: reading a large log back may take a while, and waiting for peers is no failure.
+    # 120 times 5 s, because replaying a large Raft log or waiting for peers can take minutes.
     periodSeconds: 5
     failureThreshold: 120
   liveness:
@@ -295,9 +296,9 @@ podDisruptionBudget:
   enabled: true
 
 metrics:
-  # For the Prometheus operator; needs api.expose. One of the two is enough: podMonitor also sees
-  # gateways. `endpoint` adds to what is scraped how: {authorization: {credentials: {name: x, key: y}}}
-  # where api.open closes the metrics, tlsConfig with tls.apiSecret.
+  # For the Prometheus operator; needs api.expose. One monitor is enough; podMonitor also scrapes
+  # gateways. `endpoint` adds scrape settings: {authorization: {credentials: {name: x, key: y}}} if
+  # api.open omits metrics, and tlsConfig with tls.apiSecret.
   podMonitor:
     enabled: false
     labels: {}
@@ -308,8 +309,8 @@ metrics:
     labels: {}
     interval: 30s
     endpoint: {}
-  # What to be woken by: a PrometheusRule with what `roomcast alerts` prints. It is for this release
-  # alone, by the labels `namespace` and `pod`, which both monitors bring.
+  # A PrometheusRule with the rules that `roomcast alerts` prints. They select this release by the
+  # labels `namespace` and `pod`, which both monitors add.
   alerts:
     enabled: false
     labels: {}
@@ -319,15 +320,15 @@ metrics:
     labels:
       grafana_dashboard: "1"
 
-# `helm test` sends two clients to the cluster, which join a room and tell each other something.
+# `helm test` connects two clients, which join a room and exchange events.
 test:
-  # Where. Empty: the service. With tls.clientSecret it has to be a name of the certificate.
+  # The URL to test. Empty: the Service. With tls.clientSecret, its host must match the certificate.
   url: ""
   namespace: /
   # Empty: a new random room, or `lobby` if the policy forbids that. Its members receive the test's events.
   room: ""
-  # Who they are, in production: a Secret of yours whose key `token` has a client's token. Without it
-  # a refusal counts as an answer there.
+  # For production: an existing Secret whose key `token` has a client token. Without it, a rejected
+  # connection counts as success in production.
   tokenSecret: ""
   # For the test pod and for the pod that checks a scale-down. Both must exit, so turn off the sidecar
   # of a service mesh here: {sidecar.istio.io/inject: "false"}
@@ -363,11 +364,11 @@ securityContext:
   capabilities:
     drop: [ALL]
 
-# Two voters on one machine die together. soft: avoided; hard: refused (a drained machine may
-# leave a pod pending); none: left to you (see affinity).
+# Two voters on one machine fail together. soft: separate machines are preferred. hard: they are
+# required, so draining a machine may leave a pod pending. none: only `affinity` applies.
 antiAffinity: soft
-# true: voters are spread over zones where that is possible, and a full or drained zone never blocks a
-# pod. hard: it does. false: left to you.
+# true: voters are spread over zones where possible. hard: spreading is required, so a full or drained
+# zone can leave a pod pending. false: no constraint.
 zoneSpread: true
 
 # The term of antiAffinity is added to your podAntiAffinity.
@@ -379,9 +380,9 @@ podAnnotations: {}
 podLabels: {}
 
 updateStrategy:
-  # RollingUpdate goes from the highest ordinal down, one pod at a time, each waits for ready.
+  # RollingUpdate replaces one pod at a time, from the highest ordinal, and waits until it is ready.
   type: RollingUpdate
   # Only pods with this ordinal and higher are updated: a canary.
   partition: 0
-# A pod counts as updated when it has been ready for so long.
+# A pod counts as updated when it has been ready for this long.
 minReadySeconds: 10

@@ -134,7 +134,7 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- fail "tls.peerSecret: required for tls.peers=optional: a Secret with tls.crt, tls.key and ca.crt" -}}
 {{- end -}}
 {{- if and .Values.api.open (not .Values.api.tokenSecret) -}}
-{{- fail "api.open: needs api.tokenSecret, or nobody could open what it closes" -}}
+{{- fail "api.open: needs api.tokenSecret, because the endpoints that it omits require a token" -}}
 {{- end -}}
 {{- range .Values.clients.issuers -}}
 {{- if not (or (regexMatch "^https?://" .) (hasKey (default dict $.Values.clients.jwksUrls) .)) -}}
@@ -142,32 +142,32 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- end -}}
 {{- end -}}
 {{- if and .Values.clients.issuers (not .Values.clients.audience) -}}
-{{- fail "clients.audience: required with clients.issuers, or other applications' tokens are good" -}}
+{{- fail "clients.audience: required with clients.issuers, so that tokens issued for other applications are rejected" -}}
 {{- end -}}
 {{- if and .Values.clients.policy .Values.clients.policyConfigMap -}}
-{{- fail "clients.policyConfigMap: there is a clients.policy, too; give one of them" -}}
+{{- fail "clients.policyConfigMap: cannot be combined with clients.policy" -}}
 {{- end -}}
 {{- if and (eq .Values.core.membership "seeds") (lt (int .Values.replicas) (int (include "roomcast.founders" .))) -}}
-{{- fail "core.bootstrapExpect: must not be larger than replicas, or no cluster is ever founded" -}}
+{{- fail "core.bootstrapExpect: must not be larger than replicas, or the cluster can never bootstrap" -}}
 {{- end -}}
 {{- if and .Values.gateway.enabled (lt (int .Values.gateway.autoscaling.maxReplicas) (int .Values.gateway.autoscaling.minReplicas)) -}}
 {{- fail "gateway.autoscaling.maxReplicas: must not be smaller than minReplicas" -}}
 {{- end -}}
 {{- if and (eq .Values.core.role "core") (not .Values.gateway.enabled) -}}
-{{- fail "core.role: with `core`, and without gateway.enabled, nobody serves clients" -}}
+{{- fail "core.role: `core` needs gateway.enabled, or no pod would serve clients" -}}
 {{- end -}}
 {{- if and (or .Values.metrics.podMonitor.enabled .Values.metrics.serviceMonitor.enabled) (not .Values.api.expose) -}}
-{{- fail "metrics: a monitor needs api.expose, or it finds nobody" -}}
+{{- fail "metrics: a monitor needs api.expose, so that Prometheus can scrape the nodes" -}}
 {{- end -}}
 {{- if and .Values.ingress.enabled (not .Values.ingress.hosts) -}}
-{{- fail "ingress.hosts: at least one is needed" -}}
+{{- fail "ingress.hosts: must list at least one host" -}}
 {{- end -}}
 {{- if and .Values.httpRoute.enabled (not .Values.httpRoute.parentRefs) -}}
-{{- fail "httpRoute.parentRefs: the gateway that the route belongs to, for example [{name: public}]" -}}
+{{- fail "httpRoute.parentRefs: must name the Gateway that the route belongs to, for example [{name: public}]" -}}
 {{- end -}}
 {{- range $mount := concat .Values.extraVolumeMounts (default list .Values.gateway.pods.extraVolumeMounts) -}}
 {{- if hasKey $mount "subPath" -}}
-{{- fail (printf "extraVolumeMounts: `%s` has a subPath, whose file would never change; mount the folder" $mount.name) -}}
+{{- fail (printf "extraVolumeMounts: `%s` has a subPath, which Kubernetes never updates; mount the whole directory" $mount.name) -}}
 {{- end -}}
 {{- end -}}
 {{- if eq .Values.service.type "ClusterIP" -}}

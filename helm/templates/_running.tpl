@@ -62,11 +62,11 @@ true
 {{- $running := int $set.spec.replicas -}}
 {{- $wanted := int $.Values.replicas -}}
 {{- if and (eq $.Values.core.membership "static") (ne $running $wanted) -}}
-{{- fail (printf "replicas: this release has %d nodes for good; only with core.membership=seeds may that change" $running) -}}
+{{- fail (printf "replicas: this release is fixed at %d nodes; changing the number requires core.membership=seeds" $running) -}}
 {{- end -}}
 {{- range (index $set.spec.template.spec.containers 0).ports -}}
 {{- if and (eq .name "peer") (ne (int .containerPort) (int $.Values.ports.peer)) -}}
-{{- fail (printf "ports.peer: this release was installed with %d, and its nodes know each other by it" (int .containerPort)) -}}
+{{- fail (printf "ports.peer: must stay %d, because the stored addresses of the nodes include this port" (int .containerPort)) -}}
 {{- end -}}
 {{- end -}}
 

@@ -2,7 +2,7 @@
 {{- with .Values.metrics.alerts }}
 {{- if .enabled }}
 {{- if not $.Values.api.expose }}
-{{- fail "metrics.alerts: needs api.expose, or Prometheus sees no node" }}
+{{- fail "metrics.alerts: needs api.expose, so that Prometheus can scrape the nodes" }}
 {{- end }}
 {{- /* Other releases have rules of their own. What the operator scrapes has these labels. */}}
 {{- $own := printf `namespace="%s",pod=~"%s-([0-9]+|gateway-.+)"` $.Release.Namespace $name }}

@@ -90,7 +90,7 @@ async function judge(windows) {
     if (!clean) console.log(`polling: FAILED  ${NICKS[index]}`);
     good &&= clean;
     console.log(`polling: ${NICKS[index]}: ${events} events of ${wrote} written, ${replayed} of ` +
-      `them replayed, over ${transport}; lost · doubled · swapped ${faults}; ` +
+      `them replayed, over ${transport}; lost · duplicated · reordered ${faults}; ` +
       `${banner || "never away"}`);
   }
   return good;

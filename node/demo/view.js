@@ -234,7 +234,7 @@ export const view = {
     const still = away ? ", kept until the connection is back" : "…";
     const text = `${count} line${count === 1 ? "" : "s"} on the way${still}`;
     at("pending").className = count ? "waiting" : "";
-    at("pending").textContent = count ? text : "Your line appears when it comes back from the log.";
+    at("pending").textContent = count ? text : "Your line appears after the cluster has stored it.";
   },
 
   ticking(on) {

@@ -15,7 +15,7 @@ use http::header::{
 use roomcast_proto::engineio::Transport;
 use roomcast_proto::socketio::Limits;
 
-use super::handler::Handshake;
+use crate::handshake::Handshake;
 
 /// Allowed clock skew for a client that uses its clock as the `t` parameter.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);

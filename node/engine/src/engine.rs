@@ -11,18 +11,20 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::client::Newcomer;
+use super::config::EngineConfig;
 use super::counters::Counters;
+use super::error::RequestError;
 use super::frames::Frames;
 use super::handler::{Acceptor, Handler};
 use super::heartbeat::Heartbeat;
-use super::polling::{Polling, PollingLink, PollingSink, PollingSource, RequestError};
+use super::polling::{Polling, PollingLink, PollingSink, PollingSource};
 use super::rate_limit::RateLimiter;
 use super::registry::Registry;
-use super::session::{EngineConfig, SessionHandle};
+use super::session::SessionHandle;
 use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
-use super::wire::{Framing, Negotiated, PayloadForm, WireOptions};
+use super::wire::{Framing, Negotiated, PayloadForm, WebSocketConnection, WireOptions};
 
 /// A node's Engine.IO server: opens sessions and owns the state that they share.
 pub struct Engine {
@@ -38,17 +40,6 @@ pub struct Engine {
     acceptor: Arc<dyn Acceptor>,
     /// The common origin of all heartbeat steps.
     heartbeat_origin: Instant,
-}
-
-/// A connection that has been upgraded to WebSocket.
-#[derive(Debug)]
-pub struct WebSocketConnection<R, W> {
-    /// The read half.
-    pub read: R,
-    /// The write half.
-    pub write: W,
-    /// Bytes that followed the handshake and were read with it.
-    pub received: bytes::Bytes,
 }
 
 impl Engine {

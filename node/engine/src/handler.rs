@@ -2,19 +2,16 @@
 
 use std::fmt;
 use std::future::ready;
-use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
-use roomcast_proto::engineio::v3;
 
 use super::close::CloseReason;
-pub use super::headers::HEADERS_KEPT;
-use super::headers::select_headers;
-use super::moving::{Adopted, Departed};
+use super::handover::Departed;
+use super::handshake::Handshake;
 use super::session::SessionHandle;
 
 /// A message from the client, without its Engine.IO type digit.
@@ -132,6 +129,20 @@ pub trait Acceptor: Send + Sync {
     }
 }
 
+/// The upper layer's side of a session that moved to this node.
+pub struct Adopted {
+    /// The session's new handler.
+    pub handler: Box<dyn Handler>,
+    /// Resolves to true when the session is established here, or to false if that fails.
+    pub in_place: BoxFuture<'static, bool>,
+}
+
+impl fmt::Debug for Adopted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Adopted").finish_non_exhaustive()
+    }
+}
+
 /// A temporary rejection of a handshake.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
@@ -159,70 +170,4 @@ pub enum Denied {
     /// The rejection is temporary, and the client may retry.
     #[error(transparent)]
     Refused(#[from] Refused),
-}
-
-/// The request with which a client opened its session.
-///
-/// It may contain secrets (query, `authorization`, `cookie`), so the upper layer keeps only what it
-/// needs, and `Debug` omits all values.
-#[derive(Clone)]
-pub struct Handshake {
-    /// Query parameters in their order, decoded, without `transport` and `sid`. `EIO` is present
-    /// only for a Socket.IO 2 client, with the value `3`.
-    pub query: Vec<(String, String)>,
-    /// Request headers without the connection-level ones, limited to
-    /// `HANDSHAKE_HEADER_BYTES_MAX`. [`HEADERS_KEPT`] come first, then the others
-    /// in request order. Headers over the limit are dropped and counted in a metric.
-    pub headers: HeaderMap,
-    /// The client's address: the TCP peer, or the address that a trusted proxy reports. The port is
-    /// 0 if the proxy does not report it.
-    pub remote: SocketAddr,
-}
-
-impl Handshake {
-    /// Creates a handshake that keeps only the headers that describe the client.
-    #[doc(hidden)]
-    pub fn new(mut query: Vec<(String, String)>, headers: &HeaderMap, remote: SocketAddr) -> Self {
-        // The query lives as long as the connection.
-        query.shrink_to_fit();
-        Self {
-            query,
-            headers: select_headers(headers),
-            remote,
-        }
-    }
-
-    /// The first query parameter of this name.
-    #[must_use]
-    pub fn query(&self, name: &str) -> Option<&str> {
-        self.query
-            .iter()
-            .find(|(key, _)| key == name)
-            .map(|(_, value)| value.as_str())
-    }
-
-    /// Whether the client uses Engine.IO 3, and therefore Socket.IO 2.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_eio3(&self) -> bool {
-        self.query("EIO") == Some(v3::VERSION)
-    }
-
-    /// The first value of this header, if it is valid UTF-8.
-    #[must_use]
-    pub fn header(&self, name: &str) -> Option<&str> {
-        let value = self.headers.get(name)?;
-        std::str::from_utf8(value.as_bytes()).ok()
-    }
-}
-
-impl fmt::Debug for Handshake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = self.query.iter().map(|(name, _)| name.as_str()).collect();
-        f.debug_struct("Handshake")
-            .field("query", &names)
-            .field("headers", &self.headers.keys().collect::<Vec<_>>())
-            .field("remote", &self.remote)
-            .finish()
-    }
 }

@@ -13,12 +13,20 @@ use roomcast_types::limits;
 use tokio::time::Instant;
 
 use super::close::CloseReason;
-use super::moving::Due;
-use super::session::EngineConfig;
+use super::config::EngineConfig;
 
 /// Number of steps per ping interval. PINGs are rounded down to the start of their step, so the
 /// node wakes once for all sessions in a step and the rounding never delays a PING.
 const STEPS: u32 = 1000;
+
+/// The next heartbeat deadline, relative to now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Due {
+    /// Time until the next PING.
+    Ping(Duration),
+    /// Time left for the PONG to an outstanding PING.
+    Pong(Duration),
+}
 
 /// The next action that the heartbeat requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,9 @@
 //! The Engine.IO server: sessions that carry messages over WebSocket or HTTP long-polling.
 //!
 //! - `engine`: opens sessions and owns their shared state.
+//! - `config`: the settings of all sessions.
 //! - `handler`: the traits that the upper layer implements.
+//! - `handshake`: the request with which a client opened its session.
 //! - `client`: detects the client library from the handshake.
 //! - `headers`: the handshake headers that applications can read.
 //! - `session`: the shared session handle.
@@ -11,22 +13,29 @@
 //! - `rate_limit`: per-session rate limits.
 //! - `session_task`: the task that reads, writes and runs the heartbeat.
 //! - `close`: close reasons and their codes.
+//! - `error`: the errors of transports and of polling requests.
 //! - `heartbeat`: ping and connect deadlines.
 //! - `transport`: the traits that both transports implement.
 //! - `wire`: the optional wire formats, Engine.IO 3 and WebSocket compression.
+//! - `deflate`: the WebSocket compression extension.
 //! - `websocket`: the WebSocket transport.
 //! - `polling`: the long-polling transport and the upgrade to WebSocket.
+//! - `forward`: polling requests for sessions that another node owns.
 //! - `moving`: moves a session to the node that received its upgrade.
+//! - `handover`: the state that a session takes along when it moves.
 //! - `sid`: session IDs.
 //! - `counters`: statistics.
 //! - `registry`: the node's open sessions, and draining.
+//! - `compat`: released items.
 //!
 //! The engine knows nothing about Socket.IO, rooms or Raft.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod config;
 mod engine;
 pub mod handler;
+mod handshake;
 
 pub mod client;
 mod headers;
@@ -41,19 +50,24 @@ mod rate_limit;
 mod session_task;
 
 pub mod close;
+mod error;
 mod heartbeat;
 
-pub mod transport;
+mod deflate;
+mod transport;
 mod websocket;
 #[doc(hidden)]
 pub mod wire;
 
+mod forward;
 mod polling;
 
+mod handover;
 pub mod moving;
 
 pub mod sid;
 
+mod compat;
 pub mod counters;
 pub mod registry;
 
@@ -64,15 +78,20 @@ mod tests;
 pub use batch_writer::WriteScope;
 pub use client::{ClientKind, Newcomer};
 pub use close::CloseReason;
+pub use config::EngineConfig;
 pub use counters::{CounterValues, Counters};
-pub use engine::{Engine, WebSocketConnection};
+pub use engine::Engine;
+pub use error::{RequestError, TransportError};
+pub use forward::{Forwarded, Owners};
 pub use frames::Frames;
-pub use handler::{Acceptor, Denied, Forbidden, Handler, Handshake, Message, Refused};
+pub use handler::{Acceptor, Denied, Forbidden, Handler, Message, Refused};
+pub use handshake::Handshake;
 #[doc(hidden)]
-pub use headers::header_text;
+pub use headers::{HEADERS_KEPT, header_text};
 pub use outbox::{Closed, OutboxLimits, PushError};
-pub use polling::{Forwarded, Owners, Polling, RequestError, Upload};
+pub use polling::{Polling, Upload};
 pub use rate_limit::IntakeLimits;
 pub use registry::{DrainPace, Registry};
-pub use session::{EngineConfig, SessionHandle};
+pub use session::SessionHandle;
 pub use sid::Sid;
+pub use wire::WebSocketConnection;

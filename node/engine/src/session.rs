@@ -9,7 +9,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 use std::task::Poll;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_types::limits;
@@ -21,46 +20,10 @@ use super::client::ClientKind;
 use super::close::CloseReason;
 use super::counters::Counters;
 use super::frames::Frames;
-use super::moving::Departure;
+use super::handover::Departure;
 use super::outbox::{Closed, Outbox, OutboxLimits, Output, PushError};
 use super::polling::PollingLink;
-use super::rate_limit::IntakeLimits;
 use super::sid::Sid;
-
-/// Settings of all sessions of a node; immutable.
-#[derive(Debug, Clone)]
-pub struct EngineConfig {
-    /// Time from a PONG to the next PING.
-    pub ping_interval: Duration,
-    /// Time a client has for its PONG.
-    pub ping_timeout: Duration,
-    /// Time within which the client must connect to a namespace.
-    pub connect_timeout: Duration,
-    /// Largest message of a client, in bytes; a larger one ends the session.
-    pub max_payload: usize,
-    /// Size limits of each session's outbox.
-    pub outbox: OutboxLimits,
-    /// Rate limits for incoming packets.
-    pub intake: IntakeLimits,
-}
-
-impl EngineConfig {
-    /// The defaults of the Node.js server, plus Roomcast's outbox limits.
-    #[must_use]
-    pub const fn standard() -> Self {
-        Self {
-            ping_interval: limits::PING_INTERVAL,
-            ping_timeout: limits::PING_TIMEOUT,
-            connect_timeout: limits::CONNECT_TIMEOUT,
-            max_payload: limits::MAX_PAYLOAD_BYTES,
-            outbox: OutboxLimits {
-                bytes_max: limits::OUTBOX_BYTES_MAX,
-                frames_max: limits::OUTBOX_FRAMES_MAX,
-            },
-            intake: IntakeLimits::NONE,
-        }
-    }
-}
 
 /// A cloneable handle to a session. Dropping it does not close the session.
 #[derive(Clone)]
@@ -172,12 +135,6 @@ impl SessionHandle {
     /// Records that the client has connected to a namespace, which cancels the connect timeout.
     pub fn mark_in_namespace(&self) {
         self.0.in_namespace.store(true, Relaxed);
-    }
-
-    /// The first release's name for [`Self::mark_in_namespace`].
-    #[doc(hidden)]
-    pub fn mark_joined(&self) {
-        self.mark_in_namespace();
     }
 
     /// The detected client library.

@@ -9,24 +9,27 @@ use std::io;
 use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::task::Poll;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_platform::metrics;
 use roomcast_proto::engineio::Packet;
 use roomcast_types::limits;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
 use super::close::CloseReason;
+use super::error::TransportError;
 use super::frames::Frames;
 use super::handler::{Handler, Message};
-use super::heartbeat::{Action, Heartbeat};
-use super::moving::depart;
+use super::handover::{Departed, Departure, MovingSession};
+use super::heartbeat::{Action, Due, Heartbeat};
 use super::outbox::{Batch, Outbox};
 use super::rate_limit::RateLimiter;
 use super::registry::Registry;
 use super::session::SessionHandle;
-use super::transport::{FrameSink, PacketSource, TransportError};
+use super::transport::{FrameSink, PacketSource};
 
 static PING: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"2"));
 static PONG: LazyLock<Arc<Frames>> = LazyLock::new(|| Frames::heartbeat(b"3"));
@@ -393,4 +396,57 @@ async fn handle_pong(
         Some(arrived) => handler.on_arrived(arrived).await,
         None => Ok(()),
     }
+}
+
+/// Hands the session over through `to`, or returns false if it stays on this node.
+///
+/// Runs in the session task while nothing is read or written. The move cannot be undone after the
+/// handler has departed.
+async fn depart(
+    session: &SessionHandle,
+    handler: &mut dyn Handler,
+    heartbeat: &Mutex<Heartbeat>,
+    batch: &mut Batch,
+    to: oneshot::Sender<Departure>,
+) -> bool {
+    if session.outbox_depth().1 > limits::MOVE_OUTBOX_BYTES_MAX || !heartbeat.lock().can_move() {
+        return false;
+    }
+    let departed = tokio::select! {
+        biased;
+        _ = session.closing() => None,
+        departed = timeout(limits::MOVE_SETTLE_DEADLINE, handler.depart()) => {
+            departed.ok().flatten()
+        }
+    };
+    let Some(Departed { state, left }) = departed else {
+        debug!(sid = ?session.sid(), "session cannot move to another node now");
+        return false;
+    };
+    let (mut unwritten, ping_unwritten) = session.outbox().take_unwritten(batch);
+    let due = match heartbeat.lock().due(Instant::now()) {
+        // An Engine.IO 3 client sends no further PING until it has this PONG.
+        due if ping_unwritten && session.sid().is_eio3() => {
+            unwritten.insert(0, Frames::text("3".into()));
+            due
+        }
+        // The client never received the PING.
+        Due::Pong(_) if ping_unwritten => Due::Ping(Duration::ZERO),
+        due => due,
+    };
+    let moving = MovingSession {
+        unwritten,
+        due,
+        joined: session.is_in_namespace(),
+        state,
+    };
+    debug!(sid = ?session.sid(), frames = moving.unwritten.len(),
+        "session is moving to another node");
+    let departure = Departure {
+        session: moving,
+        left,
+    };
+    // If the receiver is gone, dropping the departure ends the session like a transport close.
+    to.send(departure).ok();
+    true
 }

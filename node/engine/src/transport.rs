@@ -9,72 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_proto::engineio::Packet;
-use roomcast_proto::websocket::FrameError;
 use roomcast_types::limits;
 
 use super::client::ClientKind;
 use super::close::CloseReason;
+use super::error::TransportError;
 use super::outbox::{Batch, Outbox, SharedWriter, Written};
-
-/// Why a transport yields no more packets.
-#[derive(Debug, thiserror::Error)]
-pub enum TransportError {
-    /// The client sent a close packet or a close frame.
-    #[error("closed by the client")]
-    ClosedByPeer,
-    /// The connection ended without a close packet or close frame.
-    #[error("connection ended")]
-    Ended,
-    /// The connection failed.
-    #[error("connection failed")]
-    Io(#[from] io::Error),
-    /// The client violated the transport protocol. The text names the rule.
-    #[error("protocol violation: {0}")]
-    Protocol(&'static str),
-    /// A text frame was not UTF-8; WebSocket has a close code for that.
-    #[error("text message is not valid UTF-8")]
-    NotUtf8,
-    /// A packet from the client cannot be decoded.
-    #[error("packet cannot be decoded")]
-    Packet(#[from] roomcast_proto::DecodeError),
-    /// A message was larger than allowed.
-    #[error("message exceeds the maximum payload size")]
-    TooLarge,
-}
-
-impl From<FrameError> for TransportError {
-    fn from(error: FrameError) -> Self {
-        match error {
-            FrameError::Violation(rule) => Self::Protocol(rule),
-            FrameError::TooLarge => Self::TooLarge,
-        }
-    }
-}
-
-impl TransportError {
-    /// The label for the protocol error metric, if the client is at fault.
-    pub(crate) const fn error_label(&self) -> Option<&'static str> {
-        match self {
-            Self::Protocol(_) | Self::NotUtf8 => Some("websocket"),
-            Self::Packet(_) => Some("engineio"),
-            Self::TooLarge => Some("too_large"),
-            Self::ClosedByPeer | Self::Ended | Self::Io(_) => None,
-        }
-    }
-
-    /// Maps the error to the reason with which the session closes.
-    #[must_use]
-    pub fn close_reason(&self) -> CloseReason {
-        match self {
-            Self::ClosedByPeer => CloseReason::ClientClosed,
-            Self::Ended => CloseReason::TransportClosed,
-            Self::Io(_) => CloseReason::TransportError,
-            Self::NotUtf8 => CloseReason::NotUtf8,
-            Self::Protocol(_) | Self::Packet(_) => CloseReason::ParseError,
-            Self::TooLarge => CloseReason::TooLarge,
-        }
-    }
-}
 
 /// The read half of a transport, which yields the client's Engine.IO packets in order.
 pub(crate) trait PacketSource: Send {

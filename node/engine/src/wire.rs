@@ -6,10 +6,9 @@
 use bytes::Bytes;
 use roomcast_proto::engineio::{Packet, v3};
 
-use super::engine::WebSocketConnection;
-use super::handler::Handshake;
+pub use super::deflate::Deflate;
+use super::handshake::Handshake;
 use super::sid::Sid;
-pub use super::websocket::deflate::Deflate;
 
 /// The optional wire formats that a node accepts in handshakes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -18,6 +17,17 @@ pub struct WireOptions {
     pub allow_eio3: bool,
     /// The size from which WebSocket messages are compressed. `None` disables the extension.
     pub compression_bytes_min: Option<u32>,
+}
+
+/// A connection that has been upgraded to WebSocket.
+#[derive(Debug)]
+pub struct WebSocketConnection<R, W> {
+    /// The read half.
+    pub read: R,
+    /// The write half.
+    pub write: W,
+    /// Bytes that followed the handshake and were read with it.
+    pub received: bytes::Bytes,
 }
 
 /// A WebSocket connection with the extension that its handshake negotiated.

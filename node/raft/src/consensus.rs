@@ -12,32 +12,29 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::opaque::Opaque;
-use roomcast_proto::peer as pb;
-use roomcast_proto::peer::peer_client::PeerClient;
+use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::watch;
-use tonic::transport::Channel;
+use tonic::Status;
 
 use crate::api::{
     Config, Following, GroupStatus, ProposeError, ReadError, SnapshotError, StartError,
     StateMachine,
 };
-use crate::gateways::Gateway;
+use crate::gateways::{Gateway, StatusReports};
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::members;
 use crate::peers::{
-    Class, Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
+    Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
 };
-use crate::safety::catch_up;
-use crate::safety::other_cluster;
-use crate::startup;
-use crate::startup::bootstrap;
-use crate::startup::progress;
+use crate::progress;
+use crate::safety::{catch_up, other_cluster};
 use crate::startup::seeds::{Seeds, set_aside};
+use crate::startup::{self, bootstrap};
+use crate::storage::blocking::blocking;
 use crate::storage::identity::{self, Identity};
 use crate::storage::space;
-use crate::storage::state_machine::blocking;
 use crate::ticker;
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
 
@@ -576,6 +573,33 @@ impl Consensus {
         }
     }
 
+    /// The epoch that a group's latest rollback requires. The log may already have it.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn required_epoch(&self, group: GroupId) -> Option<NewEpoch> {
+        self.member_state()?.local.generations.required_epoch(group)
+    }
+
+    /// Records that a group continues without the required epoch.
+    #[doc(hidden)]
+    pub fn waive_epoch(&self, group: GroupId) {
+        if let Some(state) = self.member_state() {
+            let generations = &state.local.generations;
+            generations.record_rollback(group, NewEpoch::default());
+        }
+    }
+
+    /// Starts the reports for a gateway that has applied the entries up to `has`.
+    ///
+    /// # Errors
+    /// If this node is a gateway, or does not reach that entry in time.
+    #[doc(hidden)]
+    pub async fn status_reports(&self, group: GroupId, has: u64) -> Result<StatusReports, Status> {
+        let no_log = || Status::unavailable("this node is a gateway: it has no log");
+        let state = self.member_state().ok_or_else(no_log)?;
+        StatusReports::begin(state.group(group), &state.local.peers, has).await
+    }
+
     /// Stops all groups without transferring leadership, closes the peer connections, and unlocks
     /// the data directory. All appended entries are on disk afterwards.
     pub async fn shutdown(&self) {
@@ -589,30 +613,6 @@ impl Consensus {
         state.local.peers.disconnect();
         state.port.end().await;
         drop(state.lock.lock().take());
-    }
-}
-
-/// Methods that only applications built on the first release call.
-#[doc(hidden)]
-impl Consensus {
-    #[must_use]
-    pub fn header(&self, to: NodeId) -> pb::Header {
-        self.peers().header(to)
-    }
-
-    #[must_use]
-    pub fn peer_client(&self, node: NodeId) -> Option<PeerClient<Channel>> {
-        self.peers().client(node, Class::Traffic)
-    }
-
-    #[must_use]
-    pub fn forward_client(&self, node: NodeId) -> Option<PeerClient<Channel>> {
-        self.peers().client(node, Class::Forward)
-    }
-
-    #[must_use]
-    pub fn backend_client(&self, node: NodeId) -> Option<PeerClient<Channel>> {
-        self.peers().client(node, Class::Backend)
     }
 }
 

@@ -13,6 +13,7 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::{Instant as _, Raft, ServerState};
+use parking_lot::Mutex;
 use roomcast_platform::edge;
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::{oneshot, watch};
@@ -21,21 +22,22 @@ use tokio::time::Instant;
 use crate::api::{
     Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
 };
+use crate::divergence::Divergence;
 use crate::network::client::Network;
 use crate::peers::Peers;
+use crate::progress;
 use crate::safety::barrier::VoteBarrier;
-use crate::safety::divergence::Divergence;
 use crate::safety::generation::Generations;
 use crate::settings::{ENTRY_BYTES_MAX, raft_config, vote_timeout};
-use crate::startup::progress;
 use crate::status::StatusPublisher;
+use crate::storage::blocking::blocking;
 use crate::storage::identity::{create_durably, group_dir};
 use crate::storage::install;
 use crate::storage::log_store::LogStore;
+use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
-use crate::storage::state_machine::{Machine, blocking};
-use crate::ticker::LeaderContact;
-use crate::transfer::{OutgoingSnapshots, PartialSnapshot};
+use crate::storage::state_machine::Machine;
+use crate::transfer::PartialSnapshot;
 use crate::types::{LogEntry, LogId, Proposal, StoredMembership, TypeConfig, Vote};
 use crate::wal::{Space, Wal};
 
@@ -489,5 +491,25 @@ impl std::fmt::Debug for Group {
             .field("id", &self.id)
             .field("status", &self.status())
             .finish()
+    }
+}
+
+/// When this node last heard from the leader that it follows.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderContact {
+    last: Mutex<Option<Instant>>,
+    /// Set by a test to stop the group's heartbeats and elections.
+    #[cfg(test)]
+    pub(crate) has_no_timers: Mutex<bool>,
+}
+
+impl LeaderContact {
+    /// Records that this node has just accepted a message from the leader.
+    pub(crate) fn now(&self) {
+        *self.last.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn is_within(&self, time: Duration) -> bool {
+        self.last.lock().is_some_and(|heard| heard.elapsed() < time)
     }
 }

@@ -10,13 +10,13 @@ use roomcast_types::ids::{GroupId, NodeId};
 
 use crate::api::ReadError;
 use crate::consensus::{Consensus, Role};
-use crate::network::convert::entry_from_wire;
+use crate::convert::entry_from_wire;
 use crate::peers::{Class, QUERY_TIMEOUT};
 use crate::settings::{
     BACKFILL_ENTRY_COUNT_MAX, BACKFILL_STORE_BYTES, BACKFILL_TIMEOUT, PAGE_ENTRY_COUNT_MAX,
 };
+use crate::storage::blocking::blocking;
 use crate::storage::log_store::to_record;
-use crate::storage::state_machine::blocking;
 use crate::types::{Content, LogEntry};
 use crate::wal::{Record, Space, Wal};
 

@@ -9,17 +9,22 @@
 //! - `local`: this node's identity and shared state.
 //! - `settings`: limits, timeouts and openraft's configuration.
 //! - `types`: openraft's type configuration.
+//! - `convert`: conversions between openraft's types and protobuf.
 //! - `startup`: bootstrapping or joining a cluster.
+//! - `progress`: reports what a node is waiting for.
 //! - `storage`: the log store, the state machine and snapshots.
-//! - `network`: Raft's messages between nodes.
+//! - `network`: sends Raft's messages to other nodes.
+//! - `service`: the handlers for incoming messages.
 //! - `transfer`: resumable snapshot transfers.
 //! - `members`: membership changes.
-//! - `safety`: protection against old disks, a second cluster, and diverged states.
+//! - `safety`: protection against old disks and a second cluster.
+//! - `divergence`: detects that replicas have different states.
 //! - `rules`: the pure decisions behind `startup`, `members` and `safety`.
 //! - `gateways`: replication to gateways.
 //! - `offline`: access to the data directory of a stopped node.
 //! - `wal`: the write-ahead log that all groups share.
 //! - `peers`: addresses of and connections to the other nodes.
+//! - `compat`: released items.
 //!
 //! A proposal goes from [`Consensus::propose`] to openraft, which writes it to
 //! `storage::log_store` and replicates it through `network::client`. After the commit,
@@ -31,7 +36,10 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;
+mod compat;
 mod consensus;
+mod convert;
+mod divergence;
 mod gateways;
 mod group;
 mod history;
@@ -40,8 +48,10 @@ mod members;
 mod network;
 pub mod offline;
 pub mod peers;
+mod progress;
 mod rules;
 mod safety;
+mod service;
 mod settings;
 mod startup;
 mod status;

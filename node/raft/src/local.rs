@@ -16,14 +16,14 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::api::{Config, Timings};
+use crate::convert::{log_id_to_wire, membership_to_wire};
 use crate::group::Group;
-use crate::network::convert::{log_id_to_wire, membership_to_wire};
 use crate::peers::{PeerAddress, Peers};
 use crate::rules::Listened;
+use crate::rules::bootstrap::canonical;
 use crate::rules::rejoin::Disk;
 use crate::safety::generation::Generations;
 use crate::safety::other_cluster::{self, Meeting};
-use crate::startup::bootstrap::canonical;
 use crate::storage::identity::{Identity, Stage};
 use crate::storage::space;
 

@@ -8,35 +8,13 @@
 //!   before then, so a failover takes no longer.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::Timings;
 use crate::group::Group;
-
-/// When this node last heard from the leader that it follows.
-#[derive(Debug, Default)]
-pub(crate) struct LeaderContact {
-    last: Mutex<Option<Instant>>,
-    /// Set by a test to stop the group's heartbeats and elections.
-    #[cfg(test)]
-    pub(crate) has_no_timers: Mutex<bool>,
-}
-
-impl LeaderContact {
-    /// Records that this node has just accepted a message from the leader.
-    pub(crate) fn now(&self) {
-        *self.last.lock() = Some(Instant::now());
-    }
-
-    pub(crate) fn is_within(&self, time: Duration) -> bool {
-        self.last.lock().is_some_and(|heard| heard.elapsed() < time)
-    }
-}
 
 /// Runs until the node stops.
 pub(crate) async fn run(groups: Vec<Arc<Group>>, timings: Timings, stop: CancellationToken) {

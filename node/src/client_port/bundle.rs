@@ -10,16 +10,13 @@ use std::path::{Path, PathBuf};
 use axum::body::Body;
 use bytes::Bytes;
 use http::header::{
-    CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH, ORIGIN, VARY,
+    CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH, VARY,
 };
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{HeaderMap, Response, StatusCode};
 use roomcast_types::limits;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::compression::{Coding, Encoder};
-use super::port::is_read;
-use super::respond;
-use super::settings::HttpSettings;
 use crate::config::CLIENT_BUNDLE_FILES;
 
 /// A file of the client bundle cannot be loaded.
@@ -80,38 +77,6 @@ impl ClientBundle {
         *response.body_mut() = Body::from(bytes.clone());
         Some(response)
     }
-}
-
-/// Handles a request for a bundle file, or returns `None` for any other request. Responds with 404
-/// if no bundle is configured.
-pub(super) fn serve<B>(
-    http: &HttpSettings,
-    rest: &str,
-    request: &Request<B>,
-) -> Option<Response<Body>> {
-    // If the path has no trailing slash, `rest` starts with the slash before the file name.
-    let name = match http.path.ends_with('/') {
-        true => rest,
-        false => rest.strip_prefix('/')?,
-    };
-    if !CLIENT_BUNDLE_FILES.contains(&name) {
-        return None;
-    }
-    if let Some(response) = http.preflight(request) {
-        return Some(response);
-    }
-    if !is_read(request) {
-        return None;
-    }
-    let headers = request.headers();
-    let file = http
-        .bundle
-        .as_ref()
-        .and_then(|bundle| bundle.serve(name, headers));
-    let mut response = file.unwrap_or_else(respond::not_found);
-    let origin = headers.get(ORIGIN).cloned();
-    http.cors.allow(origin, response.headers_mut());
-    Some(response)
 }
 
 /// Whether the client has this version of a file (RFC 9110, section 13.1.2).

@@ -17,10 +17,11 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use roomcast_engine::WebSocketConnection;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::wire::{Deflate, Negotiated};
-use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid};
+use roomcast_engine::{
+    ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid, WebSocketConnection,
+};
 use roomcast_platform::edge::TcpStream;
 use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_proto::engineio::{
@@ -35,31 +36,16 @@ use tracing::debug;
 
 use super::compression::Coding;
 use super::head_timer::TimedStream;
-use super::polling::Owner;
-use super::port::{SessionPermit, Shared};
-use super::{polling, respond, unknown_sids};
+use super::polling::{self, Owner};
+use super::respond::{self, RequestRejection};
+use super::shared::{SessionPermit, Shared};
+use super::unknown_sids;
 
 /// The transports that a request may use.
 const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];
 
 /// The only supported `Sec-WebSocket-Version`.
 const WEBSOCKET_VERSION: &str = "13";
-
-/// Why a request to the Engine.IO path is rejected.
-pub(super) enum RequestRejection {
-    /// A permanent error, with the Node.js server's error code.
-    Permanent(HandshakeError),
-    /// A temporary failure of the node: 503.
-    Temporary(Refused),
-    /// A temporary failure that one client can cause: 429, so that no proxy blames the node.
-    ClientLimit(Refused),
-}
-
-impl From<HandshakeError> for RequestRejection {
-    fn from(error: HandshakeError) -> Self {
-        Self::Permanent(error)
-    }
-}
 
 /// Handles a request to the Engine.IO path.
 pub(super) async fn handle(

@@ -3,6 +3,7 @@
 //!
 //! - `port`: starts, routes, drains and stops the port.
 //! - `settings`: the port's HTTP settings.
+//! - `shared`: the state that all connections share, and the session limit.
 //! - `listener`: the accept loop and the connection limit.
 //! - `preamble`: the steps before HTTP on a new connection.
 //! - `proxy_header`: the PROXY protocol.
@@ -19,6 +20,7 @@
 
 pub mod port;
 mod settings;
+mod shared;
 
 pub mod listener;
 
@@ -53,6 +55,7 @@ pub use compression::Compression;
 pub use cors::Cors;
 #[doc(hidden)]
 pub use port as client_port;
-pub use port::{ClientPort, ClientPortParts, ENGINE_PATH, Readiness};
+pub use port::{ClientPort, ClientPortParts};
 pub use roomcast_platform::tls::TlsPort;
-pub use settings::HttpSettings;
+pub use settings::{ENGINE_PATH, HttpSettings};
+pub use shared::Readiness;

@@ -19,8 +19,8 @@ use roomcast_types::limits;
 use tokio::time::timeout;
 
 use super::compression::{Coding, compress};
-use super::handshake::RequestRejection;
-use super::port::{SessionPermit, Shared};
+use super::respond::RequestRejection;
+use super::shared::{SessionPermit, Shared};
 
 /// The content type of a binary payload of Engine.IO 3.
 const BINARY: &str = "application/octet-stream";

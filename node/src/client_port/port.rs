@@ -7,55 +7,45 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use axum::Router;
 use axum::body::Body;
-use futures_util::FutureExt;
 use http::header::{ACCESS_CONTROL_REQUEST_HEADERS, CONNECTION, HeaderValue, ORIGIN};
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use roomcast_engine::{CloseReason, DrainPace, Engine, Owners, Refused};
+use roomcast_engine::{CloseReason, DrainPace, Engine, Owners};
 use roomcast_platform::edge::{TcpListener, TcpStream};
-use roomcast_platform::rates::Place;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::tls::MaybeTlsStream;
 use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::ServiceExt;
 use tracing::debug;
 
-use super::bundle;
 use super::handshake;
 use super::head_timer::HeadTimer;
 use super::listener::{Accepted, ConnectionLimit, accept_loop, close_with, linger};
 use super::preamble;
 use super::remote;
 use super::respond;
+pub use super::settings::ENGINE_PATH;
 use super::settings::HttpSettings;
+pub use super::shared::Readiness;
+use super::shared::Shared;
 use super::unknown_sids::UnknownSids;
-
-/// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
-pub const ENGINE_PATH: &str = "/socket.io/";
+use crate::config::CLIENT_BUNDLE_FILES;
 
 /// Bytes of request headers that a response may repeat. nginx marks a node as failed if a
 /// response's head exceeds 4 KiB.
 const ECHOED_BYTES_MAX: usize = 3 * 1024;
-
-/// Whether the node should get new clients; for `/readyz`.
-pub trait Readiness: Send + Sync {
-    /// Checks that every group has a quorum and is caught up.
-    ///
-    /// # Errors
-    /// A message for operators that says why the node is not ready.
-    fn ready(&self) -> Result<(), String>;
-}
 
 /// The dependencies and limits of a client port.
 pub struct ClientPortParts {
@@ -81,25 +71,6 @@ pub struct ClientPortParts {
 pub struct ClientPort {
     shared: Arc<Shared>,
     local: SocketAddr,
-}
-
-/// State shared by all connections of the port.
-pub(super) struct Shared {
-    pub(super) engine: Arc<Engine>,
-    /// Tasks of connections and sessions.
-    pub(super) tasks: Tasks,
-    readiness: Arc<dyn Readiness>,
-    pub(super) owners: Option<Arc<dyn Owners>>,
-    pub(super) http: HttpSettings,
-    /// Serves all other paths.
-    extra: Option<Router>,
-    /// One permit per session.
-    sessions: Arc<Semaphore>,
-    /// One permit per connection that is being sent a 429.
-    rejecting: Semaphore,
-    /// Once set, the port rejects new sessions and reports that it is not ready.
-    draining: AtomicBool,
-    pub(super) unknown_sids: UnknownSids,
 }
 
 impl ClientPort {
@@ -172,59 +143,6 @@ impl ClientPort {
         self.begin_drain();
         self.shared.tasks.stop();
         self.shared.tasks.ended().await;
-    }
-}
-
-/// A session's share of the node's session limit and of its client's per-IP limit.
-#[derive(Debug)]
-#[expect(dead_code, reason = "held for as long as the session lives")]
-pub(super) struct SessionPermit {
-    permit: OwnedSemaphorePermit,
-    address: Option<Place>,
-}
-
-impl Shared {
-    /// Checks whether the node accepts new sessions, apart from the session limits.
-    pub(super) fn admit(&self) -> Result<(), Refused> {
-        if self.draining.load(Relaxed) {
-            let reason = "this node is shutting down".to_owned();
-            return Err(Refused {
-                retry_after_s: limits::RETRY_AFTER_S,
-                reason,
-            });
-        }
-        self.engine.acceptor().admit()
-    }
-
-    /// Acquires a node-wide session permit and combines it with the per-IP one.
-    pub(super) fn session_permit(&self, address: Option<Place>) -> Option<SessionPermit> {
-        let permit = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
-        Some(SessionPermit { permit, address })
-    }
-
-    /// Spawns a task that runs only the session and releases its permit at the end.
-    pub(super) fn run_session(
-        &self,
-        session: impl Future<Output = ()> + Send + 'static,
-        permit: SessionPermit,
-    ) {
-        // An `async` block would store the session future twice.
-        self.tasks.spawn(session.map(|()| drop(permit)));
-    }
-
-    fn ready(&self) -> Response<Body> {
-        let ready = if self.draining.load(Relaxed) {
-            Err("draining".to_owned())
-        } else {
-            self.readiness.ready()
-        };
-        match ready {
-            Ok(()) => respond::text(StatusCode::OK, "ready\n"),
-            Err(missing) => respond::text(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!("not ready: {missing}\n"),
-            ),
-        }
     }
 }
 
@@ -354,7 +272,7 @@ async fn route(
         "/healthz" if is_read(&request) => respond::text(StatusCode::OK, "ok\n"),
         "/readyz" if is_read(&request) => shared.ready(),
         path => match (shared.http.rest(path), &shared.extra) {
-            (Some(rest), _) => match bundle::serve(&shared.http, rest, &request) {
+            (Some(rest), _) => match serve_bundle(&shared.http, rest, &request) {
                 Some(response) => response,
                 None => handshake::handle(shared, remote, request).await,
             },
@@ -369,6 +287,38 @@ async fn route(
             (None, None) => respond::not_found(),
         },
     }
+}
+
+/// Handles a request for a bundle file, or returns `None` for any other request. Responds with 404
+/// if no bundle is configured.
+fn serve_bundle<B>(
+    http: &HttpSettings,
+    rest: &str,
+    request: &Request<B>,
+) -> Option<Response<Body>> {
+    // If the path has no trailing slash, `rest` starts with the slash before the file name.
+    let name = match http.path.ends_with('/') {
+        true => rest,
+        false => rest.strip_prefix('/')?,
+    };
+    if !CLIENT_BUNDLE_FILES.contains(&name) {
+        return None;
+    }
+    if let Some(response) = http.preflight(request) {
+        return Some(response);
+    }
+    if !is_read(request) {
+        return None;
+    }
+    let headers = request.headers();
+    let file = http
+        .bundle
+        .as_ref()
+        .and_then(|bundle| bundle.serve(name, headers));
+    let mut response = file.unwrap_or_else(respond::not_found);
+    let origin = headers.get(ORIGIN).cloned();
+    http.cors.allow(origin, response.headers_mut());
+    Some(response)
 }
 
 /// Returns the size of the request headers that the response may repeat.
@@ -391,7 +341,7 @@ fn is_head_too_large<B>(request: &Request<B>) -> bool {
     request.headers().len() > limits::HEADERS_MAX || bytes + target > limits::HEAD_BYTES_MAX
 }
 
-pub(super) fn is_read<B>(request: &Request<B>) -> bool {
+fn is_read<B>(request: &Request<B>) -> bool {
     matches!(*request.method(), Method::GET | Method::HEAD)
 }
 

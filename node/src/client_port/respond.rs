@@ -15,6 +15,22 @@ pub(super) const OVER_ADDRESS_LIMIT: &[u8] =
     b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\n\
     Content-Length: 0\r\nConnection: close\r\n\r\n";
 
+/// Why a request to the Engine.IO path is rejected.
+pub(super) enum RequestRejection {
+    /// A permanent error, with the Node.js server's error code.
+    Permanent(HandshakeError),
+    /// A temporary failure of the node: 503.
+    Temporary(Refused),
+    /// A temporary failure that one client can cause: 429, so that no proxy blames the node.
+    ClientLimit(Refused),
+}
+
+impl From<HandshakeError> for RequestRejection {
+    fn from(error: HandshakeError) -> Self {
+        Self::Permanent(error)
+    }
+}
+
 /// A plain-text response.
 pub(super) fn text(status: StatusCode, body: impl Into<Body>) -> Response<Body> {
     let mut response = Response::new(body.into());

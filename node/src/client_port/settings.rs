@@ -12,8 +12,10 @@ use super::addresses::Addresses;
 use super::bundle::{BundleError, ClientBundle};
 use super::compression::Compression;
 use super::cors::Cors;
-use super::port::ENGINE_PATH;
 use crate::config::{HttpConfig, TrustedProxies};
+
+/// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
+pub const ENGINE_PATH: &str = "/socket.io/";
 
 /// Settings of the Engine.IO path.
 #[derive(Debug, Clone)]

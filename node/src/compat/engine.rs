@@ -24,7 +24,7 @@ pub mod frames {
 }
 
 pub mod handler {
-    pub use roomcast_engine::handler::{
+    pub use roomcast_engine::{
         Acceptor, Denied, Forbidden, HEADERS_KEPT, Handler, Handshake, Message, Refused,
     };
 }
@@ -49,7 +49,7 @@ pub mod registry {
 }
 
 pub mod session {
-    pub use roomcast_engine::session::{EngineConfig, SessionHandle};
+    pub use roomcast_engine::{EngineConfig, SessionHandle};
 }
 
 pub mod sid {
@@ -57,5 +57,5 @@ pub mod sid {
 }
 
 pub mod transport {
-    pub use roomcast_engine::transport::TransportError;
+    pub use roomcast_engine::TransportError;
 }

@@ -9,7 +9,7 @@ use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 use serde::Deserialize;
 
-use super::explain::{Line, Severity};
+use super::explanation::{Line, Severity};
 use super::local_sockets::{self, SocketProgress};
 use super::remote;
 

@@ -14,7 +14,8 @@ use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::causes;
-use super::explain::{self, ExplainQuery, Explanation};
+use super::explain;
+use super::explanation::{ExplainQuery, Explanation};
 use super::gateways::{GatewayWatch, Responder};
 use super::local_sockets::{self, SocketProgress};
 use super::namespaces::{self, NamespaceStats};

@@ -12,6 +12,7 @@
 //! - `remote`: queries other nodes.
 //! - `gateways`: detects gateways that stopped responding.
 //! - `explain`: explains what happened to a socket or an event.
+//! - `explanation`: the query and the response of `explain`.
 //! - `session_history`: the lifecycle records and rejections of a session.
 //! - `delivery_status`: which events a session has received.
 //! - `local_sockets`: the delivery progress of this node's sockets.
@@ -45,6 +46,7 @@ mod remote;
 
 mod delivery_status;
 mod explain;
+mod explanation;
 mod local_sockets;
 mod session_history;
 
@@ -53,7 +55,7 @@ mod namespaces;
 mod diagnostics;
 
 pub(crate) use diagnostics::Diagnostics;
-pub(crate) use explain::{ExplainQuery, Explanation, Severity, Subject};
+pub(crate) use explanation::{ExplainQuery, Explanation, Severity, Subject};
 pub(crate) use gateways::announce_shutdown;
 pub(crate) use local_sockets::SocketProgress;
 pub(crate) use namespaces::NamespaceStats;

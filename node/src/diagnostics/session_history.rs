@@ -7,7 +7,7 @@ use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::delivery_status::describe_socket;
-use super::explain::{ExplainQuery, Line, Severity};
+use super::explanation::{ExplainQuery, Line, Severity};
 use super::remote;
 
 /// One line for each retained lifecycle record of the sessions in the query.

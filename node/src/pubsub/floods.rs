@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::reply::{Refusal, error_ack};
-use super::room_limit::RoomLimit;
+use super::room_limit::{RoomLimit, SHARE_DIVISOR};
 use crate::config::RatesConfig;
 use crate::socketio::{Code, Event, Socket};
 
@@ -28,9 +28,6 @@ pub struct Floods {
     by_share: Option<Arc<Buckets>>,
     rooms: Option<Arc<RoomLimit>>,
 }
-
-/// A user's share is this fraction of a namespace's limit.
-pub(super) const SHARE_DIVISOR: usize = 32;
 
 static REACHED: LogThrottle = LogThrottle::new();
 

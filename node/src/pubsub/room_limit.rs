@@ -13,10 +13,12 @@ use roomcast_state::queries::ExistingRooms;
 use roomcast_types::limits;
 use tokio::time::Instant;
 
-use super::floods::SHARE_DIVISOR;
 use super::reply::{Code, Refusal};
 use super::request;
 use crate::socketio::{Event, Io, OperationError, Socket};
+
+/// A user's share is this fraction of a namespace's limit.
+pub(super) const SHARE_DIVISOR: usize = 32;
 
 /// How many charged rooms a request looks at, in addition to two for each room that it adds.
 const CHECKS_PER_REQUEST: usize = 16;

@@ -14,8 +14,10 @@ use super::super::polling::{FirstPacket, Probe};
 use super::super::rate_limit::RateLimiter;
 use super::super::session::SessionHandle;
 use super::super::sid::Sid;
-use super::{Adopted, Carried, MovingSession, OwnerLost, RemoteSession, Taken};
+use super::{Carried, OwnerLost, RemoteSession, Taken};
 use crate::engine::Engine;
+use crate::handler::Adopted;
+use crate::handover::MovingSession;
 use crate::session_task::SessionTask;
 use crate::wire::{Framing, Negotiated};
 

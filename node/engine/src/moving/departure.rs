@@ -4,32 +4,15 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
-use parking_lot::Mutex;
-use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
-use tracing::debug;
 
-use super::super::handler::Handler;
-use super::super::heartbeat::Heartbeat;
-use super::super::outbox::Batch;
-use super::super::polling::{Polling, RequestError, UpgradeGuard, keep_releasing_gets};
-use super::super::session::SessionHandle;
+use super::super::polling::{Polling, UpgradeGuard, keep_releasing_gets};
 use super::super::sid::Sid;
-use super::{Departed, Due, Left, MovingSession};
-use crate::engine::{Engine, WebSocketConnection};
-use crate::frames::Frames;
-use crate::wire::{Deflate, Negotiated};
-
-/// A session that its task has handed over.
-#[derive(Debug)]
-pub(crate) struct Departure {
-    session: MovingSession,
-    left: Box<dyn Left>,
-}
+use crate::engine::Engine;
+use crate::error::RequestError;
+use crate::handover::{Departure, Left, MovingSession};
+use crate::wire::{Deflate, Negotiated, WebSocketConnection};
 
 /// A probe of a local session by a WebSocket on another node. If it is dropped, the session stays
 /// on polling.
@@ -124,57 +107,4 @@ impl fmt::Debug for RemoteProbe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("RemoteProbe").field(self.polling()).finish()
     }
-}
-
-/// Hands the session over through `to`, or returns false if it stays on this node.
-///
-/// Runs in the session task while nothing is read or written. The move cannot be undone after the
-/// handler has departed.
-pub(crate) async fn depart(
-    session: &SessionHandle,
-    handler: &mut dyn Handler,
-    heartbeat: &Mutex<Heartbeat>,
-    batch: &mut Batch,
-    to: oneshot::Sender<Departure>,
-) -> bool {
-    if session.outbox_depth().1 > limits::MOVE_OUTBOX_BYTES_MAX || !heartbeat.lock().can_move() {
-        return false;
-    }
-    let departed = tokio::select! {
-        biased;
-        _ = session.closing() => None,
-        departed = timeout(limits::MOVE_SETTLE_DEADLINE, handler.depart()) => {
-            departed.ok().flatten()
-        }
-    };
-    let Some(Departed { state, left }) = departed else {
-        debug!(sid = ?session.sid(), "session cannot move to another node now");
-        return false;
-    };
-    let (mut unwritten, ping_unwritten) = session.outbox().take_unwritten(batch);
-    let due = match heartbeat.lock().due(Instant::now()) {
-        // An Engine.IO 3 client sends no further PING until it has this PONG.
-        due if ping_unwritten && session.sid().is_eio3() => {
-            unwritten.insert(0, Frames::text("3".into()));
-            due
-        }
-        // The client never received the PING.
-        Due::Pong(_) if ping_unwritten => Due::Ping(Duration::ZERO),
-        due => due,
-    };
-    let moving = MovingSession {
-        unwritten,
-        due,
-        joined: session.is_in_namespace(),
-        state,
-    };
-    debug!(sid = ?session.sid(), frames = moving.unwritten.len(),
-        "session is moving to another node");
-    let departure = Departure {
-        session: moving,
-        left,
-    };
-    // If the receiver is gone, dropping the departure ends the session like a transport close.
-    to.send(departure).ok();
-    true
 }

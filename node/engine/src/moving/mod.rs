@@ -13,71 +13,16 @@ mod departure;
 mod arrival;
 
 use std::fmt;
-use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 pub use departure::{Confirmed, RemoteProbe};
-pub(crate) use departure::{Departure, depart};
-use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::frames::Frames;
-use super::handler::Handler;
+pub use super::handler::Adopted;
+pub use super::handover::{Departed, Left, MovingSession};
+pub use super::heartbeat::Due;
 use super::wire::Deflate;
-
-/// A session in transit between two nodes.
-#[derive(Debug)]
-pub struct MovingSession {
-    /// Frames not yet written, in order.
-    pub unwritten: Vec<Arc<Frames>>,
-    /// The next heartbeat deadline.
-    pub due: Due,
-    /// Whether the client has connected to a namespace.
-    pub joined: bool,
-    /// The upper layer's state, opaque to the engine.
-    pub state: Bytes,
-}
-
-/// The next heartbeat deadline, relative to now.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Due {
-    /// Time until the next PING.
-    Ping(Duration),
-    /// Time left for the PONG to an outstanding PING.
-    Pong(Duration),
-}
-
-/// What a [`Handler`] hands over when its session moves.
-#[derive(Debug)]
-pub struct Departed {
-    /// The state that the handler on the new owner needs.
-    pub state: Bytes,
-    /// A guard that ends the session if no node takes it over.
-    pub left: Box<dyn Left>,
-}
-
-/// A guard for a session that was handed over but is not yet established on the new owner. Dropping
-/// it ends the session as if its transport had closed.
-pub trait Left: Send + fmt::Debug {
-    /// Disarms the guard, because the new owner has taken over.
-    fn taken(self: Box<Self>);
-}
-
-/// The upper layer's side of a session that moved to this node.
-pub struct Adopted {
-    /// The session's new handler.
-    pub handler: Box<dyn Handler>,
-    /// Resolves to true when the session is established here, or to false if that fails.
-    pub in_place: BoxFuture<'static, bool>,
-}
-
-impl fmt::Debug for Adopted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Adopted").finish_non_exhaustive()
-    }
-}
 
 /// The owner of a session that a local WebSocket is upgrading. Dropping it makes the owner abandon
 /// the probe.

@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
-use super::request::RequestError;
-use crate::moving::Departure;
+use crate::error::RequestError;
+use crate::handover::Departure;
 use crate::outbox::{Outbox, Output};
 use crate::websocket::{WebSocketSink, WebSocketSource};
 use crate::wire::PayloadForm;

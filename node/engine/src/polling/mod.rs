@@ -6,7 +6,6 @@
 //! - `sink`: the write half.
 //! - `source`: the read half.
 //! - `upgrade`: the probe and the upgrade to WebSocket.
-//! - `forward`: requests for sessions that another node owns.
 //!
 //! This module enforces one GET and one POST at a time. Status codes and headers are left to the
 //! client port.
@@ -19,11 +18,8 @@ mod source;
 
 mod upgrade;
 
-mod forward;
-
-pub use forward::{Forwarded, Owners};
 pub(crate) use link::PollingLink;
-pub use request::{Polling, RequestError, Upload};
+pub use request::{Polling, Upload};
 pub(crate) use sink::PollingSink;
 pub(crate) use source::PollingSource;
 pub(crate) use upgrade::{FirstPacket, Probe, UpgradeGuard, keep_releasing_gets};

@@ -8,29 +8,8 @@ use roomcast_proto::engineio::payload;
 
 use super::link::PollingLink;
 use crate::close::CloseReason;
+use crate::error::RequestError;
 use crate::session::SessionHandle;
-
-/// Why a polling request failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum RequestError {
-    /// The session does not exist or is closed.
-    #[error("session is unknown")]
-    Unknown,
-    /// The session was upgraded to WebSocket.
-    #[error("session has been upgraded")]
-    Upgraded,
-    /// Another request with the same method is in flight. The session is closed.
-    #[error("another request of this session is in flight")]
-    Overlap,
-    /// A proxy retried the last GET after losing its response. The session is closed, and the
-    /// client recovers.
-    #[error("a polling GET was repeated")]
-    Repeated,
-    /// The request cannot be forwarded to the session's owner now: too many requests are being
-    /// forwarded, or this node does not know its peers yet.
-    #[error("this node cannot forward the request to the session's node now")]
-    Overloaded,
-}
 
 /// A session that began on polling.
 #[derive(Clone)]

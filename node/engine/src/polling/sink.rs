@@ -13,9 +13,9 @@ use roomcast_types::limits;
 use tracing::debug;
 
 use super::link::{CLOSE, NOOP, PollingLink, UpgradedSink, Writable};
-use super::request::RequestError;
 use crate::client::ClientKind;
 use crate::close::CloseReason;
+use crate::error::RequestError;
 use crate::frames::Frames;
 use crate::outbox::{Batch, SharedWriter, Written};
 use crate::session::SessionHandle;

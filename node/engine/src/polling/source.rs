@@ -8,9 +8,10 @@ use bytes::Bytes;
 use roomcast_proto::engineio::{Packet, payload, v3};
 
 use super::link::{PollingLink, Readable, UpgradedSource};
+use crate::error::TransportError;
 use crate::outbox::Outbox;
 use crate::session::SessionHandle;
-use crate::transport::{PacketSource, TransportError};
+use crate::transport::PacketSource;
 
 pub(crate) struct PollingSource {
     /// Always has a link.

@@ -18,13 +18,12 @@ use tracing::debug;
 use super::request::Polling;
 use crate::client::ClientKind;
 use crate::close::CloseReason;
-use crate::engine::WebSocketConnection;
 use crate::frames::Frames;
-use crate::moving::Departure;
+use crate::handover::Departure;
 use crate::outbox::{Batch, Outbox, OutboxLimits};
 use crate::transport::{FrameSink, PacketSource};
 use crate::websocket::{WebSocketSink, WebSocketSource};
-use crate::wire::{Framing, Negotiated};
+use crate::wire::{Framing, Negotiated, WebSocketConnection};
 
 type AnyRead = Box<dyn AsyncRead + Send + Unpin>;
 type AnyWrite = Box<dyn AsyncWrite + Send + Unpin>;

@@ -5,9 +5,10 @@ use roomcast_proto::engineio::Packet;
 use roomcast_types::fuzz;
 
 use super::*;
+use crate::deflate::inflate;
+use crate::error::TransportError;
 use crate::outbox::{Batch, Outbox};
-use crate::transport::{FrameSink, PacketSource, TransportError};
-use crate::websocket::deflate::inflate;
+use crate::transport::{FrameSink, PacketSource};
 use crate::websocket::{WebSocketSink, WebSocketSource};
 use crate::wire::{Deflate, Framing};
 

@@ -23,11 +23,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
-use super::engine::WebSocketConnection;
 use super::{
     Acceptor, CloseReason, Engine, EngineConfig, Frames, Handler, Handshake, Message, Refused,
     SessionHandle,
 };
+use crate::wire::WebSocketConnection;
 
 /// A call that the handler received.
 #[derive(Debug, PartialEq, Eq)]

@@ -13,10 +13,11 @@ use roomcast_proto::websocket::{Decoder, Event, Limits};
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
-use super::deflate::inflate;
+use crate::deflate::inflate;
+use crate::error::TransportError;
 use crate::frames::Frames;
 use crate::outbox::Outbox;
-use crate::transport::{PacketSource, TransportError};
+use crate::transport::PacketSource;
 use crate::wire::Framing;
 
 /// The size above which an inflated packet must consist mostly of a message. Rate limits count only

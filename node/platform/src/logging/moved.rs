@@ -146,7 +146,32 @@ const AFTER_THIRD_RELEASE: &[(&str, &str)] = &[
     ),
     ("roomcast_base", "roomcast_platform"),
     ("roomcast_core", "roomcast_types"),
+    (
+        "roomcast_engine::moving::departure",
+        "roomcast_engine::session_task",
+    ),
     ("roomcast_raft::following", "roomcast_raft::gateways"),
+    ("roomcast_raft::network::service", "roomcast_raft::service"),
+    (
+        "roomcast_raft::peers::contacts",
+        "roomcast_raft::peers::prober",
+    ),
+    (
+        "roomcast_raft::safety::divergence",
+        "roomcast_raft::divergence",
+    ),
+    (
+        "roomcast_raft::startup::bootstrap",
+        "roomcast_raft::progress",
+    ),
+    (
+        "roomcast_raft::startup::progress",
+        "roomcast_raft::progress",
+    ),
+    (
+        "roomcast_raft::wal::shortage",
+        "roomcast_raft::wal::ballast",
+    ),
     ("roomcast::socketio::ack", "roomcast::socketio::socket::ack"),
     (
         "roomcast::socketio::broadcast",

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{Error, RootCertStore};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
+use super::provider::provider;
 use super::validity::expiry;
 use crate::files::{Watched, pem, read_limited};
 use crate::metrics;
@@ -102,11 +102,6 @@ fn remaining(expires: SystemTime) -> f64 {
         Ok(left) => left.as_secs_f64(),
         Err(since) => -since.duration().as_secs_f64(),
     }
-}
-
-/// Returns the cryptography provider for all TLS in this module.
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// Reads all certificates from a PEM file, in order.

@@ -23,8 +23,9 @@ use rustls::{
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_util::sync::CancellationToken;
 
-use super::certificate::{CertificateFiles, provider, roots, watch};
+use super::certificate::{CertificateFiles, roots, watch};
 use super::failure::{handshake, reason};
+use super::provider::provider;
 use super::stream::MaybeTlsStream;
 use super::validity::{ReloadGuard, describe, verify_server};
 use crate::edge::TcpStream;

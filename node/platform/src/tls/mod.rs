@@ -2,6 +2,7 @@
 //!
 //! - `certificate`: loads certificates and keys.
 //! - `validity`: verifies the node's own certificates, and finds their expiry time.
+//! - `provider`: the cryptography provider.
 //! - `port`: server TLS for the client and API ports.
 //! - `stream`: a TCP stream with optional TLS.
 //! - `members`: mutual TLS between nodes.
@@ -10,6 +11,7 @@
 //! - `testing`: generates certificates for tests.
 
 mod certificate;
+mod provider;
 mod validity;
 
 mod port;

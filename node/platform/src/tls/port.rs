@@ -13,8 +13,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use super::certificate::{CertificateFiles, provider, watch};
+use super::certificate::{CertificateFiles, watch};
 use super::failure::handshake;
+use super::provider::provider;
 use super::validity::{ReloadGuard, describe, verify_without_roots};
 use crate::files::Watched;
 

@@ -8,7 +8,8 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
-use super::certificate::{provider, roots};
+use super::certificate::roots;
+use super::provider::provider;
 use super::stream::MaybeTlsStream;
 use crate::edge::TcpStream;
 

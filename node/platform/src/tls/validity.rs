@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
 
-use super::certificate::provider;
+use super::provider::provider;
 
 /// Decides what happens to a certificate that does not verify. A reload fails, so the working
 /// certificate stays in use. The first load only logs the problem, because it has no alternative.

@@ -5,7 +5,6 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -17,6 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::otlp::{Attribute, Resource, ResourceSpans, Scope, ScopeSpans, Span, Traces};
+use super::queue::SPANS;
 use super::trace;
 use crate::https::{self, Proxies};
 use crate::logging::LogThrottle;
@@ -36,18 +36,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The statuses that OTLP defines as retryable.
 const RETRYABLE: [u16; 4] = [429, 502, 503, 504];
 
-static SPANS: OnceLock<mpsc::Sender<Span>> = OnceLock::new();
 static FAILED: LogThrottle = LogThrottle::new();
-
-/// Queues a span for export, or drops it if the queue is full.
-pub(super) fn send(span: Span) {
-    let is_queued = SPANS
-        .get()
-        .is_some_and(|spans| spans.try_send(span).is_ok());
-    if !is_queued {
-        metrics::spans("dropped").increment(1);
-    }
-}
 
 /// Starts tracing one in `one_in` events, and returns the task that exports to `endpoint`. A
 /// process has one collector, so later calls have no effect.

@@ -2,6 +2,7 @@
 //!
 //! - `trace`: sampling, and the spans of an event.
 //! - `otlp`: the OTLP protobuf messages.
+//! - `queue`: the spans that wait for export.
 //! - `export`: sends spans to a collector.
 //!
 //! The trace ID and the sampling decision are derived from the event's offset. All nodes therefore
@@ -11,6 +12,7 @@
 mod trace;
 
 mod otlp;
+mod queue;
 
 mod export;
 

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use roomcast_proto::offset::Offset;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
-use super::export;
 use super::otlp::{Attribute, Span};
+use super::queue;
 
 /// The hash seed that derives the root span's ID from the trace ID.
 const ROOT_SEED: u64 = 1;
@@ -99,7 +99,7 @@ impl Trace {
         let (trace, offset) = (format!("{:032x}", self.id), self.offset);
         tracing::debug!(trace, %offset, ?took, "{name}");
         let end = SystemTime::now();
-        export::send(Span::new(
+        queue::send(Span::new(
             (self.id, span_id, parent),
             name,
             (end - took, end),

@@ -16,12 +16,12 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::reports::StatusReports;
+use crate::convert::entry_to_wire;
 use crate::group::Group;
-use crate::network::convert::entry_to_wire;
 use crate::peers::Peers;
 use crate::settings::SNAPSHOT_CHUNK_BYTES;
+use crate::storage::blocking::blocking;
 use crate::storage::snapshot::SnapshotFile;
-use crate::storage::state_machine::blocking;
 use crate::types::{Content, LogEntry};
 
 /// The stream of one group to one gateway.

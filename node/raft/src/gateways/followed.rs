@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::recent::Recent;
 use crate::api::{Committed, Following, GroupStatus, ReadError, StateMachine};
-use crate::network::convert::{check_counter, entry_from_wire};
+use crate::convert::{check_counter, entry_from_wire};
 use crate::peers::Peers;
 use crate::types::Content;
 
@@ -294,7 +294,7 @@ impl FollowedGroup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::convert::entry_to_wire;
+    use crate::convert::entry_to_wire;
     use crate::tests::Memory;
     use crate::types::{LogEntry, log_id};
 

@@ -12,15 +12,16 @@ use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 
 use super::followed::FollowedGroup;
-use super::{pull, replaced};
+use super::pull;
+use super::replaced;
 use crate::api::{Config, StartError, StateMachine};
 use crate::network::survey::identify_one;
 use crate::peers::{
     AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
     PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
 };
-use crate::startup::bootstrap::{ROUND, canonical};
-use crate::startup::progress;
+use crate::progress::{self, ROUND};
+use crate::rules::bootstrap::canonical;
 
 /// A node that follows every group and stores no log.
 pub(crate) struct Gateway {

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_proto::peer as pb;
-use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_types::ids::NodeId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
 use crate::api::GroupStatus;
-use crate::consensus::Consensus;
 use crate::group::Group;
 use crate::peers::Peers;
 
@@ -37,21 +36,8 @@ impl std::fmt::Debug for StatusReports {
     }
 }
 
-impl Consensus {
-    /// Starts the reports for a gateway that has applied the entries up to `has`.
-    ///
-    /// # Errors
-    /// If this node is a gateway, or does not reach that entry in time.
-    #[doc(hidden)]
-    pub async fn status_reports(&self, group: GroupId, has: u64) -> Result<StatusReports, Status> {
-        let no_log = || Status::unavailable("this node is a gateway: it has no log");
-        let state = self.member_state().ok_or_else(no_log)?;
-        StatusReports::begin(state.group(group), &state.local.peers, has).await
-    }
-}
-
 impl StatusReports {
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         group: &Arc<Group>,
         peers: &Arc<Peers>,
         has: u64,

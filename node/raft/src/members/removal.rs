@@ -10,16 +10,16 @@ use roomcast_proto::peer as pb;
 use tokio::time::sleep;
 
 use crate::api::StartError;
+use crate::convert::{log_id_to_wire, membership_to_wire};
 use crate::local::LocalNode;
-use crate::network::convert::{log_id_to_wire, membership_to_wire};
 use crate::network::survey::survey;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
 use crate::rules::rejoin::was_removed;
+use crate::storage::blocking::blocking;
 use crate::storage::identity::group_dir;
 use crate::storage::log_store::LogStore;
 use crate::storage::snapshot;
-use crate::storage::state_machine::blocking;
 use crate::types::{Content, LogId, RaftMembership};
 use crate::wal::Wal;
 

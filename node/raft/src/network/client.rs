@@ -26,18 +26,19 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use crate::network::acks::PendingAcks;
-use crate::network::convert::{
+use crate::convert::{
     append_to_wire, log_id_to_wire, outcome_from_wire, vote_response_from_wire, vote_to_wire,
 };
+use crate::network::acks::PendingAcks;
 use crate::network::heartbeat::HeartbeatStream;
 use crate::network::lent::lend;
 use crate::peers::{Class, Peers};
 use crate::safety::generation::Generations;
 use crate::settings::APPEND_TIMEOUT;
+use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::MachineSnapshot;
-use crate::transfer::{Outgoing, OutgoingSnapshots};
+use crate::transfer::Outgoing;
 use crate::types::{PeerNode, RpcError, TypeConfig, Vote};
 
 /// Creates the clients of one group.

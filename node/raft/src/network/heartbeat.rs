@@ -140,7 +140,7 @@ mod tests {
     use tokio::time::{sleep, timeout};
 
     use super::*;
-    use crate::network::convert::log_id_to_wire;
+    use crate::convert::log_id_to_wire;
     use crate::types::log_id;
 
     const INTERVAL: Duration = Duration::from_millis(150);

@@ -15,7 +15,7 @@ use roomcast_types::limits;
 pub use stopped::{LogEnd, StoppedNode};
 
 use crate::api::StartError;
-pub use crate::startup::bootstrap::canonical;
+pub use crate::rules::bootstrap::canonical;
 pub use crate::startup::seeds::founders;
 use crate::storage::identity::Identity;
 use crate::wal;

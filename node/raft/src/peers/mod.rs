@@ -3,7 +3,8 @@
 //! - `settings`: timeouts and HTTP/2 window sizes.
 //! - `peers`: the address book, the connection pool and request headers.
 //! - `bandwidth`: the rate limit for bulk transfers.
-//! - `contacts`: reachability probes and address changes.
+//! - `contacts`: the reachability and the addresses of other nodes.
+//! - `prober`: the task that probes the other members.
 //! - `handlers`: the traits that handle incoming RPCs.
 //! - `service`: dispatches each RPC to its handler.
 //! - `port`: accepts and serves connections.
@@ -18,6 +19,7 @@ mod peers;
 mod bandwidth;
 
 mod contacts;
+mod prober;
 
 mod handlers;
 
@@ -25,7 +27,6 @@ mod service;
 
 mod port;
 
-pub(crate) use contacts::Prober;
 pub use contacts::root_cause;
 pub use contacts::{Outside, PeerContact, Waits};
 pub(crate) use handlers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
@@ -37,5 +38,6 @@ pub use peers::PeerAddress;
 pub use peers::{Class, Directory};
 pub(crate) use peers::{Peers, connect_lazily, peer_client};
 pub(crate) use port::{PeerPort, PortHandle};
+pub(crate) use prober::Prober;
 pub use roomcast_platform::tls::MemberTls;
 pub(crate) use settings::QUERY_TIMEOUT;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::TryFutureExt;
 use http::Uri;
@@ -24,7 +25,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, Service, ServiceExt, service_fn};
 
 use super::bandwidth::Bandwidth;
-use super::contacts::{Contacts, Waits};
+use super::contacts::{Contacts, PeerContact, Waits};
 use super::settings::{
     CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
@@ -199,6 +200,36 @@ impl Peers {
         known
             .filter_map(|node| Some((node, self.address(node)?)))
             .collect()
+    }
+
+    /// The address at which a node responds, if it is the one that the node prefers. A tunnel or a
+    /// fallback address must not get into the membership: a replacement would not match it.
+    pub(crate) fn confirmed_address(&self, id: NodeId) -> Option<String> {
+        let contact = self.contacts.get(id);
+        let is_up = contact.failure.is_none() && contact.responded;
+        self.preferred_address(id).filter(|_| is_up)
+    }
+
+    /// Returns the address at which this node dials a member, if that is the member's first choice.
+    /// Any other address may be an alias.
+    pub(crate) fn preferred_address(&self, id: NodeId) -> Option<String> {
+        let address = self.address(id)?;
+        (self.contacts.get(id).advertises.first() == Some(&address)).then_some(address)
+    }
+
+    /// Returns this node's view of a member, for status output.
+    pub(crate) fn contact(&self, id: NodeId) -> PeerContact {
+        let contact = self.contacts.get(id);
+        let own = id == self.node_id();
+        PeerContact {
+            id,
+            address: self.address(id).unwrap_or_default(),
+            silent: match own {
+                true => Some(Duration::ZERO),
+                false => contact.heard.map(|heard| heard.elapsed()),
+            },
+            failure: contact.failure.filter(|_| !own),
+        }
     }
 
     /// Builds the header of a request to node `to`.

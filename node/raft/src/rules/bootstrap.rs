@@ -11,6 +11,17 @@ use roomcast_types::ids::NodeId;
 use super::{Listened, PeerResponse};
 use crate::peers::PeerAddress;
 
+/// Formats members as `1=host:port,2=host:port`, sorted by id, so that equal lists compare equal.
+pub fn canonical(members: &[PeerAddress]) -> String {
+    let mut members: Vec<&PeerAddress> = members.iter().collect();
+    members.sort_by_key(|member| member.id);
+    let members: Vec<String> = members
+        .iter()
+        .map(|m| format!("{}={}", m.id, m.address))
+        .collect();
+    members.join(",")
+}
+
 /// What this node knows about itself.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Candidate<'a> {

@@ -17,12 +17,12 @@ use crate::group::Group;
 use crate::local::LocalNode;
 use crate::network::survey::{identify_all, survey};
 use crate::peers::QUERY_TIMEOUT;
+use crate::progress::{ROUND, WaitReporter};
 use crate::rules::PeerResponses;
 use crate::rules::rejoin::{self, Disk, Needs, SoleVoter};
 use crate::safety::barrier::VoteBarrier;
 use crate::safety::other_cluster;
-use crate::startup::bootstrap::{ROUND, WaitReporter};
-use crate::storage::state_machine::blocking;
+use crate::storage::blocking::blocking;
 use crate::types::{LeaderId, LogId, Vote, log_id};
 use crate::wal::Wal;
 

@@ -172,12 +172,12 @@ impl Generations {
         *number = number.saturating_add(1);
     }
 
-    pub(super) fn record_rollback(&self, group: GroupId, new: NewEpoch) {
+    pub(crate) fn record_rollback(&self, group: GroupId, new: NewEpoch) {
         self.state.lock().stored.rollbacks.record(group, new);
         self.changed.notify_one();
     }
 
-    pub(super) fn required_epoch(&self, group: GroupId) -> Option<NewEpoch> {
+    pub(crate) fn required_epoch(&self, group: GroupId) -> Option<NewEpoch> {
         self.state.lock().stored.rollbacks.required_epoch(group)
     }
 

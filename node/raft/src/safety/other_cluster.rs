@@ -20,7 +20,7 @@ use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
 use crate::rules::meeting::{Side, yields};
 use crate::rules::rejoin::forked_from;
-use crate::storage::state_machine::blocking;
+use crate::storage::blocking::blocking;
 
 /// Keeps a cluster that has stopped serving from serving again after a restart.
 pub(crate) const FILE_NAME: &str = "superseded.json";

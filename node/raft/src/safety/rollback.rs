@@ -11,8 +11,6 @@ use roomcast_types::ids::GroupId;
 use roomcast_types::limits::GROUPS_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::Consensus;
-
 /// One record for each group that has been rolled back.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Rollbacks(BTreeMap<GroupId, Record>);
@@ -71,22 +69,5 @@ impl Rollbacks {
             epoch: record.epoch,
             shared_through: record.shared_through,
         })
-    }
-}
-
-#[doc(hidden)]
-impl Consensus {
-    /// The epoch that a group's latest rollback requires. The log may already have it.
-    #[must_use]
-    pub fn required_epoch(&self, group: GroupId) -> Option<NewEpoch> {
-        self.member_state()?.local.generations.required_epoch(group)
-    }
-
-    /// Records that a group continues without the required epoch.
-    pub fn waive_epoch(&self, group: GroupId) {
-        if let Some(state) = self.member_state() {
-            let generations = &state.local.generations;
-            generations.record_rollback(group, NewEpoch::default());
-        }
     }
 }

@@ -9,29 +9,15 @@ use roomcast_proto::peer as pb;
 use crate::api::{Config, StartError};
 use crate::local::LocalNode;
 use crate::network::survey::{configured, survey, survey_with, unidentified};
-use crate::peers::{PeerAddress, QUERY_TIMEOUT, Waits};
+use crate::peers::QUERY_TIMEOUT;
+use crate::progress::{ROUND, WaitReporter};
 use crate::rules::bootstrap::{Candidate, Step, decide};
 use crate::rules::{Listened, PeerResponses};
 use crate::startup::seeds::Seeds;
 use crate::storage::identity::{Identity, Origin, Stage};
 
-/// The pause between two rounds of requests.
-pub(crate) const ROUND: Duration = Duration::from_millis(200);
-/// The reason for waiting is logged when it changes, and again after this many rounds.
-const REPEAT_ROUNDS: u32 = 50;
 /// How long a node that restarts with data waits for a peer's response.
 const RESTART_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Formats members as `1=host:port,2=host:port`, sorted by id, so that equal lists compare equal.
-pub fn canonical(members: &[PeerAddress]) -> String {
-    let mut members: Vec<&PeerAddress> = members.iter().collect();
-    members.sort_by_key(|member| member.id);
-    let members: Vec<String> = members
-        .iter()
-        .map(|m| format!("{}={}", m.id, m.address))
-        .collect();
-    members.join(",")
-}
 
 /// Returns this node's identity in its cluster. A node without one waits indefinitely to join or
 /// bootstrap a cluster.
@@ -158,35 +144,5 @@ fn known_id(config: &Config, member: &pb::IdentifyResponse) -> StartError {
         peer: format!("node {}", member.node_id),
         dir: config.data_dir.clone(),
         address: own.map_or("HOST:PORT".to_owned(), |own| own.address.clone()),
-    }
-}
-
-/// Logs what a node is waiting for, at a limited rate.
-#[derive(Debug, Default)]
-pub(crate) struct WaitReporter {
-    /// Publishes the reason to status requests.
-    waits: Waits,
-    /// The reason that was logged last.
-    what: String,
-    /// Rounds since then.
-    rounds: u32,
-}
-
-impl WaitReporter {
-    fn new(waits: Waits) -> Self {
-        Self {
-            waits,
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn set_reason(&mut self, what: String) {
-        self.rounds += 1;
-        if self.what != what || self.rounds >= REPEAT_ROUNDS {
-            tracing::info!(what, "waiting for");
-            self.waits.set(&what);
-            self.what = what;
-            self.rounds = 0;
-        }
     }
 }

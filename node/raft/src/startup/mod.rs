@@ -2,13 +2,11 @@
 //!
 //! - `bootstrap`: finds the node's cluster, or bootstraps one.
 //! - `seeds`: joining through seeds, without an id from the operator.
-//! - `progress`: progress reports during a slow start.
 //!
 //! This file has the remaining steps: validating the configuration, opening the log, and writing
 //! the first entry of each group.
 
 pub(crate) mod bootstrap;
-pub(crate) mod progress;
 pub(crate) mod seeds;
 
 use std::collections::BTreeMap;
@@ -23,8 +21,8 @@ use crate::group::Group;
 use crate::safety::generation::Generations;
 use crate::settings::raft_config;
 use crate::startup::seeds::Seeds;
+use crate::storage::blocking::blocking;
 use crate::storage::identity::{Identity, create_durably, log_dir};
-use crate::storage::state_machine::blocking;
 use crate::types::PeerNode;
 use crate::wal::{self, Wal};
 

@@ -14,8 +14,8 @@ use crate::peers::{Outside, PeerAddress, Peers, connect_lazily, peer_client, roo
 use crate::rules::bootstrap::Member;
 use crate::safety::generation;
 use crate::safety::other_cluster;
+use crate::storage::blocking::blocking;
 use crate::storage::identity::{self, Identity};
-use crate::storage::state_machine::blocking;
 
 /// How long the leader may take to admit a node.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(15);

@@ -19,10 +19,10 @@ use roomcast_proto::peer as pb;
 use tokio::sync::oneshot;
 
 use crate::api::ReadError;
-use crate::network::convert::{membership_from_wire, membership_to_wire};
-use crate::safety::divergence::Divergence;
+use crate::convert::{membership_from_wire, membership_to_wire};
+use crate::divergence::Divergence;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES, PAGE_ENTRY_COUNT_MAX};
-use crate::storage::state_machine::blocking;
+use crate::storage::blocking::blocking;
 use crate::types::{Content, LeaderId, LogEntry, LogId, TypeConfig, Vote, log_id};
 use crate::wal::{EntryId, GroupLog, OnDurable, Record, SavedVote};
 

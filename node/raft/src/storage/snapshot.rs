@@ -22,7 +22,7 @@ use roomcast_proto::peer as pb;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::api::FrozenState;
-use crate::network::convert::{snapshot_meta_from_wire, snapshot_meta_to_wire};
+use crate::convert::{snapshot_meta_from_wire, snapshot_meta_to_wire};
 use crate::types::SnapshotMeta;
 use crate::wal::Shortage;
 

@@ -9,16 +9,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_proto::command::{Batch, Command, command::Body, op::Kind};
+use roomcast_proto::command::command::Body;
+use roomcast_proto::command::op::Kind;
+use roomcast_proto::command::{Batch, Command};
 use roomcast_proto::peer as pb;
+use roomcast_types::ids::GroupId;
 use roomcast_types::limits;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::group::Group;
-use crate::storage::state_machine::blocking;
+use crate::storage::blocking::blocking;
 use crate::wal::{Space, Wal};
 
 /// How often the disk is checked. Segments are preallocated, so writes between two checks already
@@ -84,13 +86,12 @@ pub(crate) fn can_store(wal: &Wal) -> bool {
 }
 
 /// Rejects entries from a leader that this node's disk must not store.
-pub(crate) fn admit(group: &Group, entries: &[pb::Entry]) -> Result<(), Status> {
-    let wal = &group.wal;
+pub(crate) fn admit(wal: &Wal, group: GroupId, entries: &[pb::Entry]) -> Result<(), Status> {
     if entries.is_empty() || can_store(wal) {
         return Ok(());
     }
     let (free, _) = wal.free_and_reserve();
-    let overdraft = wal.may_overdraw(group.id).then_some(free);
+    let overdraft = wal.may_overdraw(group).then_some(free);
     if !wal.is_stalled() && fits_below_half(entries, overdraft) {
         return Ok(());
     }

@@ -10,14 +10,14 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
-use roomcast_platform::edge;
 use tokio::sync::watch;
 
 use crate::api::{Committed, FrozenState, StateMachine};
-use crate::safety::divergence::Divergence;
+use crate::divergence::Divergence;
 use crate::settings::PAGE_BYTES;
+use crate::storage::blocking::blocking;
+use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
-use crate::transfer::OutgoingSnapshots;
 use crate::types::{Content, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The maximum number of commands in one call to apply.
@@ -225,11 +225,4 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             snapshot: file,
         })
     }
-}
-
-/// Runs disk I/O on a blocking thread.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    edge::spawn_blocking(work).await.map_err(io::Error::other)?
 }

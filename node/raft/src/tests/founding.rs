@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Cluster, GROUPS, LIMIT, NodeSpec, PeerAddress, start, until};
 use crate::StartError;
-use crate::startup::bootstrap::canonical;
+use crate::rules::bootstrap::canonical;
 
 #[test]
 fn the_canonical_peer_list_is_sorted_by_node_id() {

@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
-use crate::network::convert::*;
+use crate::convert::*;
 use crate::offline::{InitialCluster, NewDirectory, Reserved, StoppedNode};
 use crate::peers::{Peers, connect_lazily, peer_client};
 use crate::safety::generation::{self, Generations};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
-use crate::safety::divergence::Divergence;
+use crate::divergence::Divergence;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::log_store::LogStore;
 use crate::types::{Content, LeaderId, LogEntry, Vote, log_id};

@@ -11,12 +11,10 @@ use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::partial::{Offered, TransferId};
+use crate::convert::{check_leader, snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
 use crate::group::Group;
-use crate::network::convert::{
-    check_leader, snapshot_meta_from_wire, vote_from_wire, vote_to_wire,
-};
+use crate::storage::blocking::blocking;
 use crate::storage::space::has_room_for_snapshot;
-use crate::storage::state_machine::blocking;
 use crate::types::{LogId, Vote};
 
 /// One call that receives a snapshot.

@@ -1,6 +1,6 @@
 //! Resumable snapshot transfers between nodes.
 //!
-//! - `outgoing`: the sender, and a group's record of its transfers.
+//! - `outgoing`: the sender.
 //! - `incoming`: the receiver.
 //! - `partial`: the part that has been received so far.
 //!
@@ -14,5 +14,5 @@ mod incoming;
 mod partial;
 
 pub(super) use incoming::Incoming;
-pub(super) use outgoing::{Outgoing, OutgoingSnapshots};
+pub(super) use outgoing::Outgoing;
 pub(super) use partial::PartialSnapshot;

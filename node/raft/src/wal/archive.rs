@@ -14,7 +14,8 @@ use super::disk::DiskFile;
 use super::frame::{HEADER_BYTES, Header, Kind, Position};
 use super::index::{Record, Slot};
 use super::log::Wal;
-use super::segment::{self, SEGMENT_HEADER_BYTES, SegmentId};
+use super::segment::{self, SEGMENT_HEADER_BYTES};
+use super::segment_id::SegmentId;
 
 /// A finished archive.
 pub(super) struct Archived {

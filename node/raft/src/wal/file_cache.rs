@@ -11,7 +11,7 @@ use roomcast_types::ids::GroupId;
 use super::disk::{Disk, DiskFile};
 use super::frame::{HEADER_BYTES, Header, Kind, UnverifiedHeader};
 use super::index::Slot;
-use super::segment::SegmentId;
+use super::segment_id::SegmentId;
 
 /// Maximum number of segments that are kept open for reading.
 const OPEN_FILES_MAX: usize = 64;

@@ -18,7 +18,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use roomcast_types::ids::GroupId;
 
-use super::segment::SegmentId;
+use super::segment_id::SegmentId;
 
 /// Size of a frame header.
 pub(super) const HEADER_BYTES: usize = 32;

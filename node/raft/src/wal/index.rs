@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::frame::Position;
-use super::segment::SegmentId;
+use super::segment_id::SegmentId;
 
 /// Minimum number of purged slots before the dense index is compacted.
 const COMPACT_SLOTS_MIN: usize = 1024;

@@ -14,14 +14,15 @@ use roomcast_platform::edge::{self, Condvar};
 use roomcast_types::ids::GroupId;
 use roomcast_types::limits;
 
+use super::catalog::ReclaimCursor;
 use super::commit_mark::COMMIT_MARK_DELAY;
 use super::disk::{Disk, ReadOnlyDisk, RealDisk};
 use super::file_cache::FileCache;
 use super::frame::{Header, Kind, Position};
 use super::index::{EntryId, Index, Marks, Record, SavedVote};
-use super::reclaim::ReclaimCursor;
+use super::options::Options;
 use super::recovery::{self, OpenError};
-use super::segment::SegmentId;
+use super::segment_id::SegmentId;
 use super::shortage::Shortage;
 use super::space::SpaceGauge;
 use super::sync_marker::SyncMarker;
@@ -34,21 +35,6 @@ const LOOKUPS_PER_LOCK: usize = 1024;
 
 /// Called with the reason when the log fails permanently.
 pub(crate) type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
-
-/// The configuration of a log.
-#[derive(Debug, Clone)]
-pub(crate) struct Options {
-    /// Number of groups.
-    pub(crate) groups: u32,
-    /// Identifies the log's owner. Files with another owner are rejected.
-    pub(crate) owner: u64,
-    /// A segment is sealed before it exceeds this size.
-    pub(crate) segment_bytes: u32,
-    /// Disk space to keep free; see [`super::Space`].
-    pub(crate) reserve_bytes: u64,
-    /// Size of each group's entry cache. Unwritten entries can exceed it.
-    pub(crate) cache_bytes: usize,
-}
 
 /// State shared by all handles and the writer. Lock order: a group's index, then the tail.
 pub(super) struct Shared {
@@ -69,7 +55,7 @@ pub(super) struct Shared {
     sync_marker: SyncMarker,
     /// See [`Wal::is_stalled`].
     pub(super) stalled: AtomicBool,
-    /// Whether the ballast file exists; see [`super::shortage`].
+    /// Whether the ballast file exists; see [`super::ballast`].
     pub(super) has_ballast: AtomicBool,
     /// Set at shutdown: a shortage fails the write instead of blocking it.
     pub(super) fails_on_shortage: AtomicBool,

@@ -1,18 +1,22 @@
 //! The write-ahead log (WAL): segmented, checksummed storage with group commit.
 //!
 //! - `frame`: the record format.
-//! - `segment`: segment files, their names and headers, and a frame scanner.
+//! - `segment_id`: the numbers and file names of segments.
+//! - `segment`: segment files, their headers, and a frame scanner.
+//! - `catalog`: a summary of the contents of each segment.
 //! - `index`: the in-memory index of one group's entries.
 //! - `tail`: the queue of frames that are not written yet.
 //! - `writer`: the thread that writes and syncs batches.
 //! - `commit_mark`: the saved commit index of each group.
+//! - `options`: the configuration of a log.
 //! - `log`: the handles [`Wal`] and [`GroupLog`].
 //! - `file_cache`: open segment files, from which entries are read.
 //! - `recovery`: replays and verifies the log at startup.
 //! - `sync_marker`: the file that records how far the log was synced.
 //! - `reclaim`: deletes and compacts old segments.
 //! - `archive`: files of purged entries that are retained as history.
-//! - `shortage`: waiting for disk space or file descriptors.
+//! - `shortage`: temporary shortages of disk space or file descriptors.
+//! - `ballast`: the reserves that the log releases during a shortage.
 //! - `space`: free-space monitoring.
 //! - `stall`: detection of a disk that cannot keep up.
 //! - `disk`: the file system interface.
@@ -21,8 +25,10 @@
 //! each payload is written once (docs/internals/design.md, "The log"). This module owns files,
 //! durability, recovery and disk space. It does not depend on Raft or interpret entries.
 
+mod catalog;
 mod frame;
 mod segment;
+mod segment_id;
 
 mod index;
 
@@ -32,6 +38,7 @@ mod writer;
 mod commit_mark;
 mod file_cache;
 mod log;
+mod options;
 
 mod recovery;
 
@@ -41,6 +48,7 @@ mod reclaim;
 
 mod archive;
 
+mod ballast;
 mod shortage;
 mod space;
 mod stall;
@@ -59,7 +67,8 @@ pub(crate) const RECOVERY_ADVICE: &str = "Replace the data directory with a comp
      disk";
 
 pub(crate) use index::{EntryId, Record, SavedVote};
-pub(crate) use log::{GroupLog, OnDurable, Options, Wal, is_empty};
+pub(crate) use log::{GroupLog, OnDurable, Wal, is_empty};
+pub(crate) use options::Options;
 pub(crate) use reclaim::Reclaimed;
 pub use reclaim::{Part, RetainedHistory};
 pub(crate) use shortage::Shortage;

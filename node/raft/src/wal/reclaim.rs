@@ -4,17 +4,17 @@
 //! history. If only a small part is retained, that part is first copied to an archive. A namespace
 //! with long retention therefore does not pin the data of other namespaces.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use roomcast_types::ids::GroupId;
 
+use super::catalog::{Contents, ReclaimCursor};
 use super::frame::{HEADER_BYTES, Header, Kind};
 use super::index::Slot;
 use super::log::Wal;
-use super::segment::SegmentId;
+use super::segment_id::SegmentId;
 
 /// Maximum number of segments, and of archives, inspected per call. The next call continues after
 /// them.
@@ -24,14 +24,6 @@ const SMALL_ARCHIVE_DIVISOR: u64 = 8;
 /// This many small archives are merged even if all their content is retained, so that the file
 /// count stays bounded. Each byte is copied only a few times before its archive is large.
 const MERGED_ARCHIVES: usize = 8;
-
-/// The last segment and the last archive that were inspected. Separate cursors prevent a large
-/// number of archives from starving the segments.
-#[derive(Debug, Default)]
-pub(super) struct ReclaimCursor {
-    segments: SegmentId,
-    archives: SegmentId,
-}
 
 /// Tells the log which purged entries must be retained as history.
 pub trait RetainedHistory {
@@ -65,56 +57,6 @@ pub struct Reclaimed {
     pub bytes: u64,
     /// Bytes that were copied to archives.
     pub copied: u64,
-}
-
-/// A summary of the contents of each segment.
-#[derive(Debug, Default)]
-pub(super) struct Catalog {
-    segments: BTreeMap<SegmentId, Contents>,
-}
-
-#[derive(Debug, Default, Clone)]
-struct Contents {
-    /// The file size, or 0 until the segment is sealed.
-    bytes: u64,
-    /// First and last index by group.
-    entries: BTreeMap<GroupId, (u64, u64)>,
-    /// The segment truncates entries in earlier segments. Deleting it would resurrect them.
-    truncates: bool,
-}
-
-impl Catalog {
-    /// Records that a frame was written to a segment.
-    pub(super) fn wrote(&mut self, segment: SegmentId, head: &Header) {
-        let contents = self.segments.entry(segment).or_default();
-        match head.kind {
-            Kind::Entry => {
-                let range = contents
-                    .entries
-                    .entry(head.group)
-                    .or_insert((head.index, head.index));
-                *range = (range.0.min(head.index), range.1.max(head.index));
-            }
-            Kind::Truncate => contents.truncates = true,
-            // A purge beyond the last entry discards uncommitted entries.
-            Kind::Purge => contents.truncates |= head.detail == 1,
-            _ => {}
-        }
-    }
-
-    /// Records that a segment was sealed.
-    pub(super) fn sealed(&mut self, segment: SegmentId, bytes: u64) {
-        self.segments.entry(segment).or_default().bytes = bytes;
-    }
-
-    /// Returns the file count and total size. The active segment counts as fully preallocated.
-    pub(super) fn size(&self, segment_bytes: u32) -> (usize, u64) {
-        let bytes = |contents: &Contents| match contents.bytes {
-            0 => u64::from(segment_bytes),
-            bytes => bytes,
-        };
-        (self.segments.len(), self.segments.values().map(bytes).sum())
-    }
 }
 
 /// An entry with at least one retained part.

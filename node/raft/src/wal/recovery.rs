@@ -10,12 +10,13 @@ use bytes::BytesMut;
 use roomcast_types::limits::COUNTER_MAX;
 
 use super::RECOVERY_ADVICE;
+use super::catalog::Catalog;
 use super::disk::Disk;
 use super::frame::{Frame, HEADER_BYTES, Header, Kind, Position};
 use super::index::{EntryId, Index, Marks, SavedVote, Slot};
-use super::log::Options;
-use super::reclaim::Catalog;
-use super::segment::{End, SegmentError, SegmentId, SegmentReader, UNFINISHED};
+use super::options::Options;
+use super::segment::{End, SegmentError, SegmentReader, UNFINISHED};
+use super::segment_id::SegmentId;
 use super::sync_marker::SyncMarker;
 use super::tail::decode_marks;
 

@@ -1,4 +1,4 @@
-//! Segment files: names, headers, and a scanner over their frames.
+//! Segment files: their headers, and a scanner over their frames.
 //!
 //! A segment is preallocated, starts with a header and is filled with frames. A sealed segment ends
 //! with a [`Kind::Seal`] frame. The `log-` segments form one sequence. An `archive-` file holds
@@ -12,6 +12,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::RECOVERY_ADVICE;
 use super::disk::{Disk, DiskFile};
 use super::frame::{Frame, HEADER_BYTES, Kind, Position, UnverifiedHeader};
+use super::segment_id::SegmentId;
 
 /// The first bytes of every segment.
 const MAGIC: &[u8; 8] = b"RCASTLOG";
@@ -19,49 +20,10 @@ const MAGIC: &[u8; 8] = b"RCASTLOG";
 const VERSION: u32 = 1;
 /// Size of the segment header.
 pub(super) const SEGMENT_HEADER_BYTES: u32 = 32;
-/// The bit that marks a segment ID as an archive.
-const ARCHIVE: u32 = 1 << 31;
 /// Buffer size for scanning a segment.
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
 /// File name suffix of a segment that has no header yet. Recovery deletes such files.
 pub(super) const UNFINISHED: &str = ".unfinished";
-
-/// The number of a segment. Archives have the highest bit set.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct SegmentId(pub(super) u32);
-
-impl SegmentId {
-    pub(super) fn archive(number: u32) -> Self {
-        Self(number | ARCHIVE)
-    }
-
-    pub(super) fn is_archive(self) -> bool {
-        self.0 & ARCHIVE != 0
-    }
-
-    /// Returns the next ID of the same kind (log or archive).
-    pub(super) fn next(self) -> Self {
-        Self(self.0 + 1)
-    }
-
-    /// Returns the file name.
-    pub(super) fn name(self) -> String {
-        let kind = if self.is_archive() { "archive" } else { "log" };
-        format!("{kind}-{:010}", self.0 & !ARCHIVE)
-    }
-
-    /// Parses a file name. Returns `None` for files that are not segments.
-    pub(super) fn of(name: &str) -> Option<Self> {
-        let (kind, number) = name.split_once('-')?;
-        let number: u32 = number.parse().ok()?;
-        let id = match kind {
-            "log" => Self(number),
-            "archive" => Self::archive(number),
-            _ => return None,
-        };
-        (number & ARCHIVE == 0 && id.name() == name).then_some(id)
-    }
-}
 
 /// Durably creates a segment. The file gets its final name only after its header is synced.
 pub(super) fn create(
@@ -302,26 +264,6 @@ impl SegmentReader {
             file: self.id.name(),
             offset,
             what: what.into(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn segment_ids_round_trip_through_file_names() {
-        for id in [SegmentId(0), SegmentId(4_000_000), SegmentId::archive(12)] {
-            assert_eq!(SegmentId::of(&id.name()), Some(id));
-        }
-        for other in [
-            "log-1",
-            "log-9999999999",
-            "log-0000000001.unfinished",
-            "log-0000000001.bak",
-        ] {
-            assert_eq!(SegmentId::of(other), None);
         }
     }
 }

@@ -1,20 +1,14 @@
 //! Handles temporary shortages of disk space and file descriptors.
 //!
-//! Neither shortage loses written data, so the log waits instead of failing. The log also holds a
-//! ballast file. It deletes this file when the disk is full, so that it can still write the frames
-//! that free space.
+//! Neither shortage loses written data, so the log waits instead of failing.
 
 use std::io;
-use std::sync::atomic::Ordering;
 
 use nix::errno::Errno;
 
-use super::log::Shared;
-use super::segment::UNFINISHED;
-
 /// The ballast is the segment size divided by this. A new segment that does not fit on the disk is
 /// repeatedly shrunk by the same factor.
-const BALLAST_DIVISOR: u64 = 4;
+pub(super) const BALLAST_DIVISOR: u64 = 4;
 /// The smallest preallocation is the segment size divided by this.
 const MIN_SIZE_DIVISOR: u64 = 64;
 
@@ -51,37 +45,6 @@ pub(super) fn sizes(segment_bytes: u64) -> impl Iterator<Item = u64> {
     let smaller = |bytes: &u64| Some(bytes / BALLAST_DIVISOR);
     let least = segment_bytes / MIN_SIZE_DIVISOR;
     std::iter::successors(Some(segment_bytes), smaller).take_while(move |bytes| *bytes >= least)
-}
-
-/// Returns the name of the ballast file. Its suffix makes recovery delete it.
-fn ballast_file() -> String {
-    format!("kept{UNFINISHED}")
-}
-
-impl Shared {
-    /// Releases the ballast or the cached open files. Returns false if nothing was released.
-    pub(super) fn release_reserve(&self, shortage: Shortage) -> bool {
-        match shortage {
-            Shortage::DiskSpace => {
-                self.has_ballast.swap(false, Ordering::AcqRel)
-                    && self.disk.remove(&ballast_file()).is_ok()
-            }
-            Shortage::Files => self.files.close_all(),
-        }
-    }
-
-    /// Creates the ballast file if it is missing and `free` bytes leave ample space. Blocks.
-    pub(super) fn ensure_ballast(&self, free: u64) {
-        let bytes = u64::from(self.options.segment_bytes) / BALLAST_DIVISOR;
-        if free < bytes.saturating_mul(4) || self.has_ballast.load(Ordering::Acquire) {
-            return;
-        }
-        match self.disk.create(&ballast_file(), bytes) {
-            Ok(_) => self.has_ballast.store(true, Ordering::Release),
-            Err(error) => tracing::debug!(%error,
-                "cannot reserve emergency disk space for the log"),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::disk::{Disk, DiskFile};
 use super::frame::Position;
-use super::segment::SegmentId;
+use super::segment_id::SegmentId;
 
 /// The file name, in the directory of the segments.
 const NAME: &str = "synced";

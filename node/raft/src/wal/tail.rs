@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes, BytesMut};
 use roomcast_types::ids::GroupId;
 
+use super::catalog::Catalog;
 use super::frame::{HEADER_BYTES, Header, Kind, Position};
 use super::index::{EntryId, Marks, SavedVote, Slot};
-use super::reclaim::Catalog;
-use super::segment::{SEGMENT_HEADER_BYTES, SegmentId};
+use super::segment::SEGMENT_HEADER_BYTES;
+use super::segment_id::SegmentId;
 use super::shortage::Shortage;
 
 /// Payloads up to this size are copied after their header. Larger ones are written without a copy.

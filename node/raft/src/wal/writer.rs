@@ -13,8 +13,10 @@ use roomcast_platform::edge;
 
 use super::disk::DiskFile;
 use super::frame::Position;
-use super::log::{Options, Shared};
-use super::segment::{self, SegmentId};
+use super::log::Shared;
+use super::options::Options;
+use super::segment;
+use super::segment_id::SegmentId;
 use super::shortage::{self, Shortage};
 use super::tail::{Batch, Chunk};
 

@@ -97,8 +97,6 @@ pub const FORWARD_SLACK: Duration = Duration::from_secs(5);
 pub const MOVE_SETTLE_DEADLINE: Duration = Duration::from_secs(2);
 /// How often a connection that is about to move is checked.
 pub const MOVE_SETTLE_STEP: Duration = Duration::from_millis(1);
-/// How often an acknowledgement checks whether its node has delivered the events that precede it.
-pub const ORDER_STEP: Duration = Duration::from_millis(1);
 /// How often a node checks the state of a socket that has moved to another node.
 pub const MOVE_WATCH_STEP: Duration = Duration::from_millis(20);
 /// Bytes that may be queued for a connection that moves, because they travel in one message. With
@@ -138,9 +136,6 @@ pub const COMPRESSION_SLICE_BYTES: usize = 64 * 1024;
 /// from starting.
 pub const CLIENT_BUNDLE_FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The default number of Engine.IO connections per node. Above this, a handshake gets 503 and the
-/// client tries another node.
-pub const SESSIONS_MAX: usize = 100_000;
 /// The default number of HTTP connections without an Engine.IO session: probes, pages and pending
 /// handshakes. At the limit, a connection gets 503 without being read. They are counted separately,
 /// so that a full node still responds to its probes.
@@ -167,9 +162,6 @@ pub const RATED_KEYS_MAX: usize = 128 * 1024;
 /// The shortest pause in reading from a client that exceeds its rate. A timer per message would
 /// cost more than the messages.
 pub const READ_PAUSE_MIN: Duration = Duration::from_millis(50);
-/// Has no effect. Released programs may name it.
-#[doc(hidden)]
-pub const ABOVE_RATE_MAX: Duration = Duration::from_secs(300);
 /// Headers per request; above this, the response is 431.
 pub const HEADERS_MAX: usize = 64;
 /// Bytes of a request's head; above this, the response is 431.
@@ -424,13 +416,6 @@ pub const API_REQUESTS_MAX: usize = 1024;
 pub const SOCKETS_PAGE_MAX: usize = 1000;
 /// Bytes of a `publish` packet in addition to its event: its name, target and key.
 pub const PACKET_OVERHEAD_BYTES_MAX: usize = 16 * 1024;
-
-/// The names that two limits had in the first release.
-#[doc(hidden)]
-pub use self::{
-    SOCKET_EVENTS_HELD_BYTES_MAX as SOCKET_JOINING_BYTES_MAX,
-    SOCKET_EVENTS_HELD_MAX as SOCKET_JOINING_EVENTS_MAX,
-};
 
 const _: () = assert!(
     2 * PAGE_BYTES_MAX <= OUTBOX_BYTES_MAX,

@@ -6,8 +6,9 @@ use roomcast_types::fuzz::{self, Mutator};
 
 use super::super::disk::Disk;
 use super::super::frame::{Frame, Header, Kind, Position};
-use super::super::segment::{SEGMENT_HEADER_BYTES, SegmentId, SegmentReader};
+use super::super::segment::{SEGMENT_HEADER_BYTES, SegmentReader};
 use super::*;
+use crate::wal::segment_id::SegmentId;
 
 /// Returns the disk as it is after some steps of the script, with the log closed.
 fn closed_logs() -> Vec<SimulatedDisk> {

@@ -20,7 +20,8 @@ use bytes::Bytes;
 
 use super::disk::simulated::SimulatedDisk;
 use super::index::{EntryId, Record, SavedVote};
-use super::log::{OnDurable, Options, Wal};
+use super::log::{OnDurable, Wal};
+use super::options::Options;
 use super::recovery::OpenError;
 use super::{Part, RetainedHistory};
 

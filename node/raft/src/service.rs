@@ -11,14 +11,14 @@ use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use tonic::{Status, Streaming};
 
+use crate::convert::{
+    append_from_wire, entry_to_wire, outcome_to_wire, transfer_from_wire, vote_from_wire,
+    vote_request_from_wire, vote_response_to_wire,
+};
 use crate::gateways::Feed;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
-use crate::network::convert::{
-    append_from_wire, entry_to_wire, outcome_to_wire, transfer_from_wire, vote_from_wire,
-    vote_request_from_wire, vote_response_to_wire,
-};
 use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
@@ -90,7 +90,7 @@ impl RaftHandler for LocalNode {
                     ));
                 }
                 reject_own_vote(&follower, request.vote)?;
-                space::admit(&follower, &request.entries)?;
+                space::admit(&follower.wal, follower.id, &request.entries)?;
                 if !generations.barrier.accepts_entries() {
                     return Err(in_doubt());
                 }

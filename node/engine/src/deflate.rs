@@ -11,7 +11,7 @@ use http::header::{SEC_WEBSOCKET_EXTENSIONS, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
 use roomcast_platform::metrics;
 
-use crate::transport::TransportError;
+use crate::error::TransportError;
 
 const NAME: &str = "permessage-deflate";
 /// Level 1 of zlib-rs builds no Huffman tables, on which JSON depends for much of its gain.

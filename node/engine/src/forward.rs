@@ -5,15 +5,15 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::request::RequestError;
 use crate::engine::Engine;
+use crate::error::RequestError;
 use crate::moving::RemoteSession;
 use crate::sid::Sid;
 
 /// A polling request that is forwarded to the session's owner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Forwarded {
-    /// A GET with the client's `t` parameter: see [`super::Polling::get`].
+    /// A GET with the client's `t` parameter: see [`crate::polling::Polling::get`].
     Get(String),
     /// A POST with its payload.
     Post(Bytes),

@@ -1,0 +1,100 @@
+//! The state that all connections of the client port share, and the admission of sessions.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use axum::Router;
+use axum::body::Body;
+use futures_util::FutureExt;
+use http::{Response, StatusCode};
+use roomcast_engine::{Engine, Owners, Refused};
+use roomcast_platform::rates::Place;
+use roomcast_platform::shutdown::Tasks;
+use roomcast_types::limits;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::respond;
+use super::settings::HttpSettings;
+use super::unknown_sids::UnknownSids;
+
+/// Whether the node should get new clients; for `/readyz`.
+pub trait Readiness: Send + Sync {
+    /// Checks that every group has a quorum and is caught up.
+    ///
+    /// # Errors
+    /// A message for operators that says why the node is not ready.
+    fn ready(&self) -> Result<(), String>;
+}
+
+/// State shared by all connections of the port.
+pub(super) struct Shared {
+    pub(super) engine: Arc<Engine>,
+    /// Tasks of connections and sessions.
+    pub(super) tasks: Tasks,
+    pub(super) readiness: Arc<dyn Readiness>,
+    pub(super) owners: Option<Arc<dyn Owners>>,
+    pub(super) http: HttpSettings,
+    /// Serves all other paths.
+    pub(super) extra: Option<Router>,
+    /// One permit per session.
+    pub(super) sessions: Arc<Semaphore>,
+    /// One permit per connection that is being sent a 429.
+    pub(super) rejecting: Semaphore,
+    /// Once set, the port rejects new sessions and reports that it is not ready.
+    pub(super) draining: AtomicBool,
+    pub(super) unknown_sids: UnknownSids,
+}
+
+/// A session's share of the node's session limit and of its client's per-IP limit.
+#[derive(Debug)]
+#[expect(dead_code, reason = "held for as long as the session lives")]
+pub(super) struct SessionPermit {
+    permit: OwnedSemaphorePermit,
+    address: Option<Place>,
+}
+
+impl Shared {
+    /// Checks whether the node accepts new sessions, apart from the session limits.
+    pub(super) fn admit(&self) -> Result<(), Refused> {
+        if self.draining.load(Relaxed) {
+            let reason = "this node is shutting down".to_owned();
+            return Err(Refused {
+                retry_after_s: limits::RETRY_AFTER_S,
+                reason,
+            });
+        }
+        self.engine.acceptor().admit()
+    }
+
+    /// Acquires a node-wide session permit and combines it with the per-IP one.
+    pub(super) fn session_permit(&self, address: Option<Place>) -> Option<SessionPermit> {
+        let permit = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
+        Some(SessionPermit { permit, address })
+    }
+
+    /// Spawns a task that runs only the session and releases its permit at the end.
+    pub(super) fn run_session(
+        &self,
+        session: impl Future<Output = ()> + Send + 'static,
+        permit: SessionPermit,
+    ) {
+        // An `async` block would store the session future twice.
+        self.tasks.spawn(session.map(|()| drop(permit)));
+    }
+
+    pub(super) fn ready(&self) -> Response<Body> {
+        let ready = if self.draining.load(Relaxed) {
+            Err("draining".to_owned())
+        } else {
+            self.readiness.ready()
+        };
+        match ready {
+            Ok(()) => respond::text(StatusCode::OK, "ready\n"),
+            Err(missing) => respond::text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("not ready: {missing}\n"),
+            ),
+        }
+    }
+}
