@@ -19,9 +19,10 @@ CHANGES = [
     (SEGMENT, "const VERSION: u32 = ", "const VERSION: u32 = 1"),
     (SEGMENT, "to_le_bytes", "to_be_bytes"),
     ("node/raft/src/storage/snapshot.rs", 'b"RCSNAP', 'b"RCSNAQ'),
-    ("node/state/src/group/snapshot.rs", "const VERSION: u8 = ", "const VERSION: u8 = 1"),
+    ("node/state/src/group/snapshot.rs", 'b"RCGS', 'b"RCGT'),
+    ("node/state/src/versions.rs", "const LATEST_FORMAT: u8 = ", "const LATEST_FORMAT: u8 = 1"),
     ("node/src/backup/file.rs", "const VERSION: u32 = ", "const VERSION: u32 = 1"),
-    ("node/state/src/group/mod.rs", "const FEATURE_LEVEL: u32 = ", "const FEATURE_LEVEL: u32 = 1"),
+    ("node/state/src/versions.rs", "const FEATURE_LEVEL: u32 = ", "const FEATURE_LEVEL: u32 = 1"),
     ("proto/proto/command.proto", " = 1;", " = 999;"),
     ("helm/values.yaml", "IfNotPresent", "Always"),
 ]
@@ -90,7 +91,7 @@ class Guard(unittest.TestCase):
         self.replace(SEGMENT, "const VERSION", "// A comment.\nconst VERSION")
         self.replace(SEGMENT, "mod tests {", "mod tests {\n    fn new() {}")
         self.replace("proto/proto/command.proto", ";\n", "; // A comment.\n")
-        self.replace("node/state/src/group/mod.rs", "pub const FEATURE", "fn new() {}\npub const FEATURE")
+        self.replace("node/state/src/versions.rs", "pub const FEATURE", "fn new() {}\npub const FEATURE")
         self.replace("helm/README.md", "Roomcast", "roomcast")
         self.expect(0, "unchanged")
 

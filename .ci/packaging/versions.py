@@ -38,10 +38,10 @@ ENCODINGS = {
 }
 # Of these files, only the constants that CONSTANT matches count.
 NUMBERS = {
-    "node/state/src/group/mod.rs": "the feature level",
+    "node/state/src/versions.rs": "the feature level or the snapshot",
     "node/src/backup/restore.rs": "the backup",
 }
-CONSTANT = re.compile(r"\bconst (\w*(?:VERSION|LEVEL)\w*): \w+ = ([^;]+);")
+CONSTANT = re.compile(r"\bconst (\w*(?:VERSION|LEVEL|FORMAT)\w*): \w+ = ([^;]+);")
 FOLDERS = {"proto/proto/": "the protobuf messages", "helm/": "the chart"}
 # These paths have no effect on what the chart installs.
 NOT_THE_CHART = ("helm/README.md", "helm/check", "helm/e2e", "helm/ci/", "helm/tests/")

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use roomcast_engine::outbox::{Batch, Written};
 use roomcast_engine::{Counters, Frames, OutboxLimits, SessionHandle, Sid};
 use roomcast_proto::socketio::Parser;
-use roomcast_state::Event;
+use roomcast_state::{Event, Source};
 use roomcast_types::ids::{Entropy, Pid, Position, SocketId};
 
 use crate::socket::{CatchUps, LocalSocket, SocketInfo};
@@ -125,6 +125,7 @@ pub(crate) fn event(position: Position, rooms: &[&str], except: &[&str]) -> Even
         except: names(except),
         event: Bytes::from_static(br#"["e"]"#),
         attachments: Vec::new(),
+        source: Source::SERVER,
         wall_ms: 0,
         request: None,
     }

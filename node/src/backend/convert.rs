@@ -2,7 +2,6 @@
 
 use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::api::{self, EmitWithAckResponse, PublishResponse, handshake::Pair, result};
-use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{args, plain};
 use roomcast_types::limits;
 use serde_json::Value;
@@ -10,7 +9,9 @@ use serde_json::value::RawValue;
 
 use crate::api::messages;
 use crate::auth::jwt::Claims;
-use crate::socketio::{Admission, Answers, OperationError, Recovery, Refusal, Rejection, Socket};
+use crate::socketio::{
+    Admission, Answers, Completed, OperationError, Recovery, Refusal, Rejection, Socket,
+};
 
 /// Converts a client's Engine.IO handshake.
 pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
@@ -116,15 +117,12 @@ pub(super) fn payload(
 }
 
 /// Converts the result of a logged operation.
-pub(super) fn published(
-    result: Result<(Offset, bool), Refusal>,
-    complete: Option<bool>,
-) -> result::Outcome {
+pub(super) fn published(result: Result<Completed, Refusal>) -> result::Outcome {
     match result {
-        Ok((offset, duplicate)) => result::Outcome::Done(PublishResponse {
-            offset: offset.to_string(),
-            duplicate,
-            complete,
+        Ok(done) => result::Outcome::Done(PublishResponse {
+            offset: done.offset.to_string(),
+            duplicate: done.is_duplicate,
+            complete: done.joined.map(|joined| joined.complete),
         }),
         Err(refusal) => result::Outcome::Error(messages::error_of(&refusal)),
     }

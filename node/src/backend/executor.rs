@@ -115,27 +115,25 @@ impl Executor {
         let backend = Arc::clone(&self.backend);
         let is_ordered = backend.channels.is_some() && matches!(self.origin, Origin::Server(_));
         if let Err(refusal) = self.check_order() {
-            return std::future::ready(convert::published(Err(refusal), None)).boxed();
+            return std::future::ready(convert::published(Err(refusal))).boxed();
         }
         // Clients see a socket's end as `unavailable`, but no retry of a backend can succeed.
         let if_gone = match is_ordered {
             true => Code::Invalid,
             false => Code::Unavailable,
         };
-        let result = logged
-            .start_or_reject(if_gone)
-            .map(move |(result, joined)| {
-                let code = result.as_ref().err().map(|refusal| refusal.code);
-                if is_ordered
-                    && matches!(
-                        code,
-                        Some(Code::Unavailable | Code::Overloaded | Code::UnknownOutcome)
-                    )
-                {
-                    backend.awaits_retry.store(true, Ordering::Relaxed);
-                }
-                convert::published(result, joined.map(|joined| joined.complete))
-            });
+        let result = logged.start_or_reject(if_gone).map(move |result| {
+            let code = result.as_ref().err().map(|refusal| refusal.code);
+            if is_ordered
+                && matches!(
+                    code,
+                    Some(Code::Unavailable | Code::Overloaded | Code::UnknownOutcome)
+                )
+            {
+                backend.awaits_retry.store(true, Ordering::Relaxed);
+            }
+            convert::published(result)
+        });
         result.boxed()
     }
 

@@ -163,7 +163,7 @@ fn read_group(node: &StoppedNode, group: GroupId) -> Result<Group, BackupError> 
     let mut last = None;
     for index in behind {
         if let Some(command) = node.command(group, index)? {
-            let applied = state.apply_encoded(index, &command);
+            let applied = state.apply_entry(index, &command);
             applied.map_err(|error| invalid(format!("entry {index}: {error}")))?;
             last = Some(command);
         }

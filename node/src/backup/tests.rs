@@ -62,7 +62,7 @@ fn parts() -> Vec<Part> {
             wall_ms: 5,
             body: Some(body),
         };
-        state.apply(index, &command).unwrap();
+        state.apply_command(index, &command).unwrap();
         commands.push((index, command.encode_to_vec().into()));
     }
     let entries = events::replayable(&state, commands.split_off(3)).unwrap();

@@ -183,7 +183,7 @@ impl Explainer<'_> {
                 .to_owned();
         }
         let read = self.group.history.events(&[position]).await;
-        let Some((event, _)) = read.ok().and_then(|mut events| events.pop()) else {
+        let Some(event) = read.ok().and_then(|mut events| events.pop()) else {
             return "the event cannot be read from any node at the moment: try again".to_owned();
         };
         self.lines.push(event_line(&event, requested));

@@ -81,12 +81,12 @@ fn cut(page: &mut HistoryEntries, attachments_max: usize) {
     if page
         .entries
         .iter()
-        .all(|(_, event, _)| event.attachments.is_empty())
+        .all(|(_, event)| event.attachments.is_empty())
     {
         return;
     }
     let (mut count, mut needs_text) = (0, false);
-    page.keep_while(|event, _| {
+    page.keep_while(|event| {
         count += event.attachments.len();
         needs_text |=
             event.attachments.is_empty() && binary::has_false_placeholder(&event.event, 0);
@@ -98,10 +98,10 @@ fn page_json(socket: &Socket, room: &str, page: &HistoryEntries) -> (String, Vec
     let mut attachments = Vec::new();
     let events = page.entries.iter();
     let events: Vec<String> = events
-        .map(|(offset, event, source)| {
+        .map(|(offset, event)| {
             let (fields, meta) = (
                 event_fields(event, &mut attachments),
-                socket.history_meta(room, event, source),
+                socket.history_meta(room, event),
             );
             format!(r#"{{"offset":"{offset}",{fields}{meta}}}"#)
         })

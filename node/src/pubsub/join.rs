@@ -171,19 +171,24 @@ pub(super) fn in_order(
 ) -> oneshot::Receiver<()> {
     let (completing, completed) = oneshot::channel();
     let socket = socket.downgrade();
-    operation.send_ack(ack, AckTiming::InOrder, move |result, joined| {
+    operation.send_ack(ack, AckTiming::InOrder, move |result| {
         drop(completing);
-        match (result, joined) {
-            (result, Some(Joined { offset, complete })) => {
-                let has_replay = result.is_ok_and(|(join, _)| join != offset);
+        match result {
+            Ok(done) => {
+                let Some(Joined {
+                    offset, complete, ..
+                }) = done.joined
+                else {
+                    return ok_offset(&done.offset, false);
+                };
+                let has_replay = done.offset != offset;
                 let offset = match has_replay && starts_at_boundary {
                     true => boundary::after(offset),
                     false => offset.into(),
                 };
                 format!(r#"[{{"ok":true,"offset":"{offset}","complete":{complete}}}]"#)
             }
-            (Ok((offset, _)), None) => ok_offset(&offset, false),
-            (Err(refusal), None) => {
+            Err(refusal) => {
                 let socket = socket.upgrade().filter(|_| refusal.code == Code::Invalid);
                 error_ack(&socket.as_ref().map(room_limit).unwrap_or(refusal))
             }

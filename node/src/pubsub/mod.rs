@@ -254,8 +254,8 @@ fn send(socket: &Socket, publish: Publish, ack: Option<Ack>) {
         .filter(|_| !is_planted("idempotency-key-ignored"));
     let broadcast = socket.publish(publish.target).key(key).by_client();
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
-        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result, _| match result {
-            Ok((offset, duplicate)) => ok_offset(&offset, duplicate),
+        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result| match result {
+            Ok(done) => ok_offset(&done.offset, done.is_duplicate),
             Err(refusal) => error_ack(&refusal),
         }),
         Ok(None) => reply(ack, Ok(ok_offset(&socket.delivered(), false))),

@@ -60,15 +60,15 @@ pub use namespace::{
     ExpireHandler, FromEvent, FromFn, FromFnLayer, IntoOutcome, Namespace, NamespaceError, Next,
     Outcome, Reply, Routes, ServerHandler, from_fn,
 };
-pub(crate) use operation::{AckTiming, OperationResult};
+pub(crate) use operation::{AckTiming, Completed, OperationResult};
 pub use operation::{Operation, OperationError};
 pub(crate) use refusal::error_ack;
 pub use refusal::{Code, Refusal};
 pub use revocation::ActiveRevocation;
+pub use roomcast_cluster::{Joined, ServerAnswers};
 pub use rooms::follow::{Follow, FollowOptions, Followed, What};
 pub(crate) use rooms::history::{HistoryEntries, HistoryQuery};
 pub use rooms::history::{HistoryFrom, HistoryPage};
-pub use rooms::join_replay::Joined;
 pub(crate) use rooms::join_replay::replay_request;
 pub use rooms::query::RemoteSocket;
 pub(crate) use socket::WeakSocket;
@@ -79,5 +79,4 @@ pub(crate) use socket::move_notice::MoveNotice;
 pub use socket::{Question, Socket};
 
 pub use crate::auth::Revocation;
-pub use roomcast_cluster::ServerAnswers;
-pub(crate) use roomcast_cluster::{Source, UnloggedClass};
+pub(crate) use roomcast_cluster::UnloggedClass;

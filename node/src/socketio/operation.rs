@@ -1,4 +1,4 @@
-//! Operations that handlers submit to the replicated log, and their errors.
+//! Operations that handlers submit to the replicated log.
 
 use std::future::IntoFuture;
 use std::sync::Arc;
@@ -6,7 +6,9 @@ use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use roomcast_cluster::{Completion, Failure, Group, LocalSocket, Outcome};
+pub use roomcast_cluster::OperationError;
+pub(crate) use roomcast_cluster::{Completed, OperationResult};
+use roomcast_cluster::{Completion, Group, LocalSocket};
 use roomcast_engine::CloseReason;
 use roomcast_platform::traces::{self, Attribute};
 use roomcast_proto::command::ReplayRequest;
@@ -17,50 +19,11 @@ use roomcast_types::limits;
 use tokio::sync::oneshot;
 
 use super::refusal::{Code, Refusal};
-use super::rooms::join_replay::Joined;
 use super::socket::ack::Ack;
 use super::socket::event_context;
 
-/// The error for an operation that failed or whose outcome is unknown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum OperationError {
-    /// The socket has ended, or another connection has taken over its session.
-    #[error("the socket is gone")]
-    Gone,
-    /// The idempotency key was already used for a different event.
-    #[error("the key was used with another body")]
-    KeyReused,
-    /// The event exceeds the maximum event size.
-    #[error("the event is larger than the limit")]
-    TooLarge,
-    /// The event has no name, or a name that Socket.IO reserves.
-    #[error("the event has no name, or a reserved one")]
-    EventName,
-    /// The application's arguments cannot be serialized as JSON.
-    #[error("the arguments cannot be serialized as JSON")]
-    Arguments,
-    /// The request is malformed or exceeds a limit of the namespace.
-    #[error("invalid request")]
-    Invalid,
-    /// The cluster is unavailable. The operation was not applied.
-    #[error("the cluster is not available")]
-    Unavailable,
-    /// The event was logged, but the client did not acknowledge it in time.
-    #[error("the client did not acknowledge the event in time")]
-    Unanswered,
-    /// The operation may or may not have been applied. Retry with the same idempotency key.
-    #[error("the outcome is unknown")]
-    UnknownOutcome,
-    /// A queue on this node is full. The operation was not applied.
-    #[error("this node is overloaded")]
-    Overloaded,
-}
-
-/// The result of an operation: its offset, and whether its idempotency key was already used.
-pub(crate) type OperationResult = Result<(Offset, bool), OperationError>;
-
 /// Like [`OperationResult`], with the error that a client or a backend gets.
-type ReportedResult = Result<(Offset, bool), Refusal>;
+type ReportedResult = Result<Completed, Refusal>;
 
 /// A write to the replicated log, such as an emit or a join, that has not been submitted yet.
 ///
@@ -117,10 +80,10 @@ impl Operation {
         self,
         ack: Option<Ack>,
         timing: AckTiming,
-        render: impl FnOnce(ReportedResult, Option<Joined>) -> String + Send + 'static,
+        render: impl FnOnce(ReportedResult) -> String + Send + 'static,
     ) {
         let (group, context) = (Arc::clone(&self.group), event_context::current());
-        self.issue(move |result, joined| {
+        self.issue(move |result| {
             let Some(ack) = ack else {
                 if let Err(error) = result {
                     event_context::run_with(context, || Refusal::from(error).count());
@@ -129,11 +92,11 @@ impl Operation {
             };
             let position = result
                 .ok()
-                .map(|(offset, _)| Position::new(offset.index, offset.op));
+                .map(|done| Position::new(done.offset.index, done.offset.op));
             let args = match result {
-                Ok(applied) => render(Ok(applied), joined),
+                Ok(applied) => render(Ok(applied)),
                 Err(error) => {
-                    event_context::run_with(context, || render(Err(refusal(&group, error)), None))
+                    event_context::run_with(context, || render(Err(refusal(&group, error))))
                 }
             };
             match (timing, position) {
@@ -144,21 +107,14 @@ impl Operation {
     }
 
     /// Submits the operation immediately, and returns a future for its result.
-    pub(crate) fn start(self) -> BoxFuture<'static, OperationResult> {
-        self.start_detailed().map(|(result, _)| result).boxed()
-    }
-
-    /// Like `start`, with the result of a join that has a starting point.
-    pub(crate) fn start_detailed(
-        self,
-    ) -> impl Future<Output = (OperationResult, Option<Joined>)> + use<> {
+    pub(crate) fn start(self) -> impl Future<Output = OperationResult> + use<> {
         let (sender, receiver) = oneshot::channel();
-        self.issue(move |result, joined| {
-            if sender.send((result, joined)).is_err() {
+        self.issue(move |result| {
+            if sender.send(result).is_err() {
                 tracing::trace!("the operation's result is no longer awaited");
             }
         });
-        receiver.map(|result| result.unwrap_or((Err(OperationError::UnknownOutcome), None)))
+        receiver.map(|result| result.unwrap_or(Err(OperationError::UnknownOutcome)))
     }
 
     /// Like `start`, but converts a failure to the error that a backend gets. `if_gone` is the code
@@ -166,25 +122,24 @@ impl Operation {
     pub(crate) fn start_or_reject(
         self,
         if_gone: Code,
-    ) -> impl Future<Output = (ReportedResult, Option<Joined>)> + use<> {
+    ) -> impl Future<Output = ReportedResult> + use<> {
         let group = Arc::clone(&self.group);
         let convert = move |error| match error {
             OperationError::Gone => Refusal::new(if_gone, error.to_string()),
             _ => refusal(&group, error),
         };
-        self.start_detailed()
-            .map(|(result, joined)| (result.map_err(convert), joined))
+        self.start().map(|result| result.map_err(convert))
     }
 
     /// Submits the operation without waiting for it. Errors are discarded.
     pub fn forget(self) {
-        self.issue(|_, _| {});
+        self.issue(|_| {});
     }
 
-    fn issue(self, then: impl FnOnce(OperationResult, Option<Joined>) + Send + 'static) {
+    fn issue(self, then: impl FnOnce(OperationResult) + Send + 'static) {
         let kind = match self.kind {
             Ok(kind) => kind,
-            Err(error) => return then(Err(error), None),
+            Err(error) => return then(Err(error)),
         };
         let socket = self.socket;
         if let Some(socket) = &socket {
@@ -197,21 +152,18 @@ impl Operation {
         });
         let traced = Traced::begin(&kind);
         let resumes = matches!(&kind, Kind::Join(join) if join.replay.is_some() && !join.by_server);
-        let call = Completion::Call(Box::new(move |outcome, join| {
+        let call = Completion::Call(Box::new(move |result| {
             drop(charge);
             // A client's join with a starting point fails like a connect. If it were applied after
             // its error, the client would get the replay without learning of a gap.
-            if let (true, Outcome::Failed(failure), Some(socket)) = (resumes, &outcome, &socket) {
-                socket.session.close(match failure {
-                    Failure::Overloaded => CloseReason::Overloaded,
-                    _ => CloseReason::NoQuorum,
-                });
+            if let (true, Err(error), Some(socket)) = (resumes, result, &socket)
+                && let Some(reason) = close_reason(error)
+            {
+                socket.session.close(reason);
             }
-            let result = result_of(outcome);
-            let joined = join.and_then(|join| Some(Joined::new(result.ok()?.0.epoch, join)));
-            then(result, joined);
-            if let (Some(traced), Ok((offset, is_repeated))) = (traced, result) {
-                traced.end(offset, is_repeated, socket.as_deref());
+            then(result);
+            if let (Some(traced), Ok(done)) = (traced, result) {
+                traced.end(done.offset, done.is_duplicate, socket.as_deref());
             }
             if let Some(socket) = socket {
                 socket.operation_completed();
@@ -227,7 +179,7 @@ impl IntoFuture for Operation {
 
     fn into_future(self) -> Self::IntoFuture {
         let result = self.start();
-        async move { result.await.map(|(offset, _)| offset) }.boxed()
+        async move { result.await.map(|done| done.offset) }.boxed()
     }
 }
 
@@ -241,28 +193,14 @@ pub(super) fn refusal(group: &Group, error: OperationError) -> Refusal {
     }
 }
 
-fn result_of(outcome: Outcome) -> OperationResult {
-    match outcome {
-        Outcome::Applied(offset) => Ok((offset, false)),
-        Outcome::Duplicate(offset) => Ok((offset, true)),
-        Outcome::Refused(refusal) => Err(match refusal {
-            roomcast_state::Refusal::Stale => OperationError::Gone,
-            roomcast_state::Refusal::KeyReused => OperationError::KeyReused,
-            roomcast_state::Refusal::TooLarge => OperationError::TooLarge,
-            roomcast_state::Refusal::Limit
-            | roomcast_state::Refusal::Invalid
-            | roomcast_state::Refusal::NamespacesFull
-            | roomcast_state::Refusal::SubscribersFull
-            | roomcast_state::Refusal::TokenRevoked
-            | roomcast_state::Refusal::TooManySessions => OperationError::Invalid,
-            roomcast_state::Refusal::RevocationsFull => OperationError::Overloaded,
-        }),
-        Outcome::Failed(failure) => Err(match failure {
-            Failure::Unavailable => OperationError::Unavailable,
-            Failure::UnknownOutcome => OperationError::UnknownOutcome,
-            Failure::Overloaded => OperationError::Overloaded,
-            Failure::TooLarge => OperationError::TooLarge,
-        }),
+/// Why the transport closes after a join has failed. Returns `None` if apply rejected the join.
+fn close_reason(error: OperationError) -> Option<CloseReason> {
+    match error {
+        OperationError::Overloaded => Some(CloseReason::Overloaded),
+        OperationError::Unavailable | OperationError::UnknownOutcome | OperationError::TooLarge => {
+            Some(CloseReason::NoQuorum)
+        }
+        _ => None,
     }
 }
 

@@ -192,7 +192,11 @@ mod tests {
                 index: 2,
                 op: 0,
             };
-            Ok((offset, false))
+            Ok(roomcast_cluster::Completed {
+                offset,
+                is_duplicate: false,
+                joined: None,
+            })
         };
         let unavailable = || Err(OperationError::Unavailable);
         assert_eq!(combine(&[done(), done()]), Ok(()));

@@ -14,7 +14,18 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::Position;
 
-use crate::fair_queue::Item;
+/// An item's publisher: an identity, the empty name for all clients without an identity, or `None`
+/// for the server.
+pub(super) type Owner = Option<Arc<str>>;
+
+/// An item of a queue. These values must not change while the item is in a queue.
+pub(super) trait Item: Clone {
+    fn position(&self) -> Position;
+    fn bytes(&self) -> u64;
+    fn owner(&self) -> Owner;
+    /// The room that the item is charged to, if any.
+    fn room(&self) -> Option<Arc<str>>;
+}
 
 /// An account's number. It differs between replicas, and never decides an eviction.
 type AccountId = u64;

@@ -8,10 +8,30 @@ use roomcast_types::ids::Position;
 use roomcast_types::limits::COUNTER_MAX;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::group::SnapshotError;
+use crate::versions::{FEATURE_LEVEL, LATEST_FORMAT};
 
 /// The approximate number of bytes that a digesting writer buffers.
 const DIGEST_BYTES: usize = 64 * 1024;
+
+/// Why a snapshot cannot be decoded.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SnapshotError {
+    /// The data does not start with a snapshot header.
+    #[error("not a snapshot of a group's state")]
+    NotASnapshot,
+    /// The snapshot was written by a newer build.
+    #[error("snapshot has format version {0}; this build supports up to {LATEST_FORMAT}")]
+    UnknownVersion(u8),
+    /// The cluster was raised to a feature level that this build does not support.
+    #[error("snapshot needs feature level {0}; this build supports up to {FEATURE_LEVEL}")]
+    UnknownLevel(u32),
+    /// The snapshot ends too early.
+    #[error("snapshot is truncated")]
+    Truncated,
+    /// The snapshot contains an invalid value.
+    #[error("snapshot has an invalid {0}")]
+    Invalid(&'static str),
+}
 
 /// Writes values in sequence.
 #[derive(Default)]

@@ -81,7 +81,7 @@ impl Group {
 
     fn apply(&mut self, entries: &[(u64, Bytes)]) {
         for (index, entry) in entries {
-            self.state.apply_encoded(*index, entry).unwrap();
+            self.state.apply_entry(*index, entry).unwrap();
         }
     }
 }

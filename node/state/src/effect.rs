@@ -1,15 +1,11 @@
 //! The effects of applying an entry, which this node's fan-out reads in order.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_proto::command::Publish;
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
-use crate::group::thin::Journal;
-use crate::recipients::Recipients;
-use crate::subscribers::SubscriberLimit;
+use crate::event::Event;
 
 /// One consequence of an entry. An operation's effects precede its [`Effect::Op`].
 #[derive(Debug, Clone)]
@@ -39,6 +35,8 @@ pub enum Effect {
         socket: SocketId,
         owner: Incarnation,
         generation: u64,
+        /// Whether a newer client took a durable subscriber from the connection.
+        is_takeover: bool,
     },
     /// The server disconnected a socket. `owner` notifies the client, and also closes the
     /// connection if `close` is set. [`Effect::Ended`] follows.
@@ -120,31 +118,8 @@ pub enum Effect {
     Founded { epoch: u64, group: GroupId },
 }
 
-/// Details of an entry's effects, by position. They travel beside the effects, because the released
-/// [`Effect`] can gain neither fields nor variants.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct EffectDetails {
-    /// The joins that asked for a replay.
-    pub joins: BTreeMap<Position, JoinOutcome>,
-    /// The [`Effect::Fenced`] by which a newer client took a durable subscriber from a connection.
-    pub takeovers: BTreeSet<Position>,
-    /// The resumes of durable subscribers that may not know yet that they have lost events.
-    pub losses: BTreeMap<Position, ResumeRefusal>,
-    /// The sockets that are expected to acknowledge each broadcast.
-    pub recipients: BTreeMap<Position, Recipients>,
-    /// Whether the entry has no command.
-    pub is_tick: bool,
-    /// Whether the entry may change the settings, the feature level or the registered nodes.
-    pub changes_header: bool,
-    /// What the size limits have evicted too early.
-    pub cuts: WindowCuts,
-    pub(crate) journal: Journal,
-}
-
 /// The evictions of one entry that shorten the resume window, the key window or a room rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct WindowCuts {
     /// Evicted events that were younger than the resume window.
     pub events: usize,
@@ -167,24 +142,8 @@ impl WindowCuts {
     }
 }
 
-impl EffectDetails {
-    /// Fills in [`AckRequest::expected`], which takes time in proportion to the rooms' sizes.
-    pub(super) fn list_recipients(&self, mut effects: Vec<Effect>) -> Vec<Effect> {
-        for effect in &mut effects {
-            if let Effect::Published(event) = effect
-                && let Some(recipients) = self.recipients.get(&event.position)
-                && let Some(request) = &mut Arc::make_mut(event).request
-            {
-                request.expected = recipients.to_vec().into();
-            }
-        }
-        effects
-    }
-}
-
 /// The outcome of a join that asked for a replay.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JoinOutcome {
     /// The events after this position follow. Without a replay, it is the position of the join.
     pub start: Position,
@@ -207,77 +166,35 @@ pub struct ExpiredSession {
     pub data: Bytes,
 }
 
-/// A published event, as stored in the log.
-#[derive(Debug, Clone)]
-pub struct Event {
-    /// The event's position in the log.
-    pub position: Position,
-    /// The namespace, with its leading slash.
-    pub namespace: Arc<str>,
-    /// The target rooms. Empty means every socket of the namespace.
-    pub rooms: Vec<Arc<str>>,
-    /// Sockets in any of these rooms are excluded.
-    pub except: Vec<Arc<str>>,
-    /// A JSON array of the event's name and arguments, with placeholders for attachments.
-    pub event: Bytes,
-    /// Binary attachments, in the order of their placeholders.
-    pub attachments: Vec<Bytes>,
-    /// The leader's wall clock, in Unix milliseconds.
-    pub wall_ms: u64,
-    /// Set for a broadcast with acknowledgements. Such an event is not replayed.
-    pub request: Option<AckRequest>,
-}
-
-impl Event {
-    /// Returns the event of a publish in the log, without its ack request.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of(publish: &Publish, position: Position, wall_ms: u64) -> Self {
-        let rooms = |names: &[String]| names.iter().map(|name| Arc::from(name.as_str())).collect();
-        Self {
-            position,
-            namespace: publish.namespace.as_str().into(),
-            rooms: rooms(&publish.rooms),
-            except: rooms(&publish.except),
-            event: publish.event.clone(),
-            attachments: publish.attachments.clone(),
-            wall_ms,
-            request: None,
-        }
-    }
-
-    /// Whether the payload was omitted because this node is a gateway that had no socket for the
-    /// event. The payload is still in the logs of other nodes.
-    #[must_use]
-    pub fn is_omitted(&self) -> bool {
-        // A payload is a JSON array, so it is never empty.
-        self.event.is_empty()
-    }
-}
-
-/// The acknowledgement request of a broadcast.
-#[derive(Debug, Clone)]
-pub struct AckRequest {
-    /// The request number, chosen by the requesting node.
-    pub number: u64,
-    /// The requesting incarnation.
-    pub incarnation: Incarnation,
-    /// The sockets expected to acknowledge: the connected recipients at the event's position,
-    /// sorted by id, without duplicates. Empty if [`EffectDetails::recipients`] has them.
-    pub expected: Arc<[SocketId]>,
-}
-
 /// The outcome of one operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpResult {
     /// The operation was applied at its position.
     Done,
+    /// The operation is a join that asked for a replay, and was applied.
+    Joined(JoinOutcome),
     /// The operation is a publish with a known idempotency key. The original is at `first`.
     Duplicate { first: Position },
     /// The operation is a resume, with this verdict.
     Resume(Verdict),
     /// The operation was not applied.
     Refused(Refusal),
+}
+
+impl OpResult {
+    /// Returns the part that the state stores, and that a repeated batch reports. A repeat starts
+    /// no replay and announces no loss.
+    #[must_use]
+    pub fn stored(&self) -> Self {
+        let mut stored = match self {
+            Self::Joined(_) => Self::Done,
+            other => other.clone(),
+        };
+        if let Self::Resume(Verdict::Recovered { loss, .. }) = &mut stored {
+            *loss = None;
+        }
+        stored
+    }
 }
 
 /// The outcome of a resume.
@@ -296,6 +213,8 @@ pub enum Verdict {
         start: Position,
         /// The rooms that the session is in at this position.
         rooms: Vec<Arc<str>>,
+        /// Set if a durable subscriber may not know yet that it has lost events.
+        loss: Option<ResumeRefusal>,
     },
     /// Nothing changed. The client must start a new session.
     NotRecovered(ResumeRefusal),
@@ -359,4 +278,27 @@ pub enum Refusal {
     TooManySessions,
     /// The group already stores the maximum number of revocations.
     RevocationsFull,
+}
+
+/// Which limit ended a durable subscriber.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SubscriberLimit {
+    /// The subscriber was away for too long.
+    Window,
+    /// Too many events were pinned for the subscriber.
+    Events,
+    /// Too many bytes were pinned for the subscriber.
+    Bytes,
+}
+
+impl SubscriberLimit {
+    /// Returns the label value used in metrics.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Window => "window",
+            Self::Events => "events",
+            Self::Bytes => "bytes",
+        }
+    }
 }

@@ -7,22 +7,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_types::ids::{Pid, SocketId};
 
-use crate::codec::{Reader, Writer};
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
-use crate::group::{
-    FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS, GroupIdentity, SnapshotError,
-};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
+use crate::identity::GroupIdentity;
 use crate::join_replays::JoinReplays;
 use crate::namespace::EventMeta;
-use crate::overrides::{RetentionOverride, RetentionOverrides};
+use crate::overrides::{RETENTION_MS, RetentionOverride, RetentionOverrides};
 use crate::producer::{AppliedBatch, Producer};
 use crate::room_grant::RoomGrant;
 use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
-use crate::session_index::Token;
-use crate::settings::{CrowdPolicy, RETENTION_MS, Settings};
+use crate::settings::{CrowdPolicy, Settings};
 use crate::subscribers::Subscription;
+use crate::token::Token;
 use crate::tombstones::Tombstones;
+use crate::versions::{FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS};
 
 /// The most operations of a batch: an entry has at most 8 MiB, and an operation at least 4 bytes.
 /// A repeated batch produces one effect per operation.
@@ -67,6 +66,8 @@ pub(super) fn write_settings(out: &mut Writer, version: u8, settings: &Settings)
         subscribers_max,
         lifecycle_records,
         ref retention_overrides,
+        // The callers write the room rules, which come later in a snapshot.
+        room_rules: _,
         sessions_per_identity_max,
         sessions_per_identity_policy,
     } = *settings;
@@ -242,9 +243,10 @@ pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Produc
     Ok(producer)
 }
 
+/// Writes [`OpResult::stored`].
 pub(super) fn write_result(out: &mut Writer, result: &OpResult) {
     match result {
-        OpResult::Done => out.byte(0),
+        OpResult::Done | OpResult::Joined(_) => out.byte(0),
         OpResult::Duplicate { first } => {
             out.byte(1);
             out.position(*first);
@@ -255,6 +257,7 @@ pub(super) fn write_result(out: &mut Writer, result: &OpResult) {
             generation,
             start,
             rooms,
+            loss: _,
         }) => {
             out.byte(2);
             out.raw(&socket.0);
@@ -303,6 +306,7 @@ pub(super) fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult
             generation: from.int()?,
             start: from.position()?,
             rooms: from.list(Reader::text)?,
+            loss: None,
         }),
         3 => not_recovered(ResumeRefusal::Unknown),
         4 => not_recovered(ResumeRefusal::Expired),

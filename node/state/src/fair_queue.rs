@@ -10,25 +10,11 @@
 
 use std::cmp::Reverse;
 use std::ops::Bound;
-use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_types::ids::Position;
 
-use crate::accounts::Accounts;
-
-/// An item's publisher: an identity, the empty name for all clients without an identity, or `None`
-/// for the server.
-pub(super) type Owner = Option<Arc<str>>;
-
-/// An item of a [`FairQueue`]. These values must not change while the item is in a queue.
-pub(super) trait Item: Clone {
-    fn position(&self) -> Position;
-    fn bytes(&self) -> u64;
-    fn owner(&self) -> Owner;
-    /// The room that the item is charged to, if any.
-    fn room(&self) -> Option<Arc<str>>;
-}
+use crate::accounts::{Accounts, Item};
 
 /// The limits of a queue.
 #[derive(Debug, Clone, Copy)]

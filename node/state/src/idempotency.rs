@@ -8,8 +8,9 @@ use roomcast_proto::command::Publish;
 use roomcast_types::ids::{Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::backlog::Budget;
-use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
+use crate::accounts::{Item, Owner};
+use crate::budget::Budget;
+use crate::fair_queue::{Capacity, FairQueue, in_log_order};
 
 /// The publisher that a key belongs to (docs/internals/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

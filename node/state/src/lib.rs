@@ -2,12 +2,15 @@
 //!
 //! - `group`: [`GroupState`] and all its methods. Start here.
 //! - `effect`: what applying an entry reports.
+//! - `event`, `source`: a published event, and its publisher.
+//! - `versions`: the feature levels and the snapshot formats.
 //! - `settings`, `overrides`, `room_rules`: the replicated settings.
 //! - `bucket`: maps namespaces to groups.
+//! - `identity`: the values that are fixed when a group is bootstrapped.
 //! - `namespace`, `room`, `members`, `positions`: namespaces, their rooms and their events.
 //! - `session`, `session_index`: sessions, and their index by identity and token.
 //! - `join_replays`: what a session's joins with a starting point replay.
-//! - `room_grant`: what room tokens allow a session.
+//! - `token`, `room_grant`: what is stored of a token, and what room tokens allow a session.
 //! - `producer`: the nodes that write to the log, and their batch sequence numbers.
 //! - `cursors`: how far sessions have acknowledged events.
 //! - `subscribers`: durable subscribers.
@@ -17,17 +20,19 @@
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
 //! - `tombstones`, `age_map`: the last dropped positions of deleted rooms and namespaces.
 //! - `timers`: timers in log time.
-//! - `backlog`: work that is spread over entries, and the budget of one entry.
+//! - `backlog`, `budget`: work that is spread over entries, and the budget of one entry.
 //! - `recipients`: the sockets that are expected to acknowledge a broadcast.
 //! - `recent_requests`: recent broadcasts with acknowledgements, for sockets that move.
 //! - `routes`: the gateways that have sessions in each room.
 //! - `lineage`: the logs that a restored log continues.
 //! - `codec`, `encoding`: the snapshot format.
 //! - `wire`: the encoding of what replicas and thin gateways exchange.
+//! - `public`: events and settings as applications see them.
+//! - `compat`: released items.
 //!
 //! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
-//! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply`] applies
-//! one entry and returns its [`Effect`]s in order, the same on every replica. Cloning the state is
+//! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply_entry`]
+//! returns an entry's [`Effect`]s in order, the same on every replica. Cloning the state is
 //! O(1), so readers and snapshots work on clones while apply continues.
 //!
 //! A session is *away* while it is disconnected but can still resume. An event is *addressed to*
@@ -42,13 +47,17 @@ mod age_map;
 mod allowed_rooms;
 mod backlog;
 mod bucket;
+mod budget;
 mod codec;
+pub mod compat;
 mod cursors;
 mod effect;
 mod encoding;
+mod event;
 mod fair_queue;
 mod group;
 mod idempotency;
+mod identity;
 mod join_replays;
 mod lineage;
 mod members;
@@ -56,6 +65,7 @@ mod namespace;
 mod overrides;
 mod positions;
 mod producer;
+pub mod public;
 mod recent_requests;
 mod recipients;
 mod records;
@@ -67,28 +77,30 @@ mod routes;
 mod session;
 mod session_index;
 mod settings;
+mod source;
 mod subscribers;
 mod timers;
+mod token;
 mod tombstones;
+mod versions;
 mod wire;
 
 #[cfg(test)]
 mod costs;
 
 pub use bucket::{BUCKET_COUNT, bucket_of, default_table};
+pub use codec::SnapshotError;
 pub use effect::{
-    AckRequest, Effect, EffectDetails, Event, ExpiredSession, JoinOutcome, OpResult, Refusal,
-    ResumeRefusal, Verdict, WindowCuts,
+    Effect, ExpiredSession, JoinOutcome, OpResult, Refusal, ResumeRefusal, SubscriberLimit,
+    Verdict, WindowCuts,
 };
+pub use event::{AckRequest, Event};
 pub use group::{
-    ACKNOWLEDGE_EXCEPT_MAX, ApplyError, COMMAND_VERSION, Counts, FEATURE_LEVEL, Fate, FollowCursor,
-    FollowItem, FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage,
-    KEY_BYTES_MAX, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS,
-    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS,
-    LEVEL_OF_UNTRUSTED_USERS, Member, MembersPage, MembersQuery, NamespaceCounts, Owed, Payload,
-    SERVER_TARGETS_MAX, SnapshotError, TARGETS_MAX,
+    ACKNOWLEDGE_EXCEPT_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor, FollowItem,
+    FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage, KEY_BYTES_MAX,
+    MembersPage, MembersQuery, NamespaceCounts, Owed, Payload, SERVER_TARGETS_MAX, TARGETS_MAX,
+    queries, thin,
 };
-pub use group::{queries, thin};
 pub use join_replays::ReplayPoint;
 #[doc(hidden)]
 pub use overrides::is_namespace_pattern;
@@ -98,6 +110,12 @@ pub use recipients::Recipients;
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use revocations::{Revocation, Revoked};
 pub use room_grant::RoomGrant;
-pub use session::{Presence, Session};
+pub use room_rules::RoomRules;
+pub use session::{Member, Presence, Session};
 pub use settings::{CrowdPolicy, Settings};
-pub use subscribers::SubscriberLimit;
+pub use source::Source;
+pub use versions::{
+    COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_EPOCHS,
+    LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES,
+    LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS,
+};

@@ -1,8 +1,8 @@
 //! The logs that a restored log continues, and which of their offsets are still valid in it
 //! (docs/internals/design.md, "Backup and restore").
 
-use crate::codec::{Reader, Writer};
-use crate::group::{FORMAT_OF_EPOCHS, FORMAT_OF_UNTRUSTED_USERS, SnapshotError};
+use crate::codec::{Reader, SnapshotError, Writer};
+use crate::versions::{FORMAT_OF_EPOCHS, FORMAT_OF_UNTRUSTED_USERS};
 
 /// The most ancestors that a log remembers. Offsets of older ones count as discarded. Part of the
 /// format.

@@ -1,19 +1,20 @@
-//! Overrides of the retention settings for some namespaces and rooms.
+//! Overrides of the retention settings for some namespaces.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use roomcast_proto::command;
 use roomcast_types::limits;
 
-use crate::room_rules::RoomRules;
-use crate::settings::RETENTION_MS;
+pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The valid range of a retention time, in milliseconds.
+pub(super) const RETENTION_MS: RangeInclusive<u64> = 1..=366 * DAY_MS;
 
 /// Retention overrides, sorted by pattern. There are none by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionOverrides {
     namespaces: Option<Arc<[RetentionOverride]>>,
-    /// The room rules are stored here because [`crate::Settings`] cannot gain fields.
-    pub(super) rooms: RoomRules,
 }
 
 /// The retention of the namespaces that match a pattern.
@@ -29,10 +30,7 @@ pub struct RetentionOverride {
 
 impl RetentionOverrides {
     /// No overrides.
-    pub const NONE: Self = Self {
-        namespaces: None,
-        rooms: RoomRules::NONE,
-    };
+    pub const NONE: Self = Self { namespaces: None };
 
     /// Converts the overrides of a command. Returns `None` if one is invalid, if two have the same
     /// pattern, or if there are too many.
@@ -57,7 +55,6 @@ impl RetentionOverrides {
         }
         Some(Self {
             namespaces: (!overrides.is_empty()).then(|| overrides.into()),
-            rooms: RoomRules::NONE,
         })
     }
 

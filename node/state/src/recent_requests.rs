@@ -11,7 +11,7 @@ use bytes::Bytes;
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 
-use crate::effect::Event;
+use crate::event::Event;
 use crate::recipients::Recipients;
 
 /// The maximum number of sockets to look up for each connecting client.
@@ -90,7 +90,7 @@ mod tests {
     }
 
     fn ask(recent_requests: &mut RecentRequests, index: u64, bytes: usize) {
-        let mut event = Event::of(&Default::default(), Position::new(index, 0), 0);
+        let mut event = Event::of(Default::default(), Position::new(index, 0), 0);
         event.attachments = vec![vec![0; bytes].into()];
         recent_requests.note(&Arc::new(event), &Recipients::from_iter([id(1)]));
     }

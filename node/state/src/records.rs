@@ -17,8 +17,7 @@ use bytes::Bytes;
 use imbl::Vector;
 use roomcast_types::ids::{Position, SocketId};
 
-use crate::codec::{Reader, Writer};
-use crate::group::SnapshotError;
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::settings::Settings;
 
 /// How many more records an entry may drop than it writes. Part of the format.

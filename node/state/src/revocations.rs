@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::backlog::Budget;
-use crate::codec::{Reader, Writer};
+use crate::budget::Budget;
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::Refusal;
-use crate::group::SnapshotError;
-use crate::session_index::Token;
+use crate::token::Token;
 
 /// The most revocations that a group stores. Further ones are rejected, because evicting one would
 /// make a revoked token valid again. Part of the format.

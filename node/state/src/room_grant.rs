@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::codec::{Reader, Writer};
-use crate::group::SnapshotError;
-use crate::session::Session;
-use crate::session_index::Token;
+use crate::codec::{Reader, SnapshotError, Writer};
+use crate::token::Token;
 
 /// What a room token allows. A session has at most one grant for each room that it is in.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,25 +36,5 @@ impl RoomGrant {
                 id: from.text()?,
             },
         })
-    }
-}
-
-impl Session {
-    /// Returns the session's grants, including expired ones, sorted by room.
-    #[must_use]
-    pub fn room_grants(&self) -> &[RoomGrant] {
-        &self.grants
-    }
-
-    /// Returns the grant for a room, unless it has expired.
-    #[must_use]
-    pub fn room_grant(&self, room: &str, now_s: u64) -> Option<&RoomGrant> {
-        let grant = &self.grants[self.find_grant(room).ok()?];
-        (now_s < grant.expires_s).then_some(grant)
-    }
-
-    pub(super) fn find_grant(&self, room: &str) -> Result<usize, usize> {
-        self.grants
-            .binary_search_by(|grant| (*grant.room).cmp(room))
     }
 }

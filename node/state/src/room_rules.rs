@@ -6,14 +6,12 @@ use roomcast_proto::command;
 use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 
-use crate::codec::{Reader, Writer};
-use crate::group::SnapshotError;
-use crate::overrides::{is_namespace_pattern, specificity};
-use crate::settings::RETENTION_MS;
+use crate::codec::{Reader, SnapshotError, Writer};
+use crate::overrides::{RETENTION_MS, is_namespace_pattern, specificity};
 
 /// A list of valid rules, sorted by their patterns.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct RoomRules(Option<Arc<[command::RoomRetention]>>);
+pub struct RoomRules(Option<Arc<[command::RoomRetention]>>);
 
 impl RoomRules {
     pub(super) const NONE: Self = Self(None);

@@ -8,12 +8,11 @@ use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 
 use crate::allowed_rooms::AllowedRooms;
 use crate::cursors::CursorKey;
-use crate::group::Member;
 use crate::join_replays::JoinReplays;
 use crate::namespace::{EventMeta, Namespace};
 use crate::room_grant::RoomGrant;
-use crate::session_index::Token;
 use crate::subscribers::{SubscriberName, Subscription};
+use crate::token::Token;
 
 /// The most closed intervals per session. Above it, the oldest is discarded as if its events had
 /// been dropped. A client that joins and leaves endlessly thus loses its resume instead of using
@@ -122,6 +121,21 @@ impl ClosedInterval {
     }
 }
 
+/// One member of a room.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    /// The socket's id.
+    pub id: SocketId,
+    /// True if connected; false if away and still able to resume.
+    pub connected: bool,
+    /// When the session last connected or went away, in Unix milliseconds of the leader's clock.
+    pub since_ms: u64,
+    /// The authenticated identity, if any.
+    pub identity: Option<Arc<str>>,
+    /// The session's data: JSON, or empty.
+    pub data: Bytes,
+}
+
 impl Session {
     /// Whether the session is marked as connected. The mark can outlast the owner's detach; see
     /// [`crate::GroupState::is_connected`].
@@ -130,7 +144,7 @@ impl Session {
         self.presence == Presence::Connected
     }
 
-    /// Returns the cost of marking the session as away or of ending it; see [`crate::backlog`].
+    /// Returns the cost of marking the session as away or of ending it; see [`crate::budget`].
     /// Part of the format.
     pub(super) fn work(&self) -> usize {
         4 + self.open.len()
@@ -181,6 +195,24 @@ impl Session {
     pub fn rooms_by_right(&self) -> impl Iterator<Item = &Arc<str>> {
         let own = self.open.iter().filter(|interval| !interval.by_server);
         own.map(|interval| &interval.room)
+    }
+
+    /// Returns the session's grants, including expired ones, sorted by room.
+    #[must_use]
+    pub fn room_grants(&self) -> &[RoomGrant] {
+        &self.grants
+    }
+
+    /// Returns the grant for a room, unless it has expired.
+    #[must_use]
+    pub fn room_grant(&self, room: &str, now_s: u64) -> Option<&RoomGrant> {
+        let grant = &self.grants[self.find_grant(room).ok()?];
+        (now_s < grant.expires_s).then_some(grant)
+    }
+
+    pub(super) fn find_grant(&self, room: &str) -> Result<usize, usize> {
+        self.grants
+            .binary_search_by(|grant| (*grant.room).cmp(room))
     }
 
     /// Returns the session as an entry of a member list.
@@ -388,11 +420,4 @@ impl Session {
             || session.replays != self.replays;
         has_lost.then_some(session)
     }
-}
-
-/// Truncates a string to at most `bytes_max` bytes, at a character boundary.
-pub(super) fn truncate(text: &str, bytes_max: usize) -> &str {
-    let fits = |end: &usize| text.is_char_boundary(*end);
-    let end = (0..=text.len().min(bytes_max)).rev().find(fits);
-    &text[..end.unwrap_or(0)]
 }

@@ -3,24 +3,10 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use roomcast_proto::command;
 use roomcast_types::ids::{Position, SocketId};
 
 use crate::room_grant::RoomGrant;
-use crate::session::{Session, truncate};
-
-/// The bytes of a token id that are stored and compared. Ids that share this prefix count as equal.
-/// Part of the format.
-const TOKEN_ID_BYTES_MAX: usize = 256;
-
-/// Metadata of the token that a session authenticated with. The token itself is never in the log.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Token {
-    /// The issue time in Unix seconds, by the issuer's clock; 0 if the token has none.
-    pub(super) issued_s: u64,
-    /// The token's id; empty if it has none.
-    pub(super) id: Arc<str>,
-}
+use crate::session::Session;
 
 /// Orders sessions by identity, then namespace, then age (oldest first).
 type Key = (Arc<str>, Arc<str>, Position, SocketId);
@@ -33,20 +19,6 @@ pub(super) struct SessionIndex {
     by_token: OrdSet<(Arc<str>, SocketId)>,
     /// The id of a room token, with the session and the room of its grant.
     by_room_token: OrdSet<(Arc<str>, SocketId, Arc<str>)>,
-}
-
-/// Truncates a token id to the part that is compared.
-pub(super) fn token_id(id: &str) -> Arc<str> {
-    Arc::from(truncate(id, TOKEN_ID_BYTES_MAX))
-}
-
-impl Token {
-    pub(super) fn new(token: &command::Token) -> Self {
-        Self {
-            issued_s: token.issued_s,
-            id: token_id(&token.id),
-        }
-    }
 }
 
 impl SessionIndex {

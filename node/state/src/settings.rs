@@ -7,14 +7,9 @@ use std::ops::RangeInclusive;
 use roomcast_proto::command;
 
 use crate::fair_queue::Capacity;
-use crate::group::{LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
-use crate::overrides::RetentionOverrides;
+use crate::overrides::{DAY_MS, RETENTION_MS, RetentionOverrides};
 use crate::room_rules::RoomRules;
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-
-/// The valid range of a retention time, in milliseconds.
-pub(super) const RETENTION_MS: RangeInclusive<u64> = 1..=366 * DAY_MS;
+use crate::versions::{LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
 
 /// The highest allowed limit on sessions per identity. Each connect scans up to that many sessions.
 /// Part of the format.
@@ -63,6 +58,8 @@ pub struct Settings {
     pub lifecycle_records: u32,
     /// Per-namespace replacements for `retention_ms`.
     pub retention_overrides: RetentionOverrides,
+    /// The rules that retain the events of some rooms for longer.
+    pub room_rules: RoomRules,
     /// Sessions that an identity may have in a namespace, across the cluster; 0 means unlimited.
     pub sessions_per_identity_max: u32,
     /// What happens when a connect exceeds `sessions_per_identity_max`.
@@ -108,6 +105,7 @@ impl Settings {
         subscribers_max: 1_000,
         lifecycle_records: 50_000,
         retention_overrides: RetentionOverrides::NONE,
+        room_rules: RoomRules::NONE,
         sessions_per_identity_max: 0,
         sessions_per_identity_policy: CrowdPolicy::OldestOut,
     };
@@ -169,7 +167,7 @@ impl Settings {
     /// Resets the settings that a feature level does not support to their defaults.
     pub(super) fn of_level(mut self, level: u32) -> Self {
         if level < LEVEL_OF_ROOM_RULES {
-            self.retention_overrides.rooms = RoomRules::NONE;
+            self.room_rules = RoomRules::NONE;
         }
         if level >= LEVEL_OF_RIGHTS {
             return self;
@@ -184,13 +182,11 @@ impl Settings {
     fn with_overrides(self, proposed: &command::Settings) -> Self {
         let rooms = proposed.room_retentions.as_ref();
         let rooms = rooms.and_then(|rooms| RoomRules::of(rooms.rules.clone()));
-        let rooms = rooms.unwrap_or_else(|| self.retention_overrides.rooms.clone());
-        let proposed = proposed.retention_overrides.as_ref();
-        let taken = proposed.and_then(RetentionOverrides::of_command);
-        let mut retention_overrides = taken.unwrap_or(self.retention_overrides);
-        retention_overrides.rooms = rooms;
+        let overrides = proposed.retention_overrides.as_ref();
+        let overrides = overrides.and_then(RetentionOverrides::of_command);
         Self {
-            retention_overrides,
+            retention_overrides: overrides.unwrap_or(self.retention_overrides),
+            room_rules: rooms.unwrap_or(self.room_rules),
             ..self
         }
     }
@@ -244,7 +240,7 @@ impl Settings {
             lifecycle_records: Some(self.lifecycle_records),
             retention_overrides: Some(self.retention_overrides.to_command()),
             room_retentions: Some(command::RoomRetentions {
-                rules: self.retention_overrides.rooms.all().to_vec(),
+                rules: self.room_rules.all().to_vec(),
             }),
             sessions_per_identity_max: Some(self.sessions_per_identity_max),
             sessions_per_identity_policy: match self.sessions_per_identity_policy {
@@ -272,7 +268,7 @@ impl Settings {
 
     /// Returns the room rules of a namespace.
     pub(super) fn room_rules_of(&self, namespace: &str) -> RoomRules {
-        self.retention_overrides.rooms.of_namespace(namespace)
+        self.room_rules.of_namespace(namespace)
     }
 
     /// Returns the limits on the events of a namespace.

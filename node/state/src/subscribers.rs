@@ -23,11 +23,9 @@ use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::{Position, SocketId};
 
 use crate::age_map::AgeMap;
-use crate::codec::{Reader, Writer};
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::cursors::Cursors;
 use crate::effect::ResumeRefusal;
-use crate::group::SnapshotError;
-use crate::namespace::EventMeta;
 
 /// Identifies a durable subscriber within its namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,37 +64,6 @@ pub(super) struct Subscribers {
     pub(super) cursors: Cursors,
     /// Subscribers that have closed membership intervals.
     pub(super) leavers: OrdSet<SocketId>,
-}
-
-/// An event that has left retention and is pinned for durable subscribers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PinnedEvent {
-    pub(super) event: EventMeta,
-    /// The number of subscribers that pin it.
-    pub(super) pin_count: u32,
-}
-
-/// Which limit ended a durable subscriber.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SubscriberLimit {
-    /// The subscriber was away for too long.
-    Window,
-    /// Too many events were pinned for the subscriber.
-    Events,
-    /// Too many bytes were pinned for the subscriber.
-    Bytes,
-}
-
-impl SubscriberLimit {
-    /// Returns the label value used in metrics.
-    #[must_use]
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Window => "window",
-            Self::Events => "events",
-            Self::Bytes => "bytes",
-        }
-    }
 }
 
 impl Subscription {

@@ -6,24 +6,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_types::ids::{Pid, Position, SocketId};
 
-use crate::codec::{Reader, Writer};
-use crate::effect::{AckRequest, Event, ExpiredSession, JoinOutcome, OpResult};
+use crate::codec::{Reader, SnapshotError, Writer};
+use crate::effect::{ExpiredSession, JoinOutcome, OpResult, SubscriberLimit};
 use crate::encoding::{
     read_result, read_session, read_settings, write_result, write_session, write_settings,
 };
-use crate::group::{
-    FORMAT_OF_SLICES as FORMAT, GivenNode, HistoryFrom, HistoryPage, Member, MembersPage,
-    NamespaceCounts, Owed, SnapshotError,
-};
+use crate::event::{AckRequest, Event};
 use crate::join_replays::ReplayPoint;
 use crate::lineage::Lineage;
 use crate::records::{LifecycleKind, LifecycleRecord, WallClock};
 use crate::revocations::{Revocation, Revoked};
 use crate::room_grant::RoomGrant;
 use crate::room_rules::RoomRules;
-use crate::session::{Presence, Session};
+use crate::session::{Member, Presence, Session};
 use crate::settings::Settings;
-use crate::subscribers::SubscriberLimit;
+use crate::versions::{FORMAT_OF_EPOCHS, FORMAT_OF_SLICES as FORMAT};
 
 /// The result of decoding.
 pub(crate) type Decoded<T> = Result<T, SnapshotError>;
@@ -64,31 +61,36 @@ macro_rules! wire {
     };
 }
 
-/// Encodes a struct as its fields, in the given order.
+/// Encodes a struct as its fields, in the given order. A field after `; skip` is not sent, and is
+/// decoded as its default.
 macro_rules! wire_struct {
-    ($type:ty { $($field:ident),+ }) => {
+    ($type:ty { $($field:ident),+ $(; skip $skipped:ident)? }) => {
         impl $crate::wire::Wire for $type {
             fn put(&self, out: &mut $crate::codec::Writer) {
                 $($crate::wire::Wire::put(&self.$field, out);)+
             }
 
             fn get(from: &mut $crate::codec::Reader<'_>) -> $crate::wire::Decoded<Self> {
-                Ok(Self { $($field: $crate::wire::Wire::get(from)?),+ })
+                Ok(Self {
+                    $($field: $crate::wire::Wire::get(from)?,)+
+                    $($skipped: Default::default(),)?
+                })
             }
         }
     };
 }
 pub(crate) use wire_struct;
 
-/// Encodes an enum as a tag and the fields of its variant.
+/// Encodes an enum as a tag and the fields of its variant. `; skip` is as for a struct.
 macro_rules! wire_enum {
     ($type:ident {
-        $($tag:literal => $variant:ident $(($($item:ident),+))? $({ $($field:ident),+ })?),+ $(,)?
+        $($tag:literal => $variant:ident $(($($item:ident),+))?
+            $({ $($field:ident),+ $(; skip $skipped:ident)? })?),+ $(,)?
     }) => {
         impl $crate::wire::Wire for $type {
             fn put(&self, out: &mut $crate::codec::Writer) {
                 match self {
-                    $(Self::$variant $(($($item),+))? $({ $($field),+ })? => {
+                    $(Self::$variant $(($($item),+))? $({ $($field,)+ $($skipped: _)? })? => {
                         out.byte($tag);
                         $($($crate::wire::Wire::put($item, out);)+)?
                         $($($crate::wire::Wire::put($field, out);)+)?
@@ -101,9 +103,10 @@ macro_rules! wire_enum {
                     $($tag => {
                         $($(let $item = $crate::wire::Wire::get(from)?;)+)?
                         $($(let $field = $crate::wire::Wire::get(from)?;)+)?
-                        Ok(Self::$variant $(($($item),+))? $({ $($field),+ })?)
+                        $($(let $skipped = Default::default();)?)?
+                        Ok(Self::$variant $(($($item),+))? $({ $($field,)+ $($skipped)? })?)
                     })+
-                    _ => Err($crate::group::SnapshotError::Invalid(stringify!($type))),
+                    _ => Err($crate::codec::SnapshotError::Invalid(stringify!($type))),
                 }
             }
         }
@@ -185,7 +188,7 @@ wire!(WallClock, |it, out| out.int(it.0), |from| from
 wire!(RoomGrant, |it, out| it.write(out), |from| Self::read(from));
 wire!(Lineage, |it, out| it.write(out), |from| Self::read(
     from,
-    crate::group::FORMAT_OF_EPOCHS
+    FORMAT_OF_EPOCHS
 ));
 wire!(OpResult, |it, out| write_result(out, it), |from| {
     read_result(from, FORMAT)
@@ -194,12 +197,12 @@ wire!(OpResult, |it, out| write_result(out, it), |from| {
 impl Wire for Settings {
     fn put(&self, out: &mut Writer) {
         write_settings(out, FORMAT, self);
-        self.retention_overrides.rooms.write(out);
+        self.room_rules.write(out);
     }
 
     fn get(from: &mut Reader<'_>) -> Decoded<Self> {
         let mut settings = read_settings(from, FORMAT)?;
-        settings.retention_overrides.rooms = RoomRules::read(from)?;
+        settings.room_rules = RoomRules::read(from)?;
         Ok(settings)
     }
 }
@@ -227,37 +230,19 @@ impl Wire for Session {
     }
 }
 
-/// The expected sockets are omitted. They travel as [`crate::Recipients`].
-impl Wire for AckRequest {
-    fn put(&self, out: &mut Writer) {
-        (self.number, self.incarnation).put(out);
-    }
-
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
-        Ok(Self {
-            number: from.int()?,
-            incarnation: from.int()?,
-            expected: Arc::default(),
-        })
-    }
+wire_struct! { AckRequest { number, incarnation; skip recipients } }
+wire_struct! {
+    Event { position, namespace, rooms, except, event, attachments, wall_ms, request; skip source }
 }
-
-wire_struct! { Event { position, namespace, rooms, except, event, attachments, wall_ms, request } }
 wire_struct! { ExpiredSession { id, namespace, identity, data } }
-wire_struct! { GivenNode { node, token } }
-wire_struct! { HistoryPage { positions, complete, more, through } }
 wire_struct! { JoinOutcome { start, complete, replaying } }
 wire_struct! {
     LifecycleRecord { position, at_us, wall_clock, kind, socket, namespace, identity, data }
 }
 wire_struct! { Member { id, connected, since_ms, identity, data } }
-wire_struct! { MembersPage { count, members, next } }
-wire_struct! { NamespaceCounts { name, connected, away, rooms, events, event_bytes } }
-wire_struct! { Owed { positions, through, lost } }
 wire_struct! { ReplayPoint { join, event } }
 wire_struct! { Revocation { issued_s, until_us } }
 
-wire_enum! { HistoryFrom { 0 => Oldest, 1 => After(position), 2 => Last(count) } }
 wire_enum! { Presence { 0 => Connected, 1 => Away { expires_us } } }
 wire_enum! { Revoked { 0 => Identity(name), 1 => Token(id) } }
 wire_enum! { SubscriberLimit { 0 => Window, 1 => Events, 2 => Bytes } }

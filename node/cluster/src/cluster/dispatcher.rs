@@ -22,7 +22,7 @@ use roomcast_raft::peers::{
     BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
     UpgradeStream,
 };
-use roomcast_state::{COMMAND_VERSION, Event, FEATURE_LEVEL};
+use roomcast_state::{COMMAND_VERSION, Event, FEATURE_LEVEL, Source};
 use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
 use tonic::Status;
 
@@ -34,7 +34,6 @@ use crate::peers::backends::BackendPeers;
 use crate::peers::feed;
 use crate::peers::forward;
 use crate::peers::upgrade;
-use crate::replica::source::Source;
 use crate::socket::unlogged::UnloggedClass;
 
 /// Dispatches peer requests. A request for a component that has not started fails as unavailable.
@@ -147,17 +146,13 @@ impl PeerHandler for PeerDispatcher {
                         } else {
                             UnloggedClass::Transient
                         };
-                        let source = Source {
-                            by_server: emit.by_server,
-                            sender: emit.sender.clone(),
-                        };
                         let user = emit.user.map(roomcast_platform::shares::User);
                         let passed_on = emit.to_gateways.then(|| emit.clone());
                         let event = Arc::new(event(emit));
                         if let Some(emit) = passed_on {
                             cluster.relay.pass_on(group, from, &event, emit);
                         }
-                        group.emit(event, source, class, user);
+                        group.emit(event, class, user);
                     }
                 }
                 Some(Kind::Answer(ack)) => {
@@ -301,6 +296,10 @@ fn event(emit: Emit) -> Event {
         except: rooms(emit.except),
         event: emit.event,
         attachments: emit.attachments,
+        source: Source {
+            by_server: emit.by_server,
+            sender: emit.sender,
+        },
         wall_ms: 0,
         request: None,
     }

@@ -34,7 +34,6 @@ use crate::peers::gateways::GatewayDirectory;
 use crate::peers::members::Membership;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::{ServerAnswers, ServerEvent, ServerEvents};
-use crate::replica::source::Source;
 use crate::socket::unlogged::UnloggedClass;
 use crate::tasks::acknowledge;
 use crate::tasks::digest::{Digest, Digests};
@@ -270,20 +269,13 @@ impl Cluster {
     }
 
     /// Emits an unlogged event on every node, or only on this node if its class is local.
-    pub fn emit(
-        &self,
-        group: &Group,
-        event: Event,
-        source: Source,
-        class: UnloggedClass,
-        user: Option<User>,
-    ) {
+    pub fn emit(&self, group: &Group, event: Event, class: UnloggedClass, user: Option<User>) {
         let event = Arc::new(event);
         let user = user.filter(|_| class == UnloggedClass::Volatile);
         if class != UnloggedClass::Local {
-            self.relay.emit(group, &event, &source, class, user);
+            self.relay.emit(group, &event, class, user);
         }
-        group.emit(event, source, class, user);
+        group.emit(event, class, user);
     }
 
     /// The number of open relay links.

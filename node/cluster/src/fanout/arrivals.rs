@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use roomcast_platform::edge::is_planted;
-use roomcast_state::{OpResult, ResumeRefusal, Verdict};
+use roomcast_state::{Event, OpResult, ResumeRefusal, Source, Verdict};
 use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use super::{Fanout, SocketHooks, deliver_to};
 use crate::propose::completion::{Attach, Attached, Opening};
-use crate::replica::source::Source;
 use crate::socket::encoded::Encoded;
 use crate::socket::meta::{MetaView, SenderAccess};
 use crate::socket::{LocalSocket, SocketInfo};
@@ -20,14 +19,12 @@ impl<S: SocketHooks> Fanout<S> {
             .with_state(|state| requests.may_be_acknowledged(|id| state.is_connected(id)))
     }
 
-    /// `loss` is an earlier verdict that a resumed durable subscriber may not have received.
     pub(super) fn attach(
         &mut self,
         attach: Attach,
         owner: Incarnation,
         position: Position,
         result: OpResult,
-        loss: Option<ResumeRefusal>,
     ) {
         match result {
             OpResult::Done => {
@@ -54,6 +51,7 @@ impl<S: SocketHooks> Fanout<S> {
                 generation,
                 start,
                 rooms,
+                loss,
             }) => {
                 let mut info = self.socket_info(&attach, owner, id, generation);
                 info.pid = pid.unwrap_or(info.pid);
@@ -75,7 +73,7 @@ impl<S: SocketHooks> Fanout<S> {
             OpResult::Refused(refusal) => {
                 attach.finish(Attached::Refused(refusal));
             }
-            OpResult::Duplicate { .. } => {}
+            OpResult::Duplicate { .. } | OpResult::Joined(_) => {}
         }
     }
 
@@ -122,6 +120,11 @@ impl<S: SocketHooks> Fanout<S> {
                 socket.forget_receipt();
                 socket.adopt_ack_requests(pending_acks);
                 for event in self.recent_requests.after(socket.delivered(), socket.id) {
+                    // Only the server requests acknowledgements.
+                    let event = &Event {
+                        source: Source::SERVER,
+                        ..Event::clone(event)
+                    };
                     let mut encoded = Encoded::new(event, self.replica.epoch(), self.parser);
                     let own_rooms = || {
                         self.replica.with_state(|state| {
@@ -130,9 +133,7 @@ impl<S: SocketHooks> Fanout<S> {
                             rooms.unwrap_or_default()
                         })
                     };
-                    // Only the server requests acknowledgements.
-                    let source = Source::SERVER;
-                    let meta = MetaView::of(&socket, event, own_rooms).zip(Some(&source));
+                    let meta = MetaView::of(&socket, event, own_rooms);
                     deliver_to(&socket, event, meta.as_ref(), &mut encoded);
                 }
             }

@@ -25,7 +25,6 @@ use crate::propose::submissions::Submissions;
 use crate::replica::Replica;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
-use crate::replica::source::Source;
 use crate::socket::encoded::{Encoded, event_frames, replayed_offset};
 use crate::socket::meta::MetaView;
 use crate::socket::{Advanced, Interrupted, LocalSocket};
@@ -157,7 +156,7 @@ impl CatchUp {
         due: &[Position],
         cursor: &mut Position,
     ) -> Result<(), Interrupted> {
-        for (event, source) in self.read(due).await? {
+        for event in self.read(due).await? {
             if session.is_excepted(&event.except, event.position) {
                 continue;
             }
@@ -167,7 +166,7 @@ impl CatchUp {
             let mut encoded = Encoded::new(&event, own.epoch, self.socket.parser);
             let own_rooms = || session.rooms_at(&event.rooms, event.position);
             let frames = match MetaView::of(&self.socket, &event, own_rooms) {
-                Some(meta) => encoded.with_meta(meta, &source, self.socket.recoverable, None),
+                Some(meta) => encoded.with_meta(meta, self.socket.recoverable, None),
                 None => encoded.frames(self.socket.recoverable),
             };
             self.socket.deliver_replayed(event.position, &frames)?;
@@ -197,7 +196,7 @@ impl CatchUp {
         }
         let mut skipped = limits::REPLAY_PAGE_EVENTS as u32;
         for due in reads(&page.positions) {
-            for (event, source) in self.read(due).await? {
+            for event in self.read(due).await? {
                 let Some(rooms) = session.replayed_rooms(join, &event) else {
                     continue;
                 };
@@ -205,7 +204,7 @@ impl CatchUp {
                 let data: Cow<'_, [u8]> = match MetaView::of(socket, &event, || rooms) {
                     Some(meta) => {
                         let own = self.replica.event_offset(at.offset.epoch, event.position);
-                        meta.append_replayed(&event, own, at, &source).into()
+                        meta.append_replayed(&event, own, at).into()
                     }
                     None => event.event[..].into(),
                 };
@@ -251,7 +250,7 @@ impl CatchUp {
         }
     }
 
-    async fn read(&self, due: &[Position]) -> Result<Vec<(Event, Source)>, Interrupted> {
+    async fn read(&self, due: &[Position]) -> Result<Vec<Event>, Interrupted> {
         let events = self.history.events(due).await;
         // Neither this node nor a peer has the events.
         events.map_err(|_| Interrupted::Failed(CloseReason::NoQuorum))

@@ -3,23 +3,22 @@
 use roomcast_engine::CloseReason;
 use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
-use roomcast_state::{Effect, EffectDetails};
+use roomcast_state::Effect;
 use roomcast_types::ids::SocketId;
 
 use super::{Fanout, SocketHooks};
 
 impl<S: SocketHooks> Fanout<S> {
     /// Handles an effect that removes a socket, if this node has that socket.
-    pub(super) fn depart(&mut self, effect: Effect, details: &EffectDetails) {
+    pub(super) fn depart(&mut self, effect: Effect) {
         match effect {
             Effect::Fenced {
                 socket,
                 owner,
                 generation,
-                position,
-            } if self.has(socket, owner) => {
-                self.fence(socket, generation, details.takeovers.contains(&position))
-            }
+                is_takeover,
+                ..
+            } if self.has(socket, owner) => self.fence(socket, generation, is_takeover),
             Effect::Kicked {
                 socket,
                 owner,

@@ -27,19 +27,16 @@ use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
 use roomcast_platform::shares::Charge;
 use roomcast_proto::socketio::Parser;
-use roomcast_state::{
-    Effect, EffectDetails, Event, JoinOutcome, OpResult, RecentRequests, Recipients,
-};
+use roomcast_state::{AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests};
 use roomcast_types::ids::{GroupId, Incarnation, Position, SocketId};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
-use crate::propose::completion::{Completion, Failure, Outcome};
+use crate::propose::completion::Completion;
 use crate::propose::lease::Lease;
 use crate::propose::pending::Pending;
-use crate::replica::history::EntrySources;
+use crate::propose::result::{OperationError, result_of};
 use crate::replica::offset;
-use crate::replica::source::Source;
 use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
 use crate::socket::meta::MetaView;
@@ -64,7 +61,7 @@ const BATCH_EXTRA_MAX: usize = 15;
 #[derive(Debug)]
 pub(crate) enum FanoutRequest {
     /// Deliver an unlogged event.
-    Emit(Arc<Event>, Source, UnloggedClass, Option<Charge>),
+    Emit(Arc<Event>, UnloggedClass, Option<Charge>),
     /// List the sockets that this node owns. The reply is `None` without a lease, because the list
     /// would be incomplete.
     OwnedSockets(oneshot::Sender<Option<OwnedSockets>>),
@@ -177,7 +174,7 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn handle(&mut self, request: FanoutRequest) {
         match request {
-            FanoutRequest::Emit(event, source, class, _share) => self.emit(event, source, class),
+            FanoutRequest::Emit(event, class, _share) => self.emit(event, class),
             FanoutRequest::OwnedSockets(reply) => {
                 if reply.send(self.owned_sockets()).is_err() {
                     tracing::trace!("the caller no longer waits for the socket list");
@@ -207,17 +204,15 @@ impl<S: SocketHooks> Fanout<S> {
             Applied::Entry {
                 index,
                 effects,
-                details,
-                command,
+                cuts,
                 at,
             } => {
-                let mut sources = EntrySources::new(command);
                 self.latency.entry(at);
                 for effect in effects {
-                    self.effect(effect, &details, &mut sources);
+                    self.effect(effect);
                 }
                 self.latency.end();
-                window_cuts::report(&details.cuts);
+                window_cuts::report(&cuts);
                 self.arriving.clear();
                 self.progress.set(Position::new(index, u32::MAX));
             }
@@ -234,7 +229,11 @@ impl<S: SocketHooks> Fanout<S> {
                     "snapshot installed during a replay",
                     sockets().iter().any(|it| !it.is_live())
                 );
-                self.end_incarnation(incarnation, Failure::UnknownOutcome, CloseReason::NoQuorum);
+                self.end_incarnation(
+                    incarnation,
+                    OperationError::UnknownOutcome,
+                    CloseReason::NoQuorum,
+                );
                 self.recent_requests = RecentRequests::default();
                 let position = self.replica.with_state(|state| state.position());
                 self.progress.set(position);
@@ -244,13 +243,13 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
-    fn effect(&mut self, effect: Effect, details: &EffectDetails, sources: &mut EntrySources) {
+    fn effect(&mut self, effect: Effect) {
         match effect {
             Effect::Published(event) => {
-                if let Some(recipients) = details.recipients.get(&event.position) {
-                    self.expect_acks(&event, recipients);
+                if let Some(request) = &event.request {
+                    self.expect_acks(&event, request);
                 }
-                self.deliver(&event, sources);
+                self.deliver(&event);
             }
             Effect::Joined {
                 socket,
@@ -278,25 +277,40 @@ impl<S: SocketHooks> Fanout<S> {
                 result,
             } => {
                 let completion = self.pending.take(incarnation, sequence, op);
-                if let Some(join) = details.joins.get(&position) {
+                if let OpResult::Joined(join) = &result {
                     self.start_join_replays(position, join);
                 }
-                self.complete(completion, incarnation, position, result, details);
+                match completion {
+                    Completion::Nothing => {}
+                    Completion::Call(call) => call(result_of(&self.replica, position, result)),
+                    Completion::Attach(attach) => {
+                        self.attach(*attach, incarnation, position, result)
+                    }
+                }
             }
             Effect::Registered { incarnation, .. } if self.pending.registered(incarnation) => {
                 // This entry detaches any sockets that an earlier incarnation left.
                 self.close_all(CloseReason::Fenced);
             }
             Effect::Detached { incarnation, .. } | Effect::UnknownProducer { incarnation, .. } => {
-                self.end_incarnation(incarnation, Failure::Unavailable, CloseReason::Fenced);
+                self.end_incarnation(
+                    incarnation,
+                    OperationError::Unavailable,
+                    CloseReason::Fenced,
+                );
             }
-            other => self.depart(other, details),
+            other => self.depart(other),
         }
     }
 
     /// Closes every socket that this node owns as `incarnation`, so that nothing after this
     /// position is delivered. If it is the current incarnation, it ends.
-    fn end_incarnation(&mut self, incarnation: Incarnation, failure: Failure, reason: CloseReason) {
+    fn end_incarnation(
+        &mut self,
+        incarnation: Incarnation,
+        failure: OperationError,
+        reason: CloseReason,
+    ) {
         for id in self.index.owned_by(incarnation) {
             if let Some(socket) = self.remove(id) {
                 socket.stop();
@@ -338,19 +352,20 @@ impl<S: SocketHooks> Fanout<S> {
     }
 
     /// Only the requesting node lists the recipients of a broadcast with acknowledgements.
-    fn expect_acks(&mut self, event: &Arc<Event>, recipients: &Recipients) {
-        if let Some(request) = &event.request
-            && self.pending.incarnation() == request.incarnation
-        {
+    fn expect_acks(&mut self, event: &Arc<Event>, request: &AckRequest) {
+        let Some(recipients) = &request.recipients else {
+            return;
+        };
+        if self.pending.incarnation() == request.incarnation {
             self.requests.expect(request.number, &recipients.to_vec());
         }
         self.recent_requests.note(event, recipients);
     }
 
-    fn deliver(&mut self, event: &Arc<Event>, sources: &mut EntrySources) {
+    fn deliver(&mut self, event: &Arc<Event>) {
         let epoch = self.replica.epoch();
         let mut encoded = Encoded::new(event, epoch, self.parser);
-        let (mut delivered, mut source) = (0_u64, None);
+        let mut delivered = 0_u64;
         let view_of = self.index.meta_views(event);
         self.index
             .each_target(event, |socket| match event.is_omitted() {
@@ -359,8 +374,7 @@ impl<S: SocketHooks> Fanout<S> {
                     delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
                 }
                 false => {
-                    let source = &*source.get_or_insert_with(|| sources.at(event.position));
-                    let meta = view_of(socket).zip(Some(source));
+                    let meta = view_of(socket);
                     delivered += u64::from(deliver_to(socket, event, meta.as_ref(), &mut encoded));
                 }
             });
@@ -369,10 +383,9 @@ impl<S: SocketHooks> Fanout<S> {
             .delivered(offset(epoch, event.position), event, delivered);
     }
 
-    fn emit(&mut self, event: Arc<Event>, source: Source, class: UnloggedClass) {
+    fn emit(&mut self, event: Arc<Event>, class: UnloggedClass) {
         let mut stamped = Stamped::new(Arc::clone(&event), self.replica.epoch(), self.parser);
         let (mut delivered, mut dropped) = (0_u64, 0_u64);
-        stamped.source = source;
         let view_of = self.index.meta_views(&event);
         self.index.each_target(&event, |socket| {
             if let Some(view) = view_of(socket) {
@@ -409,43 +422,13 @@ impl<S: SocketHooks> Fanout<S> {
             socket.session.close(reason);
         }
     }
-
-    fn complete(
-        &mut self,
-        completion: Completion,
-        owner: Incarnation,
-        position: Position,
-        result: OpResult,
-        details: &EffectDetails,
-    ) {
-        let epoch = self.replica.epoch();
-        match completion {
-            Completion::Nothing => {}
-            Completion::Call(call) => {
-                let outcome = match result {
-                    OpResult::Done | OpResult::Resume(_) => {
-                        Outcome::Applied(offset(epoch, position))
-                    }
-                    OpResult::Duplicate { first } => {
-                        Outcome::Duplicate(self.replica.event_offset(epoch, first))
-                    }
-                    OpResult::Refused(refusal) => Outcome::Refused(refusal),
-                };
-                call(outcome, details.joins.get(&position));
-            }
-            Completion::Attach(attach) => {
-                let loss = details.losses.get(&position).copied();
-                self.attach(*attach, owner, position, result, loss);
-            }
-        }
-    }
 }
 
 /// Delivers a logged event to a socket. An ack request gets the socket's next ack id.
 fn deliver_to(
     socket: &Arc<LocalSocket>,
     event: &Event,
-    meta: Option<&(MetaView, &Source)>,
+    meta: Option<&MetaView>,
     encoded: &mut Encoded<'_>,
 ) -> bool {
     let request = event.request.as_ref().map(|request| request.number);
@@ -454,9 +437,7 @@ fn deliver_to(
         return false;
     }
     socket.deliver(event.position, request, |ack_id| match (meta, ack_id) {
-        (Some((view, source)), _) => {
-            encoded.with_meta(view.clone(), source, socket.recoverable, ack_id)
-        }
+        (Some(view), _) => encoded.with_meta(view.clone(), socket.recoverable, ack_id),
         (None, Some(ack_id)) => encoded.ack_request(ack_id),
         (None, None) => encoded.frames(socket.recoverable),
     })

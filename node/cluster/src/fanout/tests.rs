@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use roomcast_engine::SessionHandle;
-use roomcast_state::{AckRequest, Refusal, ResumeRefusal, Verdict};
+use roomcast_state::{Refusal, ResumeRefusal, Verdict, WindowCuts};
 use roomcast_types::ids::Pid;
 use tokio::sync::oneshot;
 
 use super::requests::AckArguments;
 use super::*;
-use crate::propose::completion::{Attach, Attached, Failure, Opening};
+use crate::propose::completion::{Attach, Attached, Opening};
+use crate::propose::result::Completed;
 use crate::socket::{Advanced, PendingAck};
 use crate::testing::{Reader, event, id, outbox, session, texts};
 
@@ -140,21 +141,11 @@ fn published(index: u64, op: u32, room: &str) -> Effect {
 }
 
 fn entry(fanout: &mut Fanout<Noted>, index: u64, effects: Vec<Effect>) {
-    let mut details = EffectDetails::default();
-    for effect in &effects {
-        if let Effect::Published(event) = effect
-            && let Some(request) = &event.request
-        {
-            let recipients = request.expected.iter().copied().collect();
-            details.recipients.insert(event.position, recipients);
-        }
-    }
     fanout.applied(Applied::Entry {
-        command: bytes::Bytes::new(),
         index,
         effects,
         at: Instant::now(),
-        details,
+        cuts: WindowCuts::default(),
     });
 }
 
@@ -211,6 +202,7 @@ fn a_resumed_socket_gets_connect_and_is_handed_to_catch_up() {
         generation: 4,
         start: Position::new(2, 1),
         rooms: vec!["r".into()],
+        loss: None,
     };
     entry(
         &mut fanout,
@@ -301,6 +293,7 @@ fn a_fenced_socket_gets_nothing_more_and_closes() {
         socket: id(1),
         owner: OURS,
         generation,
+        is_takeover: false,
     };
     entry(&mut fanout, 5, vec![fenced(0), published(5, 1, "r")]);
     assert!(!session.is_closed(), "that was an older generation");
@@ -322,7 +315,7 @@ fn detaching_this_node_fails_pending_operations_and_closes_every_socket() {
     assert_eq!(texts(&session), [""; 0]);
     assert!(matches!(
         waiting.try_recv(),
-        Ok(Attached::Failed(Failure::Unavailable))
+        Ok(Attached::Failed(OperationError::Unavailable))
     ));
 }
 
@@ -383,7 +376,7 @@ fn outcomes_carry_their_positions_in_log_order() {
     let outcomes = Arc::new(Mutex::new(BTreeMap::new()));
     for n in 1..=3_u64 {
         let outcomes = Arc::clone(&outcomes);
-        let call = move |outcome, _: Option<&JoinOutcome>| {
+        let call = move |outcome| {
             outcomes.lock().insert(n, outcome);
         };
         fanout
@@ -398,11 +391,16 @@ fn outcomes_carry_their_positions_in_log_order() {
         op(1, 5, OpResult::Done),
     ];
     entry(&mut fanout, 5, effects);
-    let outcomes: Vec<Outcome> = outcomes.lock().values().cloned().collect();
+    let outcomes: Vec<_> = outcomes.lock().values().copied().collect();
+    let completed = |at, is_duplicate| Completed {
+        offset: offset(0, at),
+        is_duplicate,
+        joined: None,
+    };
     let expected = [
-        Outcome::Applied(offset(0, Position::new(5, 0))),
-        Outcome::Duplicate(offset(0, first)),
-        Outcome::Refused(Refusal::KeyReused),
+        Ok(completed(Position::new(5, 0), false)),
+        Ok(completed(first, true)),
+        Err(OperationError::KeyReused),
     ];
     assert_eq!(outcomes, expected);
 }
@@ -431,11 +429,10 @@ async fn the_fan_out_yields_to_writers_during_a_burst() {
     for index in (2..).take(BURST) {
         let (effects, at) = (vec![published(index, 0, "r")], Instant::now());
         let entry = Applied::Entry {
-            command: bytes::Bytes::new(),
             index,
             effects,
             at,
-            details: EffectDetails::default(),
+            cuts: WindowCuts::default(),
         };
         entries.try_send(entry).unwrap();
     }

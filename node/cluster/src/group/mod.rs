@@ -27,18 +27,18 @@ use crate::fanout::expiries::Expiries;
 use crate::fanout::index::Index;
 use crate::fanout::requests::Requests;
 use crate::fanout::{Fanout, FanoutLatency, FanoutRequest, Progress, SocketHooks};
-use crate::propose::completion::{Completion, Failure};
+use crate::propose::completion::Completion;
 use crate::propose::disconnection::Disconnection;
 use crate::propose::leader_link::{Leader, LeaderLink};
 use crate::propose::leadership::Leadership;
 use crate::propose::lease::Lease;
 use crate::propose::pending::Pending;
 use crate::propose::proposer::Proposer;
+use crate::propose::result::OperationError;
 use crate::propose::submissions::Submissions;
 use crate::replica::history::History;
 use crate::replica::queries::{NoReplica, Queries};
 use crate::replica::setting_changes::Changes;
-use crate::replica::source::Source;
 use crate::replica::whole::WholeReplica;
 use crate::replica::{Applied, Replica};
 use crate::socket::unlogged::UnloggedClass;
@@ -283,7 +283,7 @@ impl Group {
     pub fn submit(&self, kind: Kind, completion: Completion) {
         let is_rejected = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
         if !self.holds_lease() || is_rejected {
-            completion.fail(Failure::Unavailable);
+            completion.fail(OperationError::Unavailable);
             return;
         }
         self.submissions.submit(kind, completion);
@@ -368,14 +368,8 @@ impl Group {
 
     /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full,
     /// or `user`'s share of that queue.
-    pub(crate) fn emit(
-        &self,
-        event: Arc<Event>,
-        source: Source,
-        class: UnloggedClass,
-        user: Option<User>,
-    ) {
-        let request = |charge| FanoutRequest::Emit(event, source, class, charge);
+    pub(crate) fn emit(&self, event: Arc<Event>, class: UnloggedClass, user: Option<User>) {
+        let request = |charge| FanoutRequest::Emit(event, class, charge);
         if !self.volatile_shares.try_send(user, &self.inbox, request) {
             class.count_dropped(1);
         }

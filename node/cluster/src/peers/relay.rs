@@ -25,7 +25,6 @@ use tokio_stream::{Stream, StreamExt};
 use super::server_events::ServerEvent;
 use crate::fanout::requests::AckArguments;
 use crate::group::Group;
-use crate::replica::source::Source;
 use crate::socket::unlogged::UnloggedClass;
 
 /// Pause before a broken stream is opened again.
@@ -76,7 +75,6 @@ impl Relay {
         &self,
         group: &Group,
         event: &Event,
-        source: &Source,
         class: UnloggedClass,
         user: Option<User>,
     ) {
@@ -90,8 +88,8 @@ impl Relay {
             event: event.event.clone(),
             attachments: event.attachments.clone(),
             volatile: class == UnloggedClass::Volatile,
-            by_server: source.by_server,
-            sender: source.sender.clone(),
+            by_server: event.source.by_server,
+            sender: event.source.sender.clone(),
             user: user.map(|user| user.0),
         };
         if !emit.volatile || group.feature_level() < LEVEL_OF_THIN_GATEWAYS {

@@ -1,4 +1,4 @@
-//! The outcome of an operation, and the action that runs on this node once it is known.
+//! The action that runs on this node once the result of an operation is known.
 //!
 //! The fan-out runs each completion in log order, at the operation's position among the effects.
 
@@ -6,42 +6,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use roomcast_engine::SessionHandle;
-use roomcast_proto::offset::Offset;
 use roomcast_proto::peer::{MovedChannel, SenderRooms};
-use roomcast_state::{JoinOutcome, Refusal, ResumeRefusal};
+use roomcast_state::{Refusal, ResumeRefusal};
 use roomcast_types::ids::{Pid, SocketId};
 use tokio::sync::oneshot;
 
+use super::result::{OperationError, OperationResult};
 use crate::socket::{LocalSocket, PendingAck};
-
-/// The outcome of an operation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// The operation was applied at this offset.
-    Applied(Offset),
-    /// The publish repeated an idempotency key. This is the offset of the original.
-    Duplicate(Offset),
-    /// The state machine rejected the operation.
-    Refused(Refusal),
-    /// The operation did not reach the Raft log, or its outcome is unknown.
-    Failed(Failure),
-}
-
-/// Why an operation has no log position.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Failure {
-    /// Not applied: no leader was available in time, or this node has no lease.
-    Unavailable,
-    /// The operation may or may not have been applied.
-    UnknownOutcome,
-    /// Not applied: a queue on this node is full.
-    Overloaded,
-    /// Not applied: the operation exceeds the maximum size of a log entry.
-    TooLarge,
-}
-
-/// Receives an outcome, with the details of a join that asked for a replay.
-type Callback = dyn FnOnce(Outcome, Option<&JoinOutcome>) + Send;
 
 /// Executed when the outcome of an operation is known.
 pub enum Completion {
@@ -49,7 +20,7 @@ pub enum Completion {
     Attach(Box<Attach>),
     /// A callback, for any other operation. It runs in the fan-out task, so it MUST be short and
     /// never block.
-    Call(Box<Callback>),
+    Call(Box<dyn FnOnce(OperationResult) + Send>),
     /// No caller waits for the outcome.
     Nothing,
 }
@@ -66,12 +37,12 @@ impl fmt::Debug for Completion {
 
 impl Completion {
     /// Completes with a failure.
-    pub(crate) fn fail(self, failure: Failure) {
+    pub(crate) fn fail(self, failure: OperationError) {
         match self {
             Self::Attach(attach) => {
                 attach.finish(Attached::Failed(failure));
             }
-            Self::Call(call) => call(Outcome::Failed(failure), None),
+            Self::Call(call) => call(Err(failure)),
             Self::Nothing => {}
         }
     }
@@ -131,7 +102,7 @@ pub enum Attached {
     /// The state machine rejected the connect.
     Refused(Refusal),
     /// The connect or resume has no outcome in the log.
-    Failed(Failure),
+    Failed(OperationError),
 }
 
 impl Attach {

@@ -292,7 +292,7 @@ impl Leadership {
             );
             return Some(vec![encode(Body::NewEpoch(new))]);
         }
-        let lease = Duration::from_millis(view.settings().lease_ms);
+        let lease = Duration::from_millis(view.current_settings().lease_ms);
         let producers = view.producer_incarnations();
         let expired = self
             .lease_table

@@ -1,6 +1,7 @@
 //! Proposes operations to a group's Raft log, and tracks them until this node has applied them.
 //!
-//! - `completion`: outcomes, and the actions that wait for them.
+//! - `result`: an operation's result and its errors.
+//! - `completion`: the actions that wait for a result.
 //! - `disconnection`: the operation for a socket that leaves.
 //! - `submissions`: the bounded queue in front of the proposer.
 //! - `proposer`: batches operations, and resends them until they are applied.
@@ -18,6 +19,7 @@ pub(crate) mod lease;
 mod lease_table;
 pub(crate) mod pending;
 pub(crate) mod proposer;
+pub(crate) mod result;
 pub(crate) mod submissions;
 
 use bytes::Bytes;

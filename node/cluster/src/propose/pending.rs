@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 use roomcast_types::ids::Incarnation;
 use tokio::sync::Notify;
 
-use super::completion::{Completion, Failure};
+use super::completion::Completion;
+use super::result::OperationError;
 
 /// Marks the time between two incarnations. It is never used for a real one.
 const NO_INCARNATION: Incarnation = 0;
@@ -118,7 +119,7 @@ impl Pending {
                 .collect()
         };
         for completion in completions {
-            completion.fail(Failure::UnknownOutcome);
+            completion.fail(OperationError::UnknownOutcome);
         }
     }
 
@@ -135,7 +136,7 @@ impl Pending {
 
     /// Ends the incarnation, if it is the current one, and fails its pending operations. They were
     /// certainly not applied if this node saw every entry up to the end.
-    pub(crate) fn end(&self, incarnation: Incarnation, failure: Failure) -> bool {
+    pub(crate) fn end(&self, incarnation: Incarnation, failure: OperationError) -> bool {
         let left = {
             let mut inner = self.inner.lock();
             if inner.incarnation != incarnation {
@@ -158,19 +159,19 @@ impl Pending {
 mod tests {
     use std::sync::Arc;
 
-    use roomcast_state::Refusal;
     use roomcast_types::ids::Pid;
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::propose::completion::{Attach, Attached, Opening, Outcome};
+    use crate::propose::completion::{Attach, Attached, Opening};
+    use crate::propose::result::OperationResult;
     use crate::testing::session;
 
-    type Outcomes = Arc<Mutex<Vec<(&'static str, Outcome)>>>;
+    type Outcomes = Arc<Mutex<Vec<(&'static str, OperationResult)>>>;
 
     fn call(name: &'static str, outcomes: &Outcomes) -> Completion {
         let outcomes = Arc::clone(outcomes);
-        Completion::Call(Box::new(move |outcome, _| {
+        Completion::Call(Box::new(move |outcome| {
             outcomes.lock().push((name, outcome))
         }))
     }
@@ -207,7 +208,7 @@ mod tests {
     /// Takes a completion and runs it if it is a callback.
     fn run(completion: Completion) -> bool {
         match completion {
-            Completion::Call(call) => call(Outcome::Refused(Refusal::Stale), None),
+            Completion::Call(call) => call(Err(OperationError::Gone)),
             Completion::Attach(_) | Completion::Nothing => return false,
         }
         true
@@ -230,7 +231,7 @@ mod tests {
         let (pending, outcomes) = (registered(7), Outcomes::default());
         pending.add(1, vec![call("a", &outcomes)]);
         assert!(!run(pending.take(6, 1, 0)) && pending.contains(1));
-        assert!(!pending.end(6, Failure::Unavailable) && pending.is_registered());
+        assert!(!pending.end(6, OperationError::Unavailable) && pending.is_registered());
         pending.registered(6);
         assert!(outcomes.lock().is_empty());
     }
@@ -253,7 +254,7 @@ mod tests {
         pending.give_up(1);
         pending.give_up(1);
         pending.give_up(2);
-        let unknown = Outcome::Failed(Failure::UnknownOutcome);
+        let unknown = Err(OperationError::UnknownOutcome);
         assert_eq!(*outcomes.lock(), [("a", unknown)]);
         assert!(attached.try_recv().is_err(), "not answered");
         assert!(pending.contains(1), "the batch goes on");
@@ -270,14 +271,19 @@ mod tests {
         pending.add(2, vec![call("b", &outcomes)]);
         run(pending.take(7, 1, 0));
         assert!(
-            pending.end(7, Failure::Unavailable) && !pending.is_registered() && !pending.is_busy()
+            pending.end(7, OperationError::Unavailable)
+                && !pending.is_registered()
+                && !pending.is_busy()
         );
         assert_eq!(
             outcomes.lock()[1..],
-            [("b", Outcome::Failed(Failure::Unavailable))]
+            [("b", Err(OperationError::Unavailable))]
         );
         let attached = attached.try_recv().unwrap();
-        assert!(matches!(attached, Attached::Failed(Failure::Unavailable)));
+        assert!(matches!(
+            attached,
+            Attached::Failed(OperationError::Unavailable)
+        ));
     }
 
     #[test]

@@ -22,11 +22,11 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
 use self::group_commit::GroupCommit;
-use super::completion::Failure;
 use super::encode;
 use super::leader_link::Leader;
 use super::lease::Lease;
 use super::pending::Pending;
+use super::result::OperationError;
 use super::submissions::Submission;
 
 /// How long a batch may be in flight without an outcome before it is sent again, in addition to
@@ -145,10 +145,10 @@ impl<L: Leader> Proposer<L> {
 
     fn begin(&mut self, incarnation: Incarnation) {
         for completion in self.pending.begin(incarnation) {
-            completion.fail(Failure::UnknownOutcome);
+            completion.fail(OperationError::UnknownOutcome);
         }
         for submission in self.queue.drain(..) {
-            submission.completion.fail(Failure::Unavailable);
+            submission.completion.fail(OperationError::Unavailable);
         }
         self.in_flight.clear();
         self.next_sequence = 1;
@@ -170,7 +170,7 @@ impl<L: Leader> Proposer<L> {
                 biased;
                 () = self.pending.changed.notified() => {}
                 submission = self.submissions.recv() => match submission {
-                    Some(submission) => submission.completion.fail(Failure::Unavailable),
+                    Some(submission) => submission.completion.fail(OperationError::Unavailable),
                     None => return Err(Ended::Process),
                 },
                 _ = resend.tick() => self.leader.send(command.clone()).await,
@@ -367,7 +367,7 @@ impl<L: Leader> Proposer<L> {
             let queue = std::mem::take(&mut self.queue);
             for submission in queue {
                 if submission.deadline.is_some_and(|deadline| deadline <= now) {
-                    submission.completion.fail(Failure::Unavailable);
+                    submission.completion.fail(OperationError::Unavailable);
                 } else {
                     self.queue.push_back(submission);
                 }

@@ -10,7 +10,8 @@ use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
-use super::completion::{Completion, Failure};
+use super::completion::Completion;
+use super::result::OperationError;
 
 const _: () = assert!(
     limits::OPERATION_BYTES_MAX + 64 * 1024 <= ENTRY_BYTES_MAX
@@ -72,12 +73,12 @@ impl Submissions {
         let op = Op { kind: Some(kind) };
         let bytes = op.encoded_len();
         if bytes > limits::OPERATION_BYTES_MAX {
-            completion.fail(Failure::TooLarge);
+            completion.fail(OperationError::TooLarge);
             return;
         }
         let bytes = u32::try_from(bytes).expect("an operation within the size limit fits in a u32");
         let Ok(permit) = Arc::clone(&self.capacity).try_acquire_many_owned(bytes) else {
-            completion.fail(Failure::Overloaded);
+            completion.fail(OperationError::Overloaded);
             return;
         };
         let submission = Submission {
@@ -87,7 +88,10 @@ impl Submissions {
             permit: Some(permit),
         };
         if let Err(error) = self.queue.try_send(submission) {
-            error.into_inner().completion.fail(Failure::Overloaded);
+            error
+                .into_inner()
+                .completion
+                .fail(OperationError::Overloaded);
         }
     }
 

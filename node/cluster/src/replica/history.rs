@@ -7,14 +7,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_proto::command::{Command, Op, Publish, op::Kind};
+use roomcast_proto::command::{Command, op::Kind};
 use roomcast_proto::ops::Ops;
 use roomcast_raft::Consensus;
 use roomcast_state::Event;
 use roomcast_types::ids::{GroupId, Position};
 use roomcast_types::limits;
-
-use super::source::Source;
 
 /// Reads a group's events.
 #[derive(Debug, Clone)]
@@ -42,7 +40,7 @@ impl History {
     }
 
     /// Reads the events at `positions`, which must be in ascending order.
-    pub async fn events(&self, positions: &[Position]) -> Result<Vec<(Event, Source)>, Unreadable> {
+    pub async fn events(&self, positions: &[Position]) -> Result<Vec<Event>, Unreadable> {
         // A view of the state can be slightly ahead of the Raft log's applied index. A thin
         // gateway has its positions from a replica that can already read them.
         if let Some(last) = positions.last()
@@ -104,52 +102,11 @@ fn decode(command: &Bytes) -> Option<Decoded> {
 
 impl Decoded {
     /// Decodes the event at `position`, which must follow all positions requested earlier.
-    fn event(&mut self, position: Position) -> Option<(Event, Source)> {
-        let publish = self.publish(position)?;
-        Some((Event::of(&publish, position, self.wall_ms), source(publish)))
-    }
-
-    fn publish(&mut self, position: Position) -> Option<Publish> {
-        match self.ops.advance_to(position.op)? {
-            Op {
-                kind: Some(Kind::Publish(publish)),
-            } => Some(publish),
-            Op { .. } => None,
+    fn event(&mut self, position: Position) -> Option<Event> {
+        match self.ops.advance_to(position.op)?.kind {
+            Some(Kind::Publish(publish)) => Some(Event::of(publish, position, self.wall_ms)),
+            _ => None,
         }
-    }
-}
-
-/// The sources of an applied entry's events. The entry is decoded only if a recipient needs one.
-pub(crate) struct EntrySources {
-    command: Bytes,
-    decoded: Option<Decoded>,
-}
-
-impl EntrySources {
-    pub(crate) fn new(command: Bytes) -> Self {
-        Self {
-            command,
-            decoded: None,
-        }
-    }
-
-    /// Returns the source of the event at `position`, which must follow all earlier requests.
-    pub(crate) fn at(&mut self, position: Position) -> Source {
-        if self.decoded.is_none() {
-            self.decoded = decode(&self.command);
-        }
-        let publish = self
-            .decoded
-            .as_mut()
-            .and_then(|decoded| decoded.publish(position));
-        publish.map(source).unwrap_or_default()
-    }
-}
-
-fn source(publish: Publish) -> Source {
-    Source {
-        by_server: publish.by_server,
-        sender: publish.sender,
     }
 }
 

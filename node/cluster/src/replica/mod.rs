@@ -6,7 +6,6 @@
 //! - `whole`: access to the whole state, which a thin gateway cannot obtain.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
-//! - `source`: who published an event.
 //! - `updates`: a replica's recent updates, and the feeds that wait for them.
 //! - `setting_changes`: which node changed each setting, and when.
 //! - `apply_time`: the longest time that an entry has recently taken.
@@ -15,7 +14,6 @@ pub(crate) mod apply_time;
 pub(crate) mod history;
 pub(crate) mod queries;
 pub(crate) mod setting_changes;
-pub(crate) mod source;
 pub(crate) mod updates;
 pub(crate) mod whole;
 
@@ -33,7 +31,9 @@ use roomcast_raft::{
     Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
 };
 use roomcast_state::thin::{LocalState, Page};
-use roomcast_state::{Effect, EffectDetails, GroupState, LEVEL_OF_THIN_GATEWAYS, RecentRequests};
+use roomcast_state::{
+    AppliedEntry, Effect, GroupState, LEVEL_OF_THIN_GATEWAYS, RecentRequests, WindowCuts,
+};
 use roomcast_types::ids::{GroupId, NodeId, Position};
 use roomcast_types::limits;
 use tokio::sync::futures::Notified;
@@ -54,18 +54,12 @@ const ONLY_EFFECTS: &str = "consensus passes only effects to a thin state";
 
 /// A message to the fan-out. Messages are in log order.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly every message is an entry"
-)]
 pub(crate) enum Applied {
     /// One entry and its effects.
     Entry {
         index: u64,
         effects: Vec<Effect>,
-        details: EffectDetails,
-        /// The encoded entry, which has the sources of its events.
-        command: Bytes,
+        cuts: WindowCuts,
         /// When it was applied.
         at: Instant,
     },
@@ -241,20 +235,21 @@ impl Replica {
         offset(kept.unwrap_or(epoch), position)
     }
 
-    fn apply_one(&self, committed: &Committed) -> (Vec<Effect>, EffectDetails) {
+    fn apply_one(&self, committed: &Committed) -> AppliedEntry {
         let mut state = self.state.write();
         let state = state.whole_mut().expect(ONLY_EFFECTS);
-        match state.apply_with_details(committed.index, &committed.command) {
-            Ok(effects) => {
-                if effects.1.changes_header {
+        match state.apply_entry(committed.index, &committed.command) {
+            Ok(entry) => {
+                if entry.changes_header {
                     self.epoch
                         .store(state.epoch().unwrap_or(0), Ordering::Release);
                 }
-                self.changes.applied(state.settings(), &committed.command);
+                self.changes
+                    .applied(state.current_settings(), &committed.command);
                 if self.holding == Holding::Member {
-                    self.updates.applied(state, &effects.0, &effects.1);
+                    self.updates.applied(state, &entry);
                 }
-                effects
+                entry
             }
             Err(error) => {
                 tracing::error!(group = self.group, index = committed.index, %error,
@@ -292,11 +287,11 @@ impl StateMachine for Replica {
                 tokio::task::yield_now().await;
             }
             let began = Instant::now();
-            let (effects, details) = self.apply_one(&committed);
+            let entry = self.apply_one(&committed);
             let at = Instant::now();
             busy += at - began;
             self.apply_time.record(at - began);
-            if details.is_tick {
+            if entry.is_tick {
                 self.ticked.notify_waiters();
             }
             self.applied.send_replace(committed.index);
@@ -304,10 +299,9 @@ impl StateMachine for Replica {
             let bytes = committed.command.len() as u64;
             self.bytes_applied.fetch_add(bytes, Ordering::Relaxed);
             self.report(Applied::Entry {
-                command: committed.command,
                 index: committed.index,
-                effects,
-                details,
+                effects: entry.effects,
+                cuts: entry.cuts,
                 at,
             })
             .await;
@@ -333,7 +327,7 @@ impl StateMachine for Replica {
         self.epoch
             .store(state.epoch().unwrap_or(0), Ordering::Release);
         let index = state.position().index;
-        self.changes.restored(state.settings());
+        self.changes.restored(state.current_settings());
         let updates = self.updates.restored(&state);
         let former = std::mem::replace(&mut *self.state.write(), state.into());
         // Freeing a large state is slow too, and must not hold a lock.
@@ -404,8 +398,7 @@ impl StateMachine for Replica {
             self.report(Applied::Entry {
                 index: entry.index,
                 effects: entry.effects,
-                details: entry.details,
-                command: entry.command,
+                cuts: WindowCuts::default(),
                 at,
             })
             .await;

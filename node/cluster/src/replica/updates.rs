@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast_platform::edge::tuned;
 use roomcast_state::thin::{Header, Router, Update};
-use roomcast_state::{Effect, EffectDetails, GroupState};
+use roomcast_state::{AppliedEntry, GroupState};
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use tokio::sync::watch;
@@ -34,19 +34,19 @@ struct Inner {
 
 impl Updates {
     /// Stores the updates of the entry that `state` has just applied, and wakes their feeds.
-    pub(crate) fn applied(&self, state: &GroupState, effects: &[Effect], details: &EffectDetails) {
+    pub(crate) fn applied(&self, state: &GroupState, entry: &AppliedEntry) {
         let (inner, index) = (&mut *self.0.lock(), state.position().index);
         inner.applied = index;
         // The newest updates stay even if they alone exceed the limit.
         let bytes_max = limits::GATEWAY_UPDATE_BYTES_MAX as u64;
         let bytes_max = tuned("gateway_update_bytes", bytes_max);
         inner.router.shrink_to(bytes_max as usize);
-        for gateway in inner.router.route(state, effects, details) {
+        for gateway in inner.router.route(state, entry) {
             if let Some(feed) = inner.feeds.get(&gateway) {
                 feed.send_replace(index);
             }
         }
-        if details.changes_header {
+        if entry.changes_header {
             inner.header_changed = index;
             inner.feeds.retain(|_, feed| feed.send(index).is_ok());
         }

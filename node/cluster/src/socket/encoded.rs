@@ -11,7 +11,6 @@ use roomcast_state::{Event, ReplayPoint};
 
 use super::meta::MetaView;
 use crate::replica::offset;
-use crate::replica::source::Source;
 
 /// The lazily built encodings of one logged event.
 #[derive(Debug)]
@@ -59,7 +58,6 @@ impl<'a> Encoded<'a> {
     pub(crate) fn with_meta(
         &mut self,
         view: MetaView,
-        source: &Source,
         recoverable: bool,
         ack_id: Option<u32>,
     ) -> Arc<Frames> {
@@ -67,7 +65,7 @@ impl<'a> Encoded<'a> {
         let is_stamped = recoverable && ack_id.is_none();
         let frames = self.with_meta.entry((view, is_stamped, ack_id));
         let frames = frames.or_insert_with_key(|(view, ..)| {
-            let data = view.append(&event.event, at, &event.rooms, source);
+            let data = view.append(&event.event, at, &event.rooms, &event.source);
             event_frames(event, &data, is_stamped.then_some(at), ack_id, self.parser)
         });
         Arc::clone(frames)
@@ -169,8 +167,7 @@ mod tests {
             (false, None, format!(r#"42["e",{meta}]"#)),
             (true, Some(7), format!(r#"427["e",{meta}]"#)),
         ] {
-            let mut frames =
-                || encoded.with_meta(MetaView::default(), &Source::SERVER, recoverable, ack_id);
+            let mut frames = || encoded.with_meta(MetaView::default(), recoverable, ack_id);
             assert_eq!(text(&frames()), expected);
             assert!(Arc::ptr_eq(&frames(), &frames()));
         }

@@ -8,14 +8,13 @@ use parking_lot::Mutex;
 use roomcast_platform::clock::unix_time;
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::peer::SenderRooms;
-use roomcast_state::Event;
+use roomcast_state::{Event, Source};
 use roomcast_types::ids::SocketId;
 use roomcast_types::rights::Rights;
 use serde_json::Value;
 
 use super::LocalSocket;
 use crate::replica::Replica;
-use crate::replica::source::Source;
 
 /// `@roomcast/backend` addresses a socket through a room with this prefix before the socket's ID.
 const BACKEND_ROOM_PREFIX: &str = "roomcast:socket:";
@@ -151,9 +150,8 @@ impl MetaView {
         event: &Event,
         at: Offset,
         resume: ResumeOffset,
-        source: &Source,
     ) -> Vec<u8> {
-        let fields = self.fields(&event.rooms, source);
+        let fields = self.fields(&event.rooms, &event.source);
         let meta = format!(r#",{{"offset":"{at}","resume":"{resume}"{fields}}}]"#);
         Self::close(&event.event, &meta)
     }

@@ -12,7 +12,7 @@ use roomcast_proto::api::Packet;
 use roomcast_proto::api::packet::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{Outgoing, args};
-use roomcast_state::Event;
+use roomcast_state::{Event, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use tokio::sync::Semaphore;
@@ -22,7 +22,6 @@ use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use super::meta::MetaView;
 use crate::replica::offset;
-use crate::replica::source::Source;
 
 /// The request number of a logged event whose attachment is a packet. No node has the ID 0, so no
 /// real request has this number.

@@ -13,7 +13,6 @@ use super::LocalSocket;
 use super::encoded::event_frames;
 use super::meta::MetaView;
 use crate::replica::offset;
-use crate::replica::source::Source;
 
 /// How an unlogged event is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +49,6 @@ pub struct Stamped {
     pub(crate) common: Position,
     /// The last encoding without a stamp, with the common position, and with any other.
     cached: [Option<(Option<Position>, Arc<Frames>)>; 3],
-    pub(crate) source: Source,
     /// The view of the next recipient, if it receives metadata.
     pub(crate) view: MetaView,
     /// The encodings with metadata, by view, recovery and position.
@@ -65,7 +63,6 @@ impl Stamped {
             parser,
             common: Position::ZERO,
             cached: [None, None, None],
-            source: Source::SERVER,
             view: MetaView::default(),
             with_meta: BTreeMap::new(),
         }
@@ -106,7 +103,7 @@ impl Stamped {
         let frames = frames.or_insert_with(|| {
             let data = self
                 .view
-                .append(&event.event, at, &event.rooms, &self.source);
+                .append(&event.event, at, &event.rooms, &event.source);
             event_frames(
                 event,
                 &data,
@@ -121,7 +118,6 @@ impl Stamped {
     /// A copy of the event, to be stamped later.
     fn later(&self) -> Self {
         Self {
-            source: self.source.clone(),
             view: self.view.clone(),
             ..Self::new(Arc::clone(&self.event), self.epoch, self.parser)
         }

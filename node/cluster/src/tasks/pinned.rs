@@ -18,7 +18,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::group::Group;
 use crate::local::LocalNode;
-use crate::propose::completion::{Completion, Outcome};
+use crate::propose::completion::Completion;
+use crate::propose::result::OperationError;
 
 /// The pause before a barrier that failed is submitted again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -98,13 +99,12 @@ async fn catch_up(local: &LocalNode) -> Result<(), String> {
 async fn pass_barrier(group: &Group) {
     loop {
         let (reply, outcome) = oneshot::channel();
-        let completion = Completion::Call(Box::new(move |outcome, _| drop(reply.send(outcome))));
+        let completion = Completion::Call(Box::new(move |outcome| {
+            reply.send(outcome).ok();
+        }));
         // It names no socket, so every version rejects it when it is applied.
         group.submit(Kind::Acknowledge(Acknowledge::default()), completion);
-        if outcome
-            .await
-            .is_ok_and(|outcome| !matches!(outcome, Outcome::Failed(_)))
-        {
+        if let Ok(Ok(_) | Err(OperationError::Gone | OperationError::Invalid)) = outcome.await {
             return;
         }
         sleep(RETRY_PAUSE).await;

@@ -287,7 +287,7 @@ mod tests {
                 body: Some(body),
                 ..Command::default()
             };
-            state.apply(index, &command).unwrap();
+            state.apply_command(index, &command).unwrap();
             state.clone()
         };
         apply(1, Body::Founding(Founding::default()));

@@ -80,9 +80,9 @@ impl Operations {
 
 fn to_response(io: &Io, result: OperationResult) -> Result<PublishResponse, Refusal> {
     match result {
-        Ok((offset, duplicate)) => Ok(PublishResponse {
-            offset: offset.to_string(),
-            duplicate,
+        Ok(done) => Ok(PublishResponse {
+            offset: done.offset.to_string(),
+            duplicate: done.is_duplicate,
             complete: None,
         }),
         Err(error) => Err(to_refusal(io, error, INVALID)),

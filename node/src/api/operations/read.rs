@@ -127,18 +127,15 @@ impl Operations {
         let page =
             page.map_err(|error| to_refusal(&io, error, "the history page cannot be read"))?;
         let names = |names: &[Arc<str>]| names.iter().map(ToString::to_string).collect();
-        let events = page
-            .entries
-            .into_iter()
-            .map(|(offset, event, source)| Logged {
-                offset: offset.to_string(),
-                rooms: names(&event.rooms),
-                except: names(&event.except),
-                origin: source.origin().to_owned(),
-                sender: source.sender(),
-                event: Some(messages::event_of(&event.event, event.attachments)),
-                at: event.wall_ms,
-            });
+        let events = page.entries.into_iter().map(|(offset, event)| Logged {
+            offset: offset.to_string(),
+            rooms: names(&event.rooms),
+            except: names(&event.except),
+            origin: event.source.origin().to_owned(),
+            sender: event.source.sender(),
+            event: Some(messages::event_of(&event.event, event.attachments)),
+            at: event.wall_ms,
+        });
         Ok(HistoryResponse {
             events: events.collect(),
             complete: page.complete,

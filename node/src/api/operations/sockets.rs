@@ -68,8 +68,8 @@ impl Operations {
         let data = messages::data(request.data)?;
         let operation = io.set_data_raw(socket, Bytes::from(data));
         match operation.start().await {
-            Ok((offset, _)) => Ok(OperationResponse {
-                offset: offset.to_string(),
+            Ok(done) => Ok(OperationResponse {
+                offset: done.offset.to_string(),
                 complete: None,
             }),
             Err(OperationError::Gone) => Err(messages::not_found("there is no such socket")),
@@ -95,11 +95,10 @@ async fn done(
     operation: Operation,
     invalid: &'static str,
 ) -> Result<OperationResponse, Refusal> {
-    let (result, joined) = operation.start_detailed().await;
-    match result {
-        Ok((offset, _)) => Ok(OperationResponse {
-            complete: joined.map(|joined| joined.complete),
-            offset: offset.to_string(),
+    match operation.start().await {
+        Ok(done) => Ok(OperationResponse {
+            complete: done.joined.map(|joined| joined.complete),
+            offset: done.offset.to_string(),
         }),
         Err(error) => Err(to_refusal(io, error, invalid)),
     }

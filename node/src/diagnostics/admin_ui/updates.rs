@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_cluster::{Cluster, NoReplica, Stamped};
-use roomcast_state::Event;
 use roomcast_state::queries::{ConnectedSessions, RecentRecords};
+use roomcast_state::{Event, Source};
 use roomcast_types::ids::{NodeId, Position};
 use roomcast_types::limits;
 use serde_json::Value;
@@ -46,6 +46,7 @@ impl Updates {
             except: Vec::new(),
             event: Value::from(event).to_string().into(),
             attachments: Vec::new(),
+            source: Source::SERVER,
             wall_ms: 0,
             request: None,
         };

@@ -289,7 +289,7 @@ async fn search(node: &Node, seed: u64) {
                         .start()
                 };
                 for published in Vec::from_iter(numbers.map(emit)) {
-                    log.push((published.await.unwrap().0.to_string(), rooms.clone()));
+                    log.push((published.await.unwrap().offset.to_string(), rooms.clone()));
                 }
             }
             2 => {

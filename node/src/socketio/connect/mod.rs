@@ -26,7 +26,7 @@ use errors::{full, invalid_subscriber, subscriber_error, token_revoked, too_many
 use payload::{ConnectPayload, PreviousSession, Subscriber};
 use queue::ConnectQueue;
 use roomcast_cluster::{
-    Attach, Attached, Cluster, Completion, Failure, Group, LocalSocket, NoReplica, Opening,
+    Attach, Attached, Cluster, Completion, Group, LocalSocket, NoReplica, Opening, OperationError,
 };
 use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
@@ -166,7 +166,7 @@ pub(super) type AttachedSocket = (Arc<LocalSocket>, Arc<Group>, bool);
 /// Why an admitted client did not get a socket.
 enum AttachError {
     /// A temporary failure. The transport is closed.
-    Failed(Failure),
+    Failed(OperationError),
     /// The limit of this many namespaces has been reached.
     NamespacesFull(u32),
     /// The limit of this many durable subscribers has been reached.
@@ -179,8 +179,8 @@ enum AttachError {
     TokenRevoked,
 }
 
-impl From<Failure> for AttachError {
-    fn from(failure: Failure) -> Self {
+impl From<OperationError> for AttachError {
+    fn from(failure: OperationError) -> Self {
         Self::Failed(failure)
     }
 }
@@ -207,7 +207,7 @@ fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
         Err(AttachError::TooManySessions(_)) => "too_many_sessions",
         Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
         Err(AttachError::TokenRevoked) => "token_revoked",
-        Err(AttachError::Failed(Failure::Overloaded)) => "overloaded",
+        Err(AttachError::Failed(OperationError::Overloaded)) => "overloaded",
         Err(AttachError::Failed(_)) => "unavailable",
     }
 }
@@ -223,7 +223,7 @@ impl Connecting {
         let new_id = self.cluster.entropy().socket_id();
         let Ok((seen_index, seen)) = self.previous_session(&payload, new_id).await else {
             metrics::connects("unavailable").increment(1);
-            return self.fail(&Failure::Unavailable.into(), None);
+            return self.fail(&OperationError::Unavailable.into(), None);
         };
         let seen_session = seen.as_ref().map(|of| (of.id, of.generation));
         let id = seen_session.map_or(new_id, |(id, _)| id);
@@ -325,7 +325,7 @@ impl Connecting {
         &self,
         params: &ConnectParams,
         seen: Option<Arc<Session>>,
-    ) -> Result<Vec<Arc<str>>, Failure> {
+    ) -> Result<Vec<Arc<str>>, OperationError> {
         let session = match params.subscriber_name() {
             Some(name) => self.find_subscriber(params, name).await?,
             None => seen,
@@ -338,13 +338,13 @@ impl Connecting {
         &self,
         params: &ConnectParams,
         name: String,
-    ) -> Result<Option<Arc<Session>>, Failure> {
+    ) -> Result<Option<Arc<Session>>, OperationError> {
         let found = self.group().query(FindSession::Subscriber {
             namespace: Arc::clone(&self.namespace),
             identity: params.identity.clone(),
             name,
         });
-        Ok(found.await.or(Err(Failure::Unavailable))?.1)
+        Ok(found.await.or(Err(OperationError::Unavailable))?.1)
     }
 
     fn group(&self) -> &Arc<Group> {
@@ -461,7 +461,7 @@ impl Connecting {
 
     /// Returns the generation of the client's session, or 0 if this node knows none. Admission can
     /// be slow, so the generation from before it is used if the client has presented its `pid`.
-    async fn seen_generation(&self, params: &ConnectParams) -> Result<u64, Failure> {
+    async fn seen_generation(&self, params: &ConnectParams) -> Result<u64, OperationError> {
         let Some(subscriber) = &params.subscriber else {
             return Ok(params.seen_session.map_or(0, |(_, generation)| generation));
         };
@@ -483,7 +483,7 @@ impl Connecting {
     ) -> Result<AttachedSocket, AttachError> {
         let mut rejection = None;
         if self.session.is_closed() {
-            return Err(Failure::Unavailable.into());
+            return Err(OperationError::Unavailable.into());
         }
         if let Some(previous) = previous.filter(|_| params.resumable) {
             let generation = self.seen_generation(params).await?;
@@ -509,7 +509,7 @@ impl Connecting {
         previous: &PreviousSession,
         seen_generation: u64,
         deadline: Instant,
-    ) -> Result<Result<AttachedSocket, ResumeRefusal>, Failure> {
+    ) -> Result<Result<AttachedSocket, ResumeRefusal>, OperationError> {
         let subscriber = params.subscriber_name();
         if previous.pid.is_none() && subscriber.is_none() {
             return Ok(Err(ResumeRefusal::Unknown));
@@ -558,7 +558,7 @@ impl Connecting {
             (Attached::NotRecovered(reason), _) => Ok(Err(reason)),
             (Attached::Refused(Refusal::Stale), _) => {
                 tracing::debug!("a late resume would change the rooms or the token of a session");
-                Err(Failure::Unavailable)
+                Err(OperationError::Unavailable)
             }
             (Attached::Refused(_), _) => Ok(Err(ResumeRefusal::Invalid)),
             (Attached::Failed(failure), _) => Err(failure),
@@ -618,12 +618,12 @@ impl Connecting {
                 tracing::debug!(
                     "a newer connection has created or resumed this durable subscriber"
                 );
-                Err(Failure::Unavailable.into())
+                Err(OperationError::Unavailable.into())
             }
-            (Attached::NotRecovered(_), _) => Err(Failure::Unavailable.into()),
+            (Attached::NotRecovered(_), _) => Err(OperationError::Unavailable.into()),
             (Attached::Refused(refusal), _) => {
                 tracing::warn!(?refusal, "the state machine rejected a connect");
-                Err(Failure::Unavailable.into())
+                Err(OperationError::Unavailable.into())
             }
         }
     }
@@ -653,8 +653,8 @@ impl Connecting {
             attached.close();
             let attached = answered
                 .or_else(|| attached.try_recv().ok())
-                .unwrap_or(Attached::Failed(Failure::UnknownOutcome));
-            let retry = matches!(attached, Attached::Failed(Failure::Unavailable))
+                .unwrap_or(Attached::Failed(OperationError::UnknownOutcome));
+            let retry = matches!(attached, Attached::Failed(OperationError::Unavailable))
                 && Instant::now() + RETRY_PAUSE < deadline
                 && !self.session.is_closed();
             if !retry {
@@ -711,7 +711,9 @@ impl Connecting {
             AttachError::TooManySessions(limit) => self.reject(&too_many_sessions(limit), identity),
             AttachError::TooManyRooms(limit) => self.reject(&too_many_rooms(limit), identity),
             AttachError::TokenRevoked => self.reject(&token_revoked(), identity),
-            AttachError::Failed(Failure::Overloaded) => self.session.close(CloseReason::Overloaded),
+            AttachError::Failed(OperationError::Overloaded) => {
+                self.session.close(CloseReason::Overloaded)
+            }
             AttachError::Failed(_) => self.session.close(CloseReason::NoQuorum),
         }
     }

@@ -77,8 +77,8 @@ impl Socket {
         match acknowledged_offset(event).and_then(of_this_log) {
             Ok(offset) => {
                 self.acknowledge_through(offset)
-                    .send_ack(ack, AckTiming::Immediate, |result, _| match result {
-                        Ok((offset, _)) => format!(r#"[{{"ok":true,"offset":"{offset}"}}]"#),
+                    .send_ack(ack, AckTiming::Immediate, |result| match result {
+                        Ok(done) => format!(r#"[{{"ok":true,"offset":"{}"}}]"#, done.offset),
                         Err(refusal) => {
                             let Answer { data, .. } = refusal.to_answer();
                             String::from_utf8_lossy(&data).into_owned()

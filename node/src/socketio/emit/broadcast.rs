@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_cluster::{PACKET_REQUEST, Source, UnloggedClass, socket_ref};
+use roomcast_cluster::{PACKET_REQUEST, UnloggedClass, socket_ref};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
 use roomcast_proto::socketio::args;
-use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+use roomcast_state::{LEVEL_OF_UNTRUSTED_USERS, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use serde::Serialize;
@@ -71,7 +71,9 @@ impl Broadcast {
     pub(crate) fn by_client(mut self) -> Self {
         let source = self.origin.group.with_state(|state| {
             let session = state.own_session(&self.origin.socket.as_ref()?.id)?;
-            (state.feature_level() >= LEVEL_OF_UNTRUSTED_USERS).then(|| Source::client(session))
+            let identity = session.identity.as_deref();
+            (state.feature_level() >= LEVEL_OF_UNTRUSTED_USERS)
+                .then(|| Source::client(session.id, identity, session.data.clone()))
         });
         self.source = source.unwrap_or_default();
         self
@@ -368,11 +370,12 @@ impl Unlogged {
             except: rooms(target.except),
             event,
             attachments,
+            source,
             wall_ms: 0,
             request: None,
         };
         let user = socket.and_then(|socket| socket.user.get().copied());
-        cluster.emit(&group, event, source, self.class, user);
+        cluster.emit(&group, event, self.class, user);
         Ok(())
     }
 }

@@ -6,11 +6,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_cluster::{Group, Source};
+use roomcast_cluster::Group;
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
+use roomcast_state::public::Event;
 use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
-use roomcast_state::{Event, FollowCursor, FollowItem, FollowPage, LifecycleRecord};
+use roomcast_state::{FollowCursor, FollowItem, FollowPage, LifecycleRecord, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -346,8 +347,9 @@ impl Follow {
             let (what, source) = match item {
                 FollowItem::Record(record) => (What::Lifecycle(record), Source::SERVER),
                 FollowItem::Event(_) => {
-                    let (event, source) = events.next().expect("one event per position");
-                    (What::Event(event), source)
+                    let event = events.next().expect("one event per position");
+                    let source = event.source.clone();
+                    (What::Event(event.into()), source)
                 }
             };
             let offset = self.group.replica.event_offset(self.epoch, at);

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_cluster::{MetaView, Source, offset};
+use roomcast_cluster::{MetaView, offset};
 use roomcast_proto::offset::{Offset, ResumeOffset};
-use roomcast_state::Event;
+use roomcast_state::Event as StoredEvent;
+use roomcast_state::public::Event;
 use roomcast_state::queries::{FindSession, History, HistoryBefore};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
@@ -130,7 +131,7 @@ impl HistoryQuery {
 #[derive(Debug)]
 pub(crate) struct HistoryEntries {
     /// Oldest first, in both directions.
-    pub(crate) entries: Vec<(Offset, Event, Source)>,
+    pub(crate) entries: Vec<(Offset, StoredEvent)>,
     pub(crate) complete: bool,
     pub(crate) more: bool,
     /// The `after` or the `before` of the next page.
@@ -140,8 +141,8 @@ pub(crate) struct HistoryEntries {
 
 impl HistoryEntries {
     /// Keeps events, in the direction of reading, while they fit. The first one is always kept.
-    pub(crate) fn keep_while(&mut self, mut fits: impl FnMut(&Event, &Source) -> bool) {
-        let fits = |(_, event, source): &&(Offset, Event, Source)| fits(event, source);
+    pub(crate) fn keep_while(&mut self, mut fits: impl FnMut(&StoredEvent) -> bool) {
+        let fits = |(_, event): &&(Offset, StoredEvent)| fits(event);
         let kept = match self.is_backward {
             true => self.entries.iter().rev().take_while(fits).count(),
             false => self.entries.iter().take_while(fits).count(),
@@ -186,7 +187,7 @@ impl Io {
         let entries = page.entries.into_iter();
         Ok(HistoryPage {
             events: entries
-                .map(|(at, event, _)| (at.to_string(), event))
+                .map(|(at, event)| (at.to_string(), event.into()))
                 .collect(),
             complete: page.complete,
             more: page.more,
@@ -224,17 +225,17 @@ impl Io {
                 tracing::warn!(group = group.id, %error, "a history page cannot be read");
                 OperationError::Unavailable
             })?;
-            for (event, source) in read {
-                bytes += entry_bytes(&event, &source);
+            for event in read {
+                bytes += entry_bytes(&event);
                 let at = group.replica.event_offset(epoch, event.position);
-                entries.push((at, event, source));
+                entries.push((at, event));
             }
         }
         // Check the lease last, so that it covers the read even if the process was paused.
         if !group.holds_lease() || group.epoch() != epoch {
             return Err(OperationError::Unavailable);
         }
-        entries.sort_by_key(|(_, event, _)| event.position);
+        entries.sort_by_key(|(_, event)| event.position);
         let mut page = HistoryEntries {
             entries,
             complete: located.complete,
@@ -251,22 +252,22 @@ impl Io {
             page.offset = before.event();
         }
         let mut bytes = 0;
-        page.keep_while(|event, source| {
-            bytes += entry_bytes(event, source);
+        page.keep_while(|event| {
+            bytes += entry_bytes(event);
             bytes <= limits::PAGE_BYTES_MAX
         });
         Ok(page)
     }
 }
 
-fn entry_bytes(event: &Event, source: &Source) -> usize {
+fn entry_bytes(event: &StoredEvent) -> usize {
     let payload = event.event.len() + event.attachments.iter().map(Bytes::len).sum::<usize>();
     let names = event
         .rooms
         .iter()
         .chain(&event.except)
         .map(|room| room.len());
-    payload + source.sender.len() + names.sum::<usize>()
+    payload + event.source.sender.len() + names.sum::<usize>()
 }
 
 impl Socket {
@@ -294,19 +295,19 @@ impl Socket {
         if page
             .entries
             .iter()
-            .all(|(_, event, _)| event.except.is_empty())
+            .all(|(_, event)| event.except.is_empty())
         {
             return Ok(());
         }
         // A thin gateway's copy of the session lacks its past memberships.
         let (_, session) = self.group.query(FindSession::Id(self.local.id)).await?;
         let session = session.as_deref();
-        page.entries.retain(|(_, event, source)| {
+        page.entries.retain(|(_, event)| {
             let excludes = |room: &str| {
                 session.is_none_or(|of| of.is_in(room) || of.was_in(room, event.position))
             };
             let is_own = || {
-                source.sender().is_some_and(|sender| {
+                event.source.sender().is_some_and(|sender| {
                     SocketId::parse(&sender.id) == Some(self.local.id)
                         || sender.identity.is_some()
                             && sender.identity.as_deref() == self.identity()
@@ -319,7 +320,7 @@ impl Socket {
 
     /// Formats the metadata fields of an event in the history of `room`, each after a comma. The
     /// text is empty if the client has not asked for metadata.
-    pub(crate) fn history_meta(&self, room: &str, event: &Event, source: &Source) -> String {
+    pub(crate) fn history_meta(&self, room: &str, event: &StoredEvent) -> String {
         let own_rooms = || {
             let is_in = |target: &str| self.with_session(|of| of.is_in(target)) == Some(true);
             let mut rooms = event.rooms.clone();
@@ -327,6 +328,6 @@ impl Socket {
             rooms
         };
         let view = MetaView::of(&self.local, event, own_rooms);
-        view.map_or_else(String::new, |view| view.fields(&event.rooms, source))
+        view.map_or_else(String::new, |view| view.fields(&event.rooms, &event.source))
     }
 }

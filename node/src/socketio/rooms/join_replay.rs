@@ -1,35 +1,13 @@
 //! Joins that first replay the events of their rooms after an offset.
 
-use roomcast_cluster::offset;
-use roomcast_platform::edge::is_planted;
+use roomcast_cluster::Joined;
 use roomcast_proto::command;
 use roomcast_proto::offset::{Offset, ResumeOffset};
-use roomcast_state::JoinOutcome;
 
 use crate::socketio::emit::target::Rooms;
 use crate::socketio::operation::OperationError;
 use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
-
-/// The result of a join with a starting point.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Joined {
-    /// The socket now receives the events of the rooms after this offset.
-    pub offset: Offset,
-    /// Whether all events after the starting point were still retained.
-    pub complete: bool,
-}
-
-impl Joined {
-    pub(crate) fn new(epoch: u64, outcome: &JoinOutcome) -> Self {
-        Self {
-            offset: offset(epoch, outcome.start),
-            complete: outcome.complete
-                || is_planted("join-hides-gap") && !outcome.replaying.is_empty(),
-        }
-    }
-}
 
 impl Socket {
     /// Joins rooms. The socket first gets their retained events after `after`, and then live ones.
@@ -48,12 +26,8 @@ impl Socket {
             after: Some(command_offset(after)),
             last: 0,
         };
-        let (result, joined) = self
-            .join(rooms)
-            .replaying(Some(request))
-            .start_detailed()
-            .await;
-        result.and(joined.ok_or(OperationError::UnknownOutcome))
+        let done = self.join(rooms).replaying(Some(request)).start().await?;
+        done.joined.ok_or(OperationError::UnknownOutcome)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use roomcast_cluster::{NoReplica, offset};
+use roomcast_cluster::offset;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
 use roomcast_state::Session;
@@ -59,12 +59,6 @@ impl Broadcast {
             after,
             limit,
         }
-    }
-}
-
-impl From<NoReplica> for OperationError {
-    fn from(_: NoReplica) -> Self {
-        Self::Unavailable
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use roomcast_cluster::{Stamped, offset, socket_ref};
 use roomcast_proto::command::{SetStatus, op::Kind};
 use roomcast_proto::offset::Offset;
-use roomcast_state::{Event, LEVEL_OF_UNTRUSTED_USERS};
+use roomcast_state::{Event, LEVEL_OF_UNTRUSTED_USERS, Source};
 use roomcast_types::ids::Position;
 use serde::Serialize;
 
@@ -65,6 +65,7 @@ impl Io {
             except: Vec::new(),
             event,
             attachments,
+            source: Source::SERVER,
             wall_ms: 0,
             request: None,
         };

@@ -14,17 +14,20 @@ use roomcast_types::limits::SUBSCRIBER_NAME_BYTES_MAX;
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};
 use super::thin::Touch;
-use super::{GroupState, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, OpContext};
+use super::{GroupState, OpContext};
 use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
 use crate::join_replays::ReplayPoint;
 use crate::namespace::Namespace;
 use crate::records::LifecycleKind;
 use crate::session::{OpenInterval, Presence, Session};
-use crate::session_index::Token;
 use crate::settings::CrowdPolicy;
 use crate::subscribers::{SubscriberName, Subscription};
 use crate::timers::TimerKey;
+use crate::token::Token;
+use crate::versions::{
+    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, LEVEL_OF_UNTRUSTED_USERS,
+};
 
 /// The most sessions that one connect evicts. After the limit is lowered, an identity may be far
 /// above it; later connects evict the rest. Part of the format.
@@ -55,9 +58,6 @@ impl GroupState {
         let loss = self.subscriber_loss(&connect);
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
-        if replaced.is_some() && subscriber.is_some() {
-            self.details.takeovers.insert(ctx.position);
-        }
 
         self.charge_namespace(&connect.namespace, identity);
         let namespace = self.namespace_mut(&connect.namespace);
@@ -80,7 +80,7 @@ impl GroupState {
         if let Some(subscription) = &mut session.subscription {
             subscription.loss = loss;
         }
-        session.data_from_token &= self.feature_level >= super::LEVEL_OF_UNTRUSTED_USERS;
+        session.data_from_token &= self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
         for room in &rooms {
             session.open(OpenInterval {
                 room: Arc::clone(room),
@@ -201,11 +201,13 @@ impl GroupState {
             return Err(Refusal::Invalid);
         }
         let namespace = Arc::from(connect.namespace.as_str());
-        let reason = match connect.end_subscriber {
-            true => "subscriber ended",
-            false => "subscriber replaced",
-        };
-        self.end_subscriber((position, reason), &namespace, &name, effects);
+        self.end_subscriber(
+            position,
+            &namespace,
+            &name,
+            !connect.end_subscriber,
+            effects,
+        );
         Ok(Some(name).filter(|_| !connect.end_subscriber))
     }
 
@@ -263,13 +265,14 @@ impl GroupState {
         Ok(())
     }
 
-    /// Frees a subscriber name by ending the session that holds it. `reason` says whether the
-    /// subscriber is replaced or ended permanently.
+    /// Frees a subscriber name by ending the session that holds it. Unless this is a takeover, the
+    /// subscriber ends permanently.
     fn end_subscriber(
         &mut self,
-        (position, reason): (Position, &str),
+        position: Position,
         namespace: &Arc<str>,
         name: &SubscriberName,
+        is_takeover: bool,
         effects: &mut Vec<Effect>,
     ) {
         self.ended_by_limit.take(namespace, name);
@@ -283,8 +286,13 @@ impl GroupState {
                 socket: id,
                 owner,
                 generation,
+                is_takeover,
             });
         }
+        let reason = match is_takeover {
+            true => "subscriber replaced",
+            false => "subscriber ended",
+        };
         self.end_session(position, &id, Ending::Disconnected(reason), effects);
     }
 
@@ -369,10 +377,8 @@ impl GroupState {
             return Err(Refusal::Stale);
         }
         // A late resume may be an earlier attempt of the client that is connected now.
-        if session.subscription.is_some() && !resume.moved && !is_late {
-            self.details.takeovers.insert(ctx.position);
-        }
-        let loss = self.unconfirmed_loss(session, resume);
+        let is_takeover = session.subscription.is_some() && !resume.moved && !is_late;
+        let mut loss = self.unconfirmed_loss(session, resume);
         if let Some(restricted) = restricted {
             self.restrict(ctx.position, restricted, effects);
         }
@@ -381,14 +387,13 @@ impl GroupState {
             && let Some(subscription) = &mut self.session_mut(&socket).subscription
         {
             (subscription.resumed_at, subscription.loss) = (ctx.position, loss);
-            self.details
-                .losses
-                .extend(loss.map(|loss| (ctx.position, loss)));
+        } else {
+            loss = None;
         }
         if let Some(replays) = &mut self.session_mut(&socket).replays {
             replays.resumed = point;
         }
-        let verdict = self.take_over(ctx, socket, start, resume, effects);
+        let verdict = self.take_over(ctx, socket, (start, loss), is_takeover, resume, effects);
         if !resume.moved {
             self.replace_token(ctx.position, &socket, token, &resume.token_data);
         }
@@ -576,7 +581,8 @@ impl GroupState {
         &mut self,
         ctx: OpContext,
         socket: SocketId,
-        start: Position,
+        (start, loss): (Position, Option<ResumeRefusal>),
+        is_takeover: bool,
         resume: &command::Resume,
         effects: &mut Vec<Effect>,
     ) -> Verdict {
@@ -627,6 +633,7 @@ impl GroupState {
                     socket,
                     owner: old_owner,
                     generation: old_generation,
+                    is_takeover,
                 });
             }
         }
@@ -642,6 +649,7 @@ impl GroupState {
             generation,
             start,
             rooms,
+            loss,
         }
     }
 

@@ -4,9 +4,10 @@
 use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::{Incarnation, Position};
 
-use super::{GroupState, LEVEL_OF_EPOCHS, OpContext};
+use super::{GroupState, OpContext};
 use crate::effect::Effect;
 use crate::lineage::Ancestor;
+use crate::versions::LEVEL_OF_EPOCHS;
 
 impl GroupState {
     /// Starts an epoch. Producers that have written a batch are detached, so that no socket spans

@@ -10,11 +10,13 @@ use roomcast_types::ids::{Position, SocketId};
 use super::replay::{Owed, Run, merge_runs};
 use super::retention::checked_position;
 use super::rooms::distinct;
-use super::{GroupState, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_ROOM_RULES, OpContext};
-use crate::effect::{Event, JoinOutcome, OpResult, Refusal};
+use super::{GroupState, OpContext};
+use crate::effect::{JoinOutcome, OpResult, Refusal};
+use crate::event::Event;
 use crate::join_replays::{ReplayPoint, ReplayedInterval};
 use crate::namespace::{EventMeta, Namespace};
 use crate::session::{CLOSED_INTERVALS_MAX, Session};
+use crate::versions::{LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_ROOM_RULES};
 
 impl GroupState {
     /// Records the replays of a join, after the sessions have entered the rooms.
@@ -25,7 +27,7 @@ impl GroupState {
         rooms: &[String],
         request: command::ReplayRequest,
         by_server: bool,
-    ) {
+    ) -> OpResult {
         let is_enabled = self.feature_level >= LEVEL_OF_JOIN_REPLAYS;
         let after = request
             .after
@@ -85,7 +87,7 @@ impl GroupState {
                 session.lost_through = session.lost_through.max(discarded.unwrap_or_default());
             }
         }
-        self.details.joins.insert(join, outcome);
+        OpResult::Joined(outcome)
     }
 
     /// Ends a replay at the last event that was sent, so that the later ones never count as lost.

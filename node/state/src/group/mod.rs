@@ -10,9 +10,8 @@
 //! - `retention`: timers, acknowledgements, and dropping or pinning events.
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
 //! - `moderation`: deleting events, and listing and lifting revocations.
-//! - `query`: reads of sessions, rooms, members and counts.
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
-//! - `queries`: the reads that a thin gateway sends to a replica.
+//! - `queries`: all other reads, and the form in which a thin gateway sends reads to a replica.
 //! - `thin`: what a thin gateway receives and holds.
 //! - `snapshot`: encoding, decoding, and restoring from a backup.
 //!
@@ -26,7 +25,6 @@ mod epochs;
 mod join_replay;
 mod moderation;
 pub mod queries;
-mod query;
 mod replay;
 mod retention;
 mod rooms;
@@ -42,7 +40,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
-pub use query::{Counts, Fate, Member, MembersPage, MembersQuery, NamespaceCounts, Payload};
+pub use queries::{Counts, Fate, MembersPage, MembersQuery, NamespaceCounts, Payload};
 pub use replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
 };
@@ -50,19 +48,18 @@ pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
 use roomcast_proto::command;
 use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
-use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_types::ids::{Incarnation, NodeId, Pid, Position, SocketId};
 pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
-pub use snapshot::SnapshotError;
-pub(crate) use snapshot::{
-    FORMAT_OF_EPOCHS, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS,
-};
 
-use crate::backlog::{Backlog, Budget};
+use crate::backlog::Backlog;
 use crate::bucket::{BUCKET_COUNT, default_table};
-use crate::effect::{Effect, EffectDetails, OpResult};
+use crate::budget::Budget;
+use crate::effect::{Effect, OpResult, WindowCuts};
+use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
 use crate::namespace::Namespace;
 use crate::producer::{AppliedBatch, Producer, SequenceCheck};
+use crate::public;
 use crate::records::{Records, WallClock};
 use crate::revocations::Revocations;
 use crate::routes::Routes;
@@ -72,52 +69,18 @@ use crate::settings::Settings;
 use crate::subscribers::EndedByLimit;
 use crate::timers::Timers;
 use crate::tombstones::Tombstones;
-
-/// The command format that this build writes and understands.
-pub const COMMAND_VERSION: u32 = 1;
-
-/// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 9;
-
-/// The feature level that enables removing rooms on resume, token revocation and the limit on
-/// sessions per identity. Below it, apply ignores those fields, as older builds do.
-pub const LEVEL_OF_RIGHTS: u32 = 2;
-
-/// The feature level at which gateways register their addresses and the log assigns node ids.
-pub const LEVEL_OF_GATEWAYS: u32 = 3;
-
-/// The feature level at which every node understands the backend messages of `Welcome.level` 1.
-pub const LEVEL_OF_BACKENDS: u32 = 4;
-
-/// The feature level at which a delayed move, connect or resume cannot damage a newer session, and
-/// at which an event never counts as dropped for a subscriber that has it pinned.
-const LEVEL_OF_SAFE_RESUMES: u32 = 5;
-
-/// The feature level for backends' channels, and for the server's long lists of target rooms.
-pub const LEVEL_OF_CHANNELS: u32 = 5;
-
-/// The feature level that protects the users of one cluster from each other.
-pub const LEVEL_OF_UNTRUSTED_USERS: u32 = 6;
-
-/// The feature level at which a join can replay earlier events.
-pub const LEVEL_OF_JOIN_REPLAYS: u32 = 7;
-
-/// The feature level at which detaches, timers and reports spread their work over several entries.
-const LEVEL_OF_SLICES: u32 = 8;
-
-/// The feature level at which rooms can have their own retention, and a join can replay a room's
-/// last events.
-pub const LEVEL_OF_ROOM_RULES: u32 = 8;
-
-/// The feature level at which every replica serves thin gateways.
-pub const LEVEL_OF_THIN_GATEWAYS: u32 = 8;
-
-/// The feature level at which a log that may have been rolled back starts a new epoch.
-pub const LEVEL_OF_EPOCHS: u32 = 9;
+use crate::versions::{
+    COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_GATEWAYS, LEVEL_OF_SAFE_RESUMES, LEVEL_OF_SLICES,
+};
+use crate::wire::wire_struct;
 
 /// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
 /// of the format.
 pub const SERVER_TARGETS_MAX: usize = 16_384;
+
+/// The most memberships that one operation may change, or sessions that it may end. Every replica
+/// pauses while it runs. It equals the sessions of a full node. Part of the format.
+const AFFECTED_MAX: usize = 100_000;
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
@@ -170,8 +133,10 @@ pub struct GroupState {
     identity: Option<GroupIdentity>,
     /// The logs that this log was restored from.
     lineage: Lineage,
-    /// The replicated settings in effect.
+    /// The replicated settings in effect. Only `set_settings` changes them.
     settings: Settings,
+    /// The same settings, for applications to borrow.
+    pub(crate) public_settings: Arc<public::Settings>,
     /// The feature level that all members are known to support.
     feature_level: u32,
     /// The last assigned node id.
@@ -217,19 +182,24 @@ pub struct GroupState {
     timers: Timers,
     /// The next early-drop check of each namespace. A due check may be deferred to a later entry.
     drop_checks: Timers<Arc<str>>,
-    /// Details of the current entry's effects. Empty between entries.
-    details: EffectDetails,
+    /// The current entry's early evictions. Empty between entries.
+    cuts: WindowCuts,
+    /// The current entry's records for the gateways' router. Empty between entries.
+    journal: thin::Journal,
 }
 
-/// The values that are fixed when a group is bootstrapped.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct GroupIdentity {
-    /// Part of every offset of this log.
-    pub(super) epoch: u64,
-    /// This group's id.
-    pub(super) group: GroupId,
-    /// The group of each bucket.
-    pub(super) table: Arc<[GroupId]>,
+/// The result of applying one entry.
+#[derive(Debug)]
+pub struct AppliedEntry {
+    /// The entry's effects, in order.
+    pub effects: Vec<Effect>,
+    /// Whether the entry has no command.
+    pub is_tick: bool,
+    /// Whether the entry may change the settings, the feature level or the registered nodes.
+    pub changes_header: bool,
+    /// What the size limits have evicted too early.
+    pub cuts: WindowCuts,
+    journal: thin::Journal,
 }
 
 /// The context in which an operation is applied.
@@ -258,6 +228,8 @@ pub struct GivenNode {
     pub token: u64,
 }
 
+wire_struct! { GivenNode { node, token } }
+
 impl GroupState {
     /// Creates the state before the first entry.
     #[must_use]
@@ -269,6 +241,7 @@ impl GroupState {
             identity: None,
             lineage: Lineage::default(),
             settings: Settings::DEFAULT,
+            public_settings: Arc::new(public::Settings::DEFAULT),
             feature_level: 0,
             assigned_node: GivenNode::default(),
             producers: OrdMap::new(),
@@ -291,7 +264,8 @@ impl GroupState {
             records: Records::default(),
             timers: Timers::default(),
             drop_checks: Timers::default(),
-            details: EffectDetails::default(),
+            cuts: WindowCuts::default(),
+            journal: thin::Journal::default(),
         }
     }
 
@@ -299,47 +273,23 @@ impl GroupState {
     ///
     /// # Errors
     /// If this build cannot interpret the entry. The node must then stop.
-    pub fn apply_encoded(&mut self, index: u64, entry: &Bytes) -> Result<Vec<Effect>, ApplyError> {
-        let (effects, details) = self.apply_with_details(index, entry)?;
-        Ok(details.list_recipients(effects))
-    }
-
-    /// Like [`Self::apply_encoded`], but also returns the details of the effects. The sockets that
-    /// are expected to acknowledge a broadcast are only in the details.
-    ///
-    /// # Errors
-    /// As for [`Self::apply_encoded`].
-    pub fn apply_with_details(
-        &mut self,
-        index: u64,
-        entry: &Bytes,
-    ) -> Result<(Vec<Effect>, EffectDetails), ApplyError> {
+    pub fn apply_entry(&mut self, index: u64, entry: &Bytes) -> Result<AppliedEntry, ApplyError> {
         let command = command::Command::decode(entry.clone())?;
         if command.body.is_none() && command.version == COMMAND_VERSION {
             reject_unknown_body(entry)?;
         }
-        let effects = self.apply_command(index, &command)?;
-        Ok((effects, std::mem::take(&mut self.details)))
+        self.apply_command(index, &command)
     }
 
     /// Applies an entry. `index` must increase from call to call.
     ///
     /// # Errors
     /// If this build cannot interpret the entry. The state is unchanged, and the node must stop.
-    pub fn apply(
+    pub fn apply_command(
         &mut self,
         index: u64,
         command: &command::Command,
-    ) -> Result<Vec<Effect>, ApplyError> {
-        let effects = self.apply_command(index, command)?;
-        Ok(std::mem::take(&mut self.details).list_recipients(effects))
-    }
-
-    fn apply_command(
-        &mut self,
-        index: u64,
-        command: &command::Command,
-    ) -> Result<Vec<Effect>, ApplyError> {
+    ) -> Result<AppliedEntry, ApplyError> {
         if command.version != COMMAND_VERSION {
             return Err(ApplyError::UnknownVersion(command.version));
         }
@@ -377,8 +327,7 @@ impl GroupState {
             true => Budget::of_entry(batch.as_ref().map(|batch| batch.ops.len())),
             false => Budget::UNLIMITED,
         };
-        self.details.is_tick = command.body.is_none();
-        self.details.changes_header = command.body.is_some() && batch.is_none();
+        let changes_header = command.body.is_some() && batch.is_none();
         self.run_timers(ctx, &mut effects);
         match (self.epoch(), &command.body) {
             (Some(_), body) => {
@@ -389,7 +338,13 @@ impl GroupState {
             (None, _) => {}
         }
         self.budget = Budget::default();
-        Ok(effects)
+        Ok(AppliedEntry {
+            effects,
+            is_tick: command.body.is_none(),
+            changes_header,
+            cuts: std::mem::take(&mut self.cuts),
+            journal: std::mem::take(&mut self.journal),
+        })
     }
 
     fn run_body(
@@ -453,11 +408,8 @@ impl GroupState {
             table: table.into(),
         });
         if let Some(settings) = &bootstrap.settings {
-            self.settings = self
-                .settings
-                .clone()
-                .with(settings)
-                .of_level(bootstrap.feature_level);
+            let settings = self.settings.clone().with(settings);
+            self.set_settings(settings.of_level(bootstrap.feature_level));
         }
         self.feature_level = bootstrap.feature_level;
         if self.feature_level >= LEVEL_OF_SLICES {
@@ -469,15 +421,17 @@ impl GroupState {
         });
     }
 
+    fn set_settings(&mut self, settings: Settings) {
+        self.public_settings = Arc::new((&settings).into());
+        self.settings = settings;
+    }
+
     fn configure(&mut self, configure: &command::Configure) {
         let Some(proposed) = &configure.settings else {
             return;
         };
-        self.settings = self
-            .settings
-            .clone()
-            .with(proposed)
-            .of_level(self.feature_level);
+        let settings = self.settings.clone().with(proposed);
+        self.set_settings(settings.of_level(self.feature_level));
         if self.settings.lifecycle_records == 0 {
             self.records.clear();
         }
@@ -602,8 +556,8 @@ impl GroupState {
                 ..ctx
             };
             let result = self.apply_operation(ctx, operation, effects);
-            if result != OpResult::Done {
-                notable.push((op, result.clone()));
+            if !matches!(result, OpResult::Done | OpResult::Joined(_)) {
+                notable.push((op, result.stored()));
             }
             effects.push(Effect::Op {
                 incarnation,
@@ -687,7 +641,7 @@ mod tests {
     use roomcast_proto::command::{Command, Founding, GiveNode, RaiseLevel};
 
     use super::*;
-    use super::{COMMAND_VERSION, LEVEL_OF_RIGHTS};
+    use crate::versions::LEVEL_OF_RIGHTS;
 
     fn apply(state: &mut GroupState, index: u64, body: Body) {
         let command = Command {
@@ -695,7 +649,7 @@ mod tests {
             body: Some(body),
             ..Command::default()
         };
-        state.apply(index, &command).unwrap();
+        state.apply_command(index, &command).unwrap();
     }
 
     fn give(node_id: NodeId, token: u64) -> Body {

@@ -4,10 +4,11 @@ use roomcast_proto::command;
 use roomcast_proto::command::lift_revocation::Whose;
 use roomcast_types::ids::Position;
 
-use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
+use super::GroupState;
 use crate::effect::{OpResult, Refusal};
 use crate::revocations::{Revocation, Revoked};
-use crate::session_index::token_id;
+use crate::token::token_id;
+use crate::versions::LEVEL_OF_UNTRUSTED_USERS;
 
 impl GroupState {
     /// Hides an event from all readers (docs/internals/design.md, "Deleting an event"). The

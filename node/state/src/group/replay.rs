@@ -13,7 +13,7 @@ use crate::namespace::{EventMeta, Namespace};
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::room::Track;
 use crate::session::Session;
-use crate::wire::wire_struct;
+use crate::wire::{wire_enum, wire_struct};
 
 /// A page of the events that are pending for a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -102,6 +102,9 @@ pub struct FollowCursor {
     record: u64,
 }
 
+wire_enum! { HistoryFrom { 0 => Oldest, 1 => After(position), 2 => Last(count) } }
+wire_struct! { HistoryPage { positions, complete, more, through } }
+wire_struct! { Owed { positions, through, lost } }
 wire_struct! { FollowCursor { after, record } }
 
 /// One item of a stream.

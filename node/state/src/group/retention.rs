@@ -18,13 +18,13 @@ use std::sync::Arc;
 use roomcast_proto::command;
 use roomcast_types::ids::{Incarnation, Position, SocketId};
 
-use super::{GroupState, LEVEL_OF_SAFE_RESUMES, OpContext};
-use crate::backlog::Budget;
-use crate::effect::{Effect, OpResult, Refusal};
-use crate::namespace::{EventMeta, Namespace};
+use super::{GroupState, OpContext};
+use crate::budget::Budget;
+use crate::effect::{Effect, OpResult, Refusal, SubscriberLimit};
+use crate::namespace::{EventMeta, Namespace, PinnedEvent};
 use crate::session::Session;
-use crate::subscribers::{PinnedEvent, SubscriberLimit};
 use crate::timers::TimerKey;
+use crate::versions::LEVEL_OF_SAFE_RESUMES;
 
 /// The most empty namespaces that are kept. Part of the format: every replica must delete the same
 /// ones.

@@ -10,12 +10,15 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::sessions::{Ending, bytes16};
 use super::thin::Touch;
-use super::{GroupState, LEVEL_OF_CHANNELS, LEVEL_OF_RIGHTS, OpContext, SERVER_TARGETS_MAX};
-use crate::effect::{AckRequest, Effect, Event, OpResult, Refusal, WindowCuts};
+use super::{AFFECTED_MAX, GroupState, OpContext, SERVER_TARGETS_MAX};
+use crate::effect::{Effect, OpResult, Refusal, WindowCuts};
+use crate::event::{AckRequest, Event};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use crate::namespace::{EventMeta, Namespace};
 use crate::records::LifecycleKind;
 use crate::session::OpenInterval;
+use crate::source::Source;
+use crate::versions::{LEVEL_OF_CHANNELS, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS};
 
 /// The most target and excluded rooms that one publish may name. Every replica tracks each event in
 /// each of its rooms, so names cost more than payload bytes. Part of the format.
@@ -41,10 +44,6 @@ const TAG_BYTES: u64 = 3;
 
 /// The longest idempotency key, in bytes. Every replica stores many keys. Part of the format.
 pub const KEY_BYTES_MAX: usize = 256;
-
-/// The most memberships that one operation may change, or sessions that it may end. Every replica
-/// pauses while it runs. It equals the sessions of a full node. Part of the format.
-pub(super) const AFFECTED_MAX: usize = 100_000;
 
 /// The most bytes of a session's data, which every replica stores and member lists show. Part of
 /// the format.
@@ -86,10 +85,10 @@ impl GroupState {
         if join.by_server {
             self.mark_server_joined(&id, &join.rooms);
         }
-        if let Some(request) = join.replay {
-            self.start_replays(ctx.position, &[id], &join.rooms, request, join.by_server);
-        }
-        Ok(OpResult::Done)
+        let Some(request) = join.replay else {
+            return Ok(OpResult::Done);
+        };
+        Ok(self.start_replays(ctx.position, &[id], &join.rooms, request, join.by_server))
     }
 
     /// Adds a session to rooms that it is not in yet. Does nothing if `new` is empty.
@@ -287,39 +286,41 @@ impl GroupState {
             let charges_max = has_shares.then_some(CHARGE_RATE * displaced);
             cuts = namespace.enforce_size(capacity, charges_max, window);
         }
-        self.details.cuts.add(&name, &WindowCuts { keys, ..cuts });
+        self.cuts.add(&name, &WindowCuts { keys, ..cuts });
         self.reconcile_namespace(&name);
         self.route_event(position, &name, &rooms);
-        let request_acks = |number| self.request_acks(ctx, number, &name, (&rooms, &except));
-        let request = publish.request.map(request_acks);
-        effects.push(Effect::Published(Arc::new(Event {
-            position,
-            namespace: name,
+        let event = self.event_of(ctx, publish, name, rooms, except);
+        effects.push(Effect::Published(event));
+        Ok(OpResult::Done)
+    }
+
+    /// Builds the event of a publish, and captures its recipients if they are to acknowledge it.
+    fn event_of(
+        &self,
+        ctx: OpContext,
+        publish: command::Publish,
+        namespace: Arc<str>,
+        rooms: Vec<Arc<str>>,
+        except: Vec<Arc<str>>,
+    ) -> Arc<Event> {
+        Arc::new(Event {
+            request: publish.request.map(|number| AckRequest {
+                number,
+                incarnation: ctx.incarnation,
+                recipients: Some(self.recipients(&namespace, &rooms, &except)),
+            }),
+            position: ctx.position,
+            namespace,
             rooms,
             except,
             event: publish.event,
             attachments: publish.attachments,
+            source: Source {
+                by_server: publish.by_server,
+                sender: publish.sender,
+            },
             wall_ms: ctx.wall_ms,
-            request,
-        })));
-        Ok(OpResult::Done)
-    }
-
-    /// Captures the recipients of a broadcast with acknowledgements.
-    fn request_acks(
-        &mut self,
-        ctx: OpContext,
-        number: u64,
-        namespace: &str,
-        (rooms, except): (&[Arc<str>], &[Arc<str>]),
-    ) -> AckRequest {
-        let recipients = self.recipients(namespace, rooms, except);
-        self.details.recipients.insert(ctx.position, recipients);
-        AckRequest {
-            number,
-            incarnation: ctx.incarnation,
-            expected: Arc::default(),
-        }
+        })
     }
 
     fn check_targets(&self, publish: &command::Publish) -> Result<(), Refusal> {
@@ -391,10 +392,10 @@ impl GroupState {
             self.add_to_rooms(ctx.position, &id, &new, effects);
             self.mark_server_joined(&id, &join.rooms);
         }
-        if let Some(request) = join.replay {
-            self.start_replays(ctx.position, &ids, &join.rooms, request, true);
-        }
-        Ok(OpResult::Done)
+        let Some(request) = join.replay else {
+            return Ok(OpResult::Done);
+        };
+        Ok(self.start_replays(ctx.position, &ids, &join.rooms, request, true))
     }
 
     pub(super) fn sockets_leave(
@@ -448,7 +449,7 @@ impl GroupState {
         ctx: OpContext,
         set: &command::SetStatus,
     ) -> Result<OpResult, Refusal> {
-        if self.feature_level() < super::LEVEL_OF_UNTRUSTED_USERS {
+        if self.feature_level() < LEVEL_OF_UNTRUSTED_USERS {
             return Err(Refusal::Invalid);
         }
         if set.status.len() > roomcast_types::limits::STATUS_BYTES_MAX {

@@ -8,15 +8,14 @@ use roomcast_proto::command;
 use roomcast_proto::command::revoke::Whose;
 use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 
-use super::rooms::AFFECTED_MAX;
-use super::{GroupState, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, OpContext};
-use crate::effect::{Effect, ExpiredSession, OpResult, Refusal};
+use super::{AFFECTED_MAX, GroupState, OpContext};
+use crate::effect::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::revocations::{Revocation, Revoked};
-use crate::session::{Presence, Session, truncate};
-use crate::session_index::token_id;
-use crate::subscribers::SubscriberLimit;
+use crate::session::{Presence, Session};
 use crate::timers::TimerKey;
+use crate::token::{token_id, truncate};
+use crate::versions::{LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS};
 
 /// The most pids of expired sessions that are remembered, to distinguish `expired` from `unknown`.
 const EXPIRED_MAX: usize = 10_000;

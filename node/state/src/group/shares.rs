@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS};
+use super::GroupState;
 use crate::effect::Refusal;
 use crate::namespace::Namespace;
 use crate::subscribers::SubscriberName;
+use crate::versions::LEVEL_OF_UNTRUSTED_USERS;
 
 /// A share is a limit divided by this number. Part of the format.
 const SHARES: usize = 32;

@@ -16,13 +16,10 @@ use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::events::{read_events, write_events};
-use super::{
-    FEATURE_LEVEL, GivenNode, GroupState, LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS,
-    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES, LEVEL_OF_UNTRUSTED_USERS,
-    LOG_TIME_MAX_US, OpContext,
-};
-use crate::backlog::{Backlog, Budget};
-use crate::codec::{Reader, Writer};
+use super::{GivenNode, GroupState, LOG_TIME_MAX_US, OpContext};
+use crate::backlog::Backlog;
+use crate::budget::Budget;
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{
     read_identity, read_key, read_producer, read_session, read_settings, read_tombstones,
     write_identity, write_key, write_producer, write_session, write_settings, write_tombstones,
@@ -36,69 +33,15 @@ use crate::room_rules::RoomRules;
 use crate::session::{Presence, Session};
 use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
+use crate::versions::{
+    FEATURE_LEVEL, FORMAT_OF_EPOCHS, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_SLICES,
+    FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
+    FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT, LEVEL_OF_EPOCHS,
+    LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
+    LEVEL_OF_UNTRUSTED_USERS,
+};
 
 const MAGIC: &[u8; 4] = b"RCGS";
-
-/// The latest snapshot format. All older formats can still be read:
-///
-/// - 1 lacks `namespaces_max`.
-/// - 2 lacks acknowledgement cursors.
-/// - 3 lacks durable subscribers.
-/// - 4 lacks lifecycle records and retention overrides.
-/// - 5 lacks the features of [`LEVEL_OF_RIGHTS`].
-/// - 6 lacks gateways and node ids.
-/// - 7 lacks the lineage.
-/// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
-/// - 9 lacks join replays, and a subscriber's last resume and loss.
-/// - 10 lacks the backlog and room rules.
-/// - 11 lacks whether the log continues copies of disks.
-///
-/// Formats 5 to 11 are still written until the feature level is raised. Until then there is nothing
-/// to add, and old and new nodes exchange and compare their snapshots.
-///
-/// Format 8 adds the lineage, and only a restored log uses it. Every replica of such a log starts
-/// from a snapshot, so a build that would ignore the lineage never applies one of its entries.
-const VERSION: u8 = 12;
-
-/// The first format with the state of [`LEVEL_OF_EPOCHS`].
-pub(crate) const FORMAT_OF_EPOCHS: u8 = 12;
-
-/// The first format with the state of [`LEVEL_OF_SLICES`], and with room rules.
-pub(crate) const FORMAT_OF_SLICES: u8 = 11;
-
-/// The first format with the state of [`LEVEL_OF_JOIN_REPLAYS`].
-pub(crate) const FORMAT_OF_JOIN_REPLAYS: u8 = 10;
-
-/// The first format with the state of [`LEVEL_OF_UNTRUSTED_USERS`].
-pub(crate) const FORMAT_OF_UNTRUSTED_USERS: u8 = 9;
-
-const VERSION_WITH_LINEAGE: u8 = 8;
-
-const VERSION_WITHOUT_LINEAGE: u8 = 7;
-
-const VERSION_WITHOUT_GATEWAYS: u8 = 6;
-
-const VERSION_WITHOUT_RIGHTS: u8 = 5;
-
-/// Why a snapshot cannot be decoded.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SnapshotError {
-    /// The data does not start with a snapshot header.
-    #[error("not a snapshot of a group's state")]
-    NotASnapshot,
-    /// The snapshot was written by a newer build.
-    #[error("snapshot has format version {0}; this build supports up to {VERSION}")]
-    UnknownVersion(u8),
-    /// The cluster was raised to a feature level that this build does not support.
-    #[error("snapshot needs feature level {0}; this build supports up to {FEATURE_LEVEL}")]
-    UnknownLevel(u32),
-    /// The snapshot ends too early.
-    #[error("snapshot is truncated")]
-    Truncated,
-    /// The snapshot contains an invalid value.
-    #[error("snapshot has an invalid {0}")]
-    Invalid(&'static str),
-}
 
 impl GroupState {
     /// Encodes the whole state. Equal states give equal bytes.
@@ -130,10 +73,10 @@ impl GroupState {
             LEVEL_OF_SLICES => FORMAT_OF_SLICES,
             LEVEL_OF_JOIN_REPLAYS => FORMAT_OF_JOIN_REPLAYS,
             LEVEL_OF_UNTRUSTED_USERS => FORMAT_OF_UNTRUSTED_USERS,
-            _ if self.is_restored() => VERSION_WITH_LINEAGE,
-            ..LEVEL_OF_RIGHTS => VERSION_WITHOUT_RIGHTS,
-            LEVEL_OF_RIGHTS..LEVEL_OF_GATEWAYS => VERSION_WITHOUT_GATEWAYS,
-            LEVEL_OF_GATEWAYS..LEVEL_OF_UNTRUSTED_USERS => VERSION_WITHOUT_LINEAGE,
+            _ if self.is_restored() => FORMAT_WITH_LINEAGE,
+            ..LEVEL_OF_RIGHTS => FORMAT_WITHOUT_RIGHTS,
+            LEVEL_OF_RIGHTS..LEVEL_OF_GATEWAYS => FORMAT_WITHOUT_GATEWAYS,
+            LEVEL_OF_GATEWAYS..LEVEL_OF_UNTRUSTED_USERS => FORMAT_WITHOUT_LINEAGE,
         }
     }
 
@@ -158,19 +101,19 @@ impl GroupState {
         write_tombstones(out, &self.tombstones);
         self.ended_by_limit.write(out);
         self.records.write(out);
-        if self.format() > VERSION_WITHOUT_RIGHTS {
+        if self.format() > FORMAT_WITHOUT_RIGHTS {
             self.revocations.write(out);
         }
-        if self.format() > VERSION_WITHOUT_GATEWAYS {
+        if self.format() > FORMAT_WITHOUT_GATEWAYS {
             out.int(self.assigned_node.node);
             out.int(self.assigned_node.token);
         }
-        if self.format() > VERSION_WITHOUT_LINEAGE {
+        if self.format() > FORMAT_WITHOUT_LINEAGE {
             self.lineage.write(out);
         }
         if self.format() >= FORMAT_OF_SLICES {
             self.backlog.write(out, self.format());
-            self.settings.retention_overrides.rooms.write(out);
+            self.settings.room_rules.write(out);
         }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
@@ -188,7 +131,7 @@ impl GroupState {
             return Err(SnapshotError::NotASnapshot);
         }
         let version = from.byte()?;
-        if !(1..=VERSION).contains(&version) {
+        if !(1..=LATEST_FORMAT).contains(&version) {
             return Err(SnapshotError::UnknownVersion(version));
         }
         let mut state = Self::new();
@@ -196,7 +139,7 @@ impl GroupState {
         state.log_time_us = from.int_up_to(LOG_TIME_MAX_US, "log time")?;
         (from.last_index, from.now_us) = (state.index, state.log_time_us);
         state.identity = from.option(read_identity)?;
-        state.settings = read_settings(&mut from, version)?;
+        let mut settings = read_settings(&mut from, version)?;
         state.feature_level = from.int32()?;
         if state.feature_level > FEATURE_LEVEL {
             return Err(SnapshotError::UnknownLevel(state.feature_level));
@@ -222,22 +165,23 @@ impl GroupState {
             1..=4 => Records::starting_at(state.position()),
             _ => Records::read(&mut from)?,
         };
-        if version > VERSION_WITHOUT_RIGHTS {
+        if version > FORMAT_WITHOUT_RIGHTS {
             state.revocations = Revocations::read(&mut from)?;
         }
-        if version > VERSION_WITHOUT_GATEWAYS {
+        if version > FORMAT_WITHOUT_GATEWAYS {
             state.assigned_node = GivenNode {
                 node: from.int()?,
                 token: from.int()?,
             };
         }
-        if version > VERSION_WITHOUT_LINEAGE {
+        if version > FORMAT_WITHOUT_LINEAGE {
             state.lineage = Lineage::read(&mut from, version)?;
         }
         if version >= FORMAT_OF_SLICES {
             state.backlog = Backlog::read(&mut from, version)?;
-            state.settings.retention_overrides.rooms = RoomRules::read(&mut from)?;
+            settings.room_rules = RoomRules::read(&mut from)?;
         }
+        state.set_settings(settings);
         for _ in 0..from.count()? {
             state.read_namespace(&mut from, version)?;
         }

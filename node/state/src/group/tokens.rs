@@ -8,12 +8,13 @@ use roomcast_proto::command;
 use roomcast_types::ids::{Position, SocketId};
 
 use super::thin::Touch;
-use super::{GroupState, LEVEL_OF_UNTRUSTED_USERS, OpContext};
+use super::{GroupState, OpContext};
 use crate::effect::{Effect, OpResult, Refusal};
 use crate::records::LifecycleKind;
 use crate::room_grant::RoomGrant;
 use crate::session::Session;
-use crate::session_index::Token;
+use crate::token::Token;
+use crate::versions::LEVEL_OF_UNTRUSTED_USERS;
 
 impl GroupState {
     pub(super) fn renew(

@@ -10,9 +10,8 @@ use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::Position;
 
 use super::{EventMeta, Namespace};
-use crate::backlog::Budget;
-use crate::codec::{Reader, Writer};
-use crate::group::SnapshotError;
+use crate::budget::Budget;
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::settings::{Retention, Settings};
 
 /// The deadline of an event that a rule retains without a time limit.

@@ -12,15 +12,16 @@ use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_types::ids::{Position, SocketId};
 
 use self::aging::Extended;
+use crate::accounts::{Item, Owner};
 use crate::cursors::Cursors;
 use crate::effect::WindowCuts;
-use crate::fair_queue::{Capacity, FairQueue, Item, Owner, in_log_order};
+use crate::fair_queue::{Capacity, FairQueue, in_log_order};
 use crate::idempotency::Keys;
 use crate::members::Members;
 use crate::room::{Room, Track};
 use crate::room_rules::RoomRules;
 use crate::settings::{Retention, Settings};
-use crate::subscribers::{PinnedEvent, Subscribers};
+use crate::subscribers::Subscribers;
 use crate::tombstones::Tombstones;
 
 /// The metadata of a replayable event. The payload stays in the log.
@@ -60,10 +61,18 @@ impl Item for EventMeta {
 }
 
 impl EventMeta {
-    /// Returns the cost of dropping the event; see [`crate::backlog`]. Part of the format.
+    /// Returns the cost of dropping the event; see [`crate::budget`]. Part of the format.
     fn work(&self) -> usize {
         1 + self.rooms.len()
     }
+}
+
+/// An event that has left retention and is pinned for durable subscribers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct PinnedEvent {
+    pub(super) event: EventMeta,
+    /// The number of subscribers that pin it.
+    pub(super) pin_count: u32,
 }
 
 /// The state of one namespace.

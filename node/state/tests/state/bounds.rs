@@ -151,7 +151,7 @@ fn an_unsupported_command_fails_and_leaves_the_state_unchanged() {
     let mut refuse = |bytes: &[u8]| {
         let error = group
             .state
-            .apply_encoded(9, &Bytes::copy_from_slice(bytes))
+            .apply_entry(9, &Bytes::copy_from_slice(bytes))
             .expect_err("no");
         assert_eq!(group.state, before);
         error
@@ -200,7 +200,10 @@ fn an_unsupported_command_fails_and_leaves_the_state_unchanged() {
         ..command.clone()
     };
     assert!(matches!(refuse(&kept.encode_to_vec()), ApplyError::Trimmed));
-    let error = group.state.apply(2, &command).expect_err("it was applied");
+    let error = group
+        .state
+        .apply_command(2, &command)
+        .expect_err("it was applied");
     assert!(matches!(
         error,
         ApplyError::OutOfOrder {
@@ -225,7 +228,10 @@ fn log_time_saturates_instead_of_overflowing() {
             elapsed_us: u64::MAX,
             ..command::Command::default()
         };
-        group.state.apply(group.index, &command).expect("a tick");
+        group
+            .state
+            .apply_command(group.index, &command)
+            .expect("a tick");
         group.ops(&[
             "connect s1 pid=p1 /",
             "publish server / to=a key=k x",

@@ -36,7 +36,7 @@ fn fields_missing_from_earlier_formats_get_their_defaults() {
     for (version, more) in [(1, ""), (2, NAMESPACES_MAX)] {
         let old = bytes(version, &format!("{SETTINGS}{more}"));
         let state = GroupState::decode(&old).expect("an earlier format");
-        assert_eq!(*state.settings(), Settings::DEFAULT);
+        assert_eq!(*state.current_settings(), Settings::DEFAULT);
         let counts = state.counts();
         assert_eq!((counts.connected, counts.away, counts.events), (1, 1, 3));
         let cursors = [1, 2].map(|number| state.cursor(&script::socket_id(number)));

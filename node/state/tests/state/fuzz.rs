@@ -48,7 +48,7 @@ static LOGS: LazyLock<Vec<Vec<(GroupState, Bytes)>>> = LazyLock::new(|| {
 /// Applies the next entry, and returns whether the state could interpret it.
 fn apply(state: &mut GroupState, entry: &Bytes) -> bool {
     let index = state.position().index + 1;
-    state.apply_encoded(index, entry).is_ok()
+    state.apply_entry(index, entry).is_ok()
 }
 
 fn query(state: &GroupState) {

@@ -36,7 +36,7 @@ impl Group {
         let command = script::command(line, &[]).expect("a command");
         self.index += 1;
         self.state
-            .apply(self.index, &command)
+            .apply_command(self.index, &command)
             .expect("a known command");
     }
 
@@ -51,8 +51,9 @@ impl Group {
         };
         let effects = self
             .state
-            .apply(self.index, &command)
-            .expect("a known command");
+            .apply_command(self.index, &command)
+            .expect("a known command")
+            .effects;
         let result = |effect| match effect {
             Effect::Op { result, .. } => Some(result),
             _ => None,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use prost::Message;
 use roomcast_state::{
-    Effect, EffectDetails, GroupState, OpResult, Refusal, ReplayPoint, ResumeRefusal, Verdict,
+    Effect, GroupState, JoinOutcome, OpResult, Refusal, ReplayPoint, ResumeRefusal, Verdict,
 };
 use roomcast_types::ids::Position;
 
@@ -15,7 +15,8 @@ use crate::script;
 struct Log {
     state: GroupState,
     batches: u64,
-    details: EffectDetails,
+    /// The effects of the last entry.
+    effects: Vec<Effect>,
 }
 
 impl Log {
@@ -32,12 +33,24 @@ impl Log {
             .encode_to_vec()
             .into();
         let index = self.state.position().index + 1;
-        let (effects, details) = self
-            .state
-            .apply_with_details(index, &entry)
-            .expect("a valid entry");
-        self.details = details;
-        effects
+        let applied = self.state.apply_entry(index, &entry);
+        self.effects = applied.expect("a valid entry").effects;
+        self.effects.clone()
+    }
+
+    fn last_join(&self) -> &JoinOutcome {
+        match self.effects.last() {
+            Some(Effect::Op {
+                result: OpResult::Joined(join),
+                ..
+            }) => join,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn has_takeover(&self) -> bool {
+        let mut effects = self.effects.iter();
+        effects.any(|it| matches!(it, Effect::Fenced { is_takeover, .. } if *is_takeover))
     }
 
     fn run(&mut self, operation: &str) -> (Position, OpResult) {
@@ -103,7 +116,7 @@ proptest! {
         let mut wanted: Vec<_> = (after + 1..all.len()).filter(|n| targets[*n] != "c").collect();
         log.run("connect s1 pid=p1 /");
         let (join, _) = log.run(&format!("join s1#1 a b after=7:{}", all[after]));
-        let complete = log.details.joins[&join].complete;
+        let complete = log.last_join().complete;
         prop_assert_eq!(complete, wanted.iter().all(|number| is_retained(number, &log)));
         wanted.retain(|number| is_retained(number, &log));
         for _ in 0..later {
@@ -139,9 +152,9 @@ proptest! {
         let (retained, published) = (newest(true), newest(false));
         log.run("connect s1 pid=p1 /");
         let (join, _) = log.run(&format!("join s1#1 a b last={last}"));
-        prop_assert_eq!(log.details.joins[&join].complete, retained == published);
+        prop_assert_eq!(log.last_join().complete, retained == published);
         let expected: BTreeSet<_> = retained.into_iter().flatten().collect();
-        prop_assert!(expected.iter().all(|at| *at > log.details.joins[&join].start));
+        prop_assert!(expected.iter().all(|at| *at > log.last_join().start));
         prop_assert_eq!(log.resume("p1 /"), Some(Vec::from_iter(expected)));
         let (again, _) = log.run(&format!("join s1#1 a b last={last}"));
         let session = log.state.session_by_id(&script::socket_id(1)).unwrap();
@@ -176,8 +189,8 @@ fn below_its_level_a_starting_point_changes_no_state_and_is_incomplete() {
     log.run("connect s1 pid=p1 /");
     let mut older = log.clone();
     older.run("join s1#1 a");
-    let (join, _) = log.run("join s1#1 a after=7:1.0");
-    assert!(!log.details.joins[&join].complete);
+    log.run("join s1#1 a after=7:1.0");
+    assert!(!log.last_join().complete);
     assert_eq!(log.state, older.state);
 }
 
@@ -208,12 +221,8 @@ fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
         ("p1 / generation=4", true),
         ("p2 / generation=1", false),
     ] {
-        let (position, _) = log.run(&format!("resume {resume}"));
-        assert_eq!(
-            log.details.takeovers.contains(&position),
-            is_takeover,
-            "{resume}"
-        );
+        log.run(&format!("resume {resume}"));
+        assert_eq!(log.has_takeover(), is_takeover, "{resume}");
     }
 }
 
@@ -222,13 +231,13 @@ fn an_attempt_that_arrived_before_the_last_resume_is_not_a_takeover() {
     let mut log = Log::new("level=7");
     let (connect, _) = log.run("connect s1 pid=p1 / name=mail");
     let (resume, _) = log.run(&format!("resume - / name=mail seen={}", connect.index));
-    assert!(log.details.takeovers.contains(&resume));
+    assert!(log.has_takeover());
     log.state = GroupState::decode(&log.state.encode()).expect("its own snapshot");
     let late = format!("name=mail seen={}", resume.index - 1);
     let (_, result) = log.run(&format!("connect s2 pid=p2 / {late}"));
     assert_eq!(result, OpResult::Refused(Refusal::Stale));
     log.run(&format!("resume - / {late}"));
-    assert!(log.details.takeovers.is_empty());
+    assert!(!log.has_takeover());
 }
 
 #[test]
@@ -258,12 +267,11 @@ fn a_loss_is_repeated_until_something_of_the_new_subscription_has_arrived() {
     ] {
         let mut log = log.clone();
         log.run(&operation);
-        let (resume, _) = log.run("resume - / name=mail");
-        assert_eq!(
-            log.details.losses.get(&resume).copied(),
-            loss,
-            "{operation}"
-        );
+        let (_, result) = log.run("resume - / name=mail");
+        let OpResult::Resume(Verdict::Recovered { loss: reported, .. }) = result else {
+            panic!("{result:?}");
+        };
+        assert_eq!(reported, loss, "{operation}");
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod bounds;
 mod checks;
+mod compat;
 mod followers;
 mod formats;
 mod fuzz;

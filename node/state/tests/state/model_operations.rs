@@ -571,6 +571,7 @@ impl Model {
             generation: session.generation,
             start,
             rooms,
+            loss: None,
         }
     }
 }

@@ -85,6 +85,7 @@ fn parting(effect: &Effect) -> String {
             socket: id,
             owner,
             generation,
+            ..
         } => {
             format!(
                 "{} fenced {}#{generation} of {owner}",
@@ -227,7 +228,8 @@ fn published(event: &Event) -> String {
     }
     if let Some(request) = &event.request {
         let (number, asker) = (request.number, request.incarnation);
-        let expected: Vec<String> = request.expected.iter().map(socket).collect();
+        let recipients = request.recipients.as_ref().expect("a replica has them");
+        let expected: Vec<String> = recipients.to_vec().iter().map(socket).collect();
         let expected = expected.join(" ");
         line += &format!(" request {number} of {asker} expects [{expected}]");
     }
@@ -236,7 +238,7 @@ fn published(event: &Event) -> String {
 
 fn result(outcome: &OpResult) -> String {
     match outcome {
-        OpResult::Done => "done".to_owned(),
+        OpResult::Done | OpResult::Joined(_) => "done".to_owned(),
         OpResult::Duplicate { first } => format!("duplicate of {}", position(*first)),
         OpResult::Resume(Verdict::Recovered {
             socket: id,

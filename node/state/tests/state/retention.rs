@@ -88,8 +88,8 @@ fn a_limit_that_cuts_into_a_window_is_reported() {
         let publish = format!("publish server / to=a {key} x");
         let entry = script::command(&format!("batch 10 {sequence} +{elapsed_ms}"), &[&publish]);
         let entry = entry.expect("a command").encode_to_vec().into();
-        let applied = state.apply_with_details(state.position().index + 1, &entry);
-        let cuts = applied.expect("a valid entry").1.cuts;
+        let applied = state.apply_entry(state.position().index + 1, &entry);
+        let cuts = applied.expect("a valid entry").cuts;
         (cuts.events, cuts.keys)
     };
     assert_eq!(cuts(0, "key=a"), (0, 0));

@@ -14,12 +14,12 @@ use roomcast_proto::command::{Command, Register, command::Body};
 use roomcast_state::queries::{self, Query};
 use roomcast_state::thin::{EntryEffects, LocalState, Page, Router};
 use roomcast_state::{
-    COMMAND_VERSION, Effect, EffectDetails, GroupState, HistoryFrom, OpResult, ReplayPoint,
-    Session, Verdict,
+    COMMAND_VERSION, Effect, GroupState, HistoryFrom, OpResult, ReplayPoint, Session, Verdict,
 };
 use roomcast_types::fuzz;
 use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
+use crate::script;
 use crate::steps::{NAMESPACES, ROOMS, Step, step};
 use crate::world::World;
 
@@ -47,12 +47,12 @@ struct Replica {
 }
 
 impl Replica {
-    fn apply(&mut self, entry: &Bytes) -> (Vec<Effect>, EffectDetails) {
+    fn apply(&mut self, entry: &Bytes) -> Vec<Effect> {
         self.log.push(entry.clone());
-        let applied = self.state.apply_with_details(self.log.len() as u64, entry);
-        let (effects, details) = applied.expect("a known command");
-        self.router.route(&self.state, &effects, &details);
-        (effects, details)
+        let applied = self.state.apply_entry(self.log.len() as u64, entry);
+        let applied = applied.expect("a known command");
+        self.router.route(&self.state, &applied);
+        applied.effects
     }
 
     /// Returns `None` if the updates after `index` are no longer retained.
@@ -116,7 +116,7 @@ impl Sockets {
     }
 
     /// Whether the fan-out of an incarnation acts on an effect.
-    fn concerns(&self, effect: &Effect, details: &EffectDetails, own: Incarnation) -> bool {
+    fn concerns(&self, effect: &Effect, own: Incarnation) -> bool {
         match effect {
             Effect::Published(event) => {
                 let is_target = |(id, (owner, rooms)): (_, &(_, BTreeSet<Arc<str>>))| {
@@ -129,12 +129,10 @@ impl Sockets {
             }
             Effect::Op {
                 incarnation,
-                position,
+                result: OpResult::Joined(join),
                 ..
-            } => {
-                let mut replaying = details.joins.get(position).into_iter();
-                *incarnation == own || replaying.any(|it| it.replaying.iter().any(|r| r.1 == own))
-            }
+            } => *incarnation == own || join.replaying.iter().any(|it| it.1 == own),
+            Effect::Op { incarnation, .. } => *incarnation == own,
             Effect::Joined { owner, .. }
             | Effect::Left { owner, .. }
             | Effect::Fenced { owner, .. }
@@ -152,25 +150,25 @@ impl Sockets {
     }
 }
 
-/// Describes an effect with the details that the fan-out of `own` reads.
-fn describe(effect: &Effect, details: &EffectDetails, own: Incarnation) -> String {
-    match effect {
+/// Describes the parts of an effect that the fan-out of `own` reads.
+fn describe(effect: &Effect, own: Incarnation) -> String {
+    let (mut effect, mut recipients) = (effect.clone(), None);
+    match &mut effect {
         Effect::Published(event) => {
-            let is_own = event.request.as_ref().map(|it| it.incarnation) == Some(own);
-            let recipients = details.recipients.get(&event.position).filter(|_| is_own);
-            format!("{effect:?} {:?}", recipients.map(|it| it.to_vec()))
+            if let Some(request) = &mut Arc::make_mut(event).request {
+                recipients = request
+                    .recipients
+                    .take()
+                    .filter(|_| request.incarnation == own);
+            }
         }
-        Effect::Op { position, .. } => {
-            let mut join = details.joins.get(position).cloned();
-            join.iter_mut()
-                .for_each(|join| join.replaying.retain(|(_, owner)| *owner == own));
-            format!("{effect:?} {join:?} {:?}", details.losses.get(position))
-        }
-        Effect::Fenced { position, .. } => {
-            format!("{effect:?} {}", details.takeovers.contains(position))
-        }
-        _ => format!("{effect:?}"),
+        Effect::Op {
+            result: OpResult::Joined(join),
+            ..
+        } => join.replaying.retain(|(_, owner)| *owner == own),
+        _ => {}
     }
+    format!("{effect:?} {:?}", recipients.map(|it| it.to_vec()))
 }
 
 /// The fields of a session that a gateway's copy keeps current.
@@ -208,7 +206,7 @@ impl Gateway {
     fn check_state(&self, state: &GroupState) {
         let (local, own) = (&self.local, self.incarnation(state));
         assert_eq!(local.position(), state.position());
-        assert_eq!(local.settings(), state.settings());
+        assert_eq!(local.settings(), state.current_settings());
         let counts = (state.connected_count(), state.away_count());
         assert_eq!(local.session_counts(), counts);
         for session in state.sessions() {
@@ -230,14 +228,14 @@ fn compare(log: &[Bytes], node: NodeId, thin_from: usize) {
     let mut gateway: Option<Gateway> = None;
     for (entry, index) in log.iter().zip(1..) {
         let had_orphans = replica.state.has_unrecorded_detach(Position::ZERO);
-        let (effects, details) = replica.apply(entry);
+        let effects = replica.apply(entry);
         let own = gateway.as_ref().map(|it| it.incarnation(&replica.state));
         let own = own.unwrap_or_default();
         let mut expected = Vec::new();
         for effect in &effects {
             let is_detach = matches!(effect, Effect::Detached { node: of, .. } if *of == node);
-            if is_detach || sockets.concerns(effect, &details, own) {
-                expected.push(describe(effect, &details, own));
+            if is_detach || sockets.concerns(effect, own) {
+                expected.push(describe(effect, own));
             }
             sockets.follow(effect, index);
         }
@@ -250,7 +248,7 @@ fn compare(log: &[Bytes], node: NodeId, thin_from: usize) {
         let mut received = Vec::new();
         for entry in gateway.receive(&page) {
             let described = entry.effects.iter();
-            received.extend(described.map(|it| describe(it, &entry.details, own)));
+            received.extend(described.map(|it| describe(it, own)));
         }
         if had_orphans {
             // The routing table has a detached incarnation's sessions until they are swept.
@@ -471,6 +469,31 @@ fn sample_log() -> Vec<Bytes> {
     let mut runner = TestRunner::deterministic();
     let step = |_| step().new_tree(&mut runner).expect("a step").current();
     log_of(&Vec::from_iter((0..60).map(step)))
+}
+
+/// The random logs do not reliably have all of these.
+#[test]
+fn a_gateway_receives_replays_takeovers_losses_and_recipients() {
+    let operations = [
+        "connect s3 pid=p3 / name=mail",
+        "resume - / name=mail",
+        "publish server / to=a,b [1]",
+        "join s3#2 a after=7:1.0",
+        "sockets-join / b after=7:1.0",
+        "publish server / request=77 [2]",
+    ];
+    let log = [
+        ("found epoch=7 level=9", &[][..]),
+        ("register 10 node=1 address=h:1", &[]),
+        ("register 20 node=2 address=h:2", &[]),
+        ("batch 10 1", &["connect s1 pid=p1 / name=mail"]),
+        ("batch 10 2", &["connect s2 pid=p2 /"]),
+        ("batch 20 1", &operations),
+        ("batch 20 1", &operations),
+    ];
+    let log = log.map(|(line, ops)| script::command(line, ops).unwrap().encode_to_vec().into());
+    compare(&log, 1, 1);
+    compare(&log, 2, 1);
 }
 
 fn tick(elapsed_us: u64) -> Bytes {

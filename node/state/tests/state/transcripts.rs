@@ -79,9 +79,9 @@ fn run(text: &str) -> String {
         wall_ms += command.elapsed_us / 1000;
         command.wall_ms = wall_ms;
         out += &format!("> @{index}\n");
-        match state.apply(index, &command) {
-            Ok(effects) => {
-                for effect in &effects {
+        match state.apply_command(index, &command) {
+            Ok(entry) => {
+                for effect in &entry.effects {
                     out += &format!("> {}\n", print::effect(effect));
                 }
             }

@@ -98,23 +98,30 @@ impl World {
         self.entries.push(bytes.clone());
         let effects = self
             .state
-            .apply_encoded(self.index, &bytes)
-            .expect("a known command");
+            .apply_entry(self.index, &bytes)
+            .expect("a known command")
+            .effects;
         let less = self.state.for_gateway(2, &bytes, 0);
         let followed = self
             .gateway
-            .apply_encoded(self.index, less.as_ref().unwrap_or(&bytes));
-        assert_eq!(followed.expect("a known command").len(), effects.len());
+            .apply_entry(self.index, less.as_ref().unwrap_or(&bytes));
+        assert_eq!(
+            followed.expect("a known command").effects.len(),
+            effects.len()
+        );
         if let Some(twin) = &mut self.twin {
             let same = twin
-                .apply_encoded(self.index, &bytes)
-                .expect("a known command");
+                .apply_entry(self.index, &bytes)
+                .expect("a known command")
+                .effects;
             assert_eq!(format!("{effects:?}"), format!("{same:?}"));
         }
         if let Some(plain) = &mut self.plain {
             let body = self.instead.take().or(entry.body);
             let entry = command::Command { body, ..entry };
-            plain.apply(self.index, &entry).expect("a known command");
+            plain
+                .apply_command(self.index, &entry)
+                .expect("a known command");
         }
         self.model.index = self.index;
         self.model.pass(elapsed_us);
@@ -307,7 +314,7 @@ impl World {
             wall_ms: 1_000_000 + self.index + 1,
             ..command::Command::default()
         };
-        ticked.apply(self.index + 1, &tick).expect("a tick");
+        ticked.apply_command(self.index + 1, &tick).expect("a tick");
         let effects = self.apply(0, Some(Body::Batch(bytes)));
         assert_eq!(self.state, ticked);
         effects
@@ -397,7 +404,7 @@ impl World {
                 position,
                 result,
                 ..
-            } => Some((*op, *position, result.clone())),
+            } => Some((*op, *position, result.stored())),
             _ => None,
         });
         for (number, op) in (0..).zip(&ops) {

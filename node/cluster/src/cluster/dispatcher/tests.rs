@@ -55,14 +55,14 @@ fn fuzz_proposed_commands() {
         encode(Body::Batch(batch.encode_to_vec().into())),
     ];
     let mut states = [GroupState::new(), GroupState::new()];
-    states[1].apply_encoded(1, &commands[0]).unwrap();
+    states[1].apply_entry(1, &commands[0]).unwrap();
     fuzz::run(3000, |mutator| {
         let valid = mutator.pick(&commands);
         let command = Bytes::from(mutator.protobuf(valid));
         let is_accepted = is_supported(&command);
         if is_accepted {
             let mut state = mutator.pick(&states).clone();
-            state.apply_encoded(2, &command).unwrap();
+            state.apply_entry(2, &command).unwrap();
         }
         is_accepted
     });

@@ -12,7 +12,7 @@ fn a_moved_socket_gets_the_ack_requests_sent_during_its_move() {
         event.request = Some(AckRequest {
             number: 100 + index,
             incarnation: THEIRS,
-            expected: [id(expected)].into(),
+            recipients: Some([id(expected)].into_iter().collect()),
         });
         Effect::Published(Arc::new(event))
     };
@@ -31,6 +31,7 @@ fn a_moved_socket_gets_the_ack_requests_sent_during_its_move() {
         generation: 2,
         start: Position::new(3, 0),
         rooms: vec!["r".into()],
+        loss: None,
     };
     entry(&mut fanout, 6, vec![op(1, 6, OpResult::Resume(verdict))]);
     let Ok(Attached::Socket { socket, .. }) = attached.try_recv() else {
@@ -56,7 +57,7 @@ fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
         event.request = Some(AckRequest {
             number: (roomcast_types::limits::NODE_ID_MAX << 40) | index,
             incarnation: THEIRS,
-            expected: [id(1)].into(),
+            recipients: Some([id(1)].into_iter().collect()),
         });
         Effect::Published(Arc::new(event))
     };
@@ -80,7 +81,7 @@ fn a_late_ack_does_not_match_a_request_on_a_newer_connection() {
         event.request = Some(AckRequest {
             number: index,
             incarnation: THEIRS,
-            expected: [id(1)].into(),
+            recipients: Some([id(1)].into_iter().collect()),
         });
         Effect::Published(Arc::new(event))
     };
@@ -108,7 +109,7 @@ fn expected_responders_are_recorded_only_for_requests_of_this_incarnation() {
         event.request = Some(AckRequest {
             number,
             incarnation,
-            expected: [id(1), id(9)].into(),
+            recipients: Some([id(1), id(9)].into_iter().collect()),
         });
         Effect::Published(Arc::new(event))
     };

@@ -207,7 +207,10 @@ async fn an_installed_snapshot_ends_the_incarnation_and_leaves_outcomes_unknown(
     assert!(live.session.is_closed());
     assert!(!world.fanout.lease.holds());
     let failed = open.try_recv().unwrap();
-    assert!(matches!(failed, Attached::Failed(Failure::UnknownOutcome)));
+    assert!(matches!(
+        failed,
+        Attached::Failed(OperationError::UnknownOutcome)
+    ));
     // A duplicate registration does not revive the old incarnation.
     world.register(NODE, 5).await;
     assert!(!world.fanout.pending.is_registered());

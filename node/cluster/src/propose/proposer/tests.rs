@@ -7,7 +7,8 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::propose::completion::{Completion, Outcome};
+use crate::propose::completion::Completion;
+use crate::propose::result::OperationResult;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -85,7 +86,7 @@ fn name(op: Op) -> String {
     }
 }
 
-type Outcomes = Arc<Mutex<Vec<(String, Outcome)>>>;
+type Outcomes = Arc<Mutex<Vec<(String, OperationResult)>>>;
 
 struct Rig {
     post: Arc<Post>,
@@ -159,9 +160,7 @@ impl Rig {
     fn submit_sized(&self, name: &str, deadline: Option<Instant>, bytes: usize) {
         let capacity = Arc::new(Semaphore::new(bytes));
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
-        let call = move |outcome, _: Option<&roomcast_state::JoinOutcome>| {
-            outcomes.lock().push((named, outcome))
-        };
+        let call = move |outcome| outcomes.lock().push((named, outcome));
         let submission = Submission {
             permit: capacity.try_acquire_many_owned(bytes as u32).ok(),
             op: op(name),
@@ -195,13 +194,13 @@ impl Rig {
         self.left().into_iter().map(batch).collect()
     }
 
-    fn outcomes(&self) -> Vec<(String, Outcome)> {
+    fn outcomes(&self) -> Vec<(String, OperationResult)> {
         std::mem::take(&mut *self.outcomes.lock())
     }
 
-    fn failed(&self) -> Vec<(String, Failure)> {
+    fn failed(&self) -> Vec<(String, OperationError)> {
         let failure = |(name, outcome)| match outcome {
-            Outcome::Failed(failure) => (name, failure),
+            Err(failure) => (name, failure),
             other => panic!("{name}: {other:?}"),
         };
         self.outcomes().into_iter().map(failure).collect()
@@ -224,7 +223,7 @@ fn batch(sequence: u64, ops: &str) -> (u64, String) {
     (sequence, ops.to_owned())
 }
 
-fn failed(name: &str, failure: Failure) -> (String, Failure) {
+fn failed(name: &str, failure: OperationError) -> (String, OperationError) {
     (name.to_owned(), failure)
 }
 
@@ -233,7 +232,7 @@ async fn nothing_is_proposed_before_the_registration_is_seen() {
     let rig = Rig::start();
     settle().await;
     rig.submit(&["a"]).await;
-    assert_eq!(rig.failed(), [failed("a", Failure::Unavailable)]);
+    assert_eq!(rig.failed(), [failed("a", OperationError::Unavailable)]);
     pass(SECOND).await;
     let left = rig.left();
     assert!(left.len() >= 3, "a registration is sent again: {left:?}");
@@ -391,9 +390,9 @@ async fn at_its_deadline_a_queued_operation_is_unavailable_and_a_sent_one_unknow
     assert_eq!(rig.failed(), []);
     pass(Duration::from_millis(200)).await;
     let expected = [
-        failed("a", Failure::UnknownOutcome),
-        failed("b", Failure::UnknownOutcome),
-        failed("queued", Failure::Unavailable),
+        failed("a", OperationError::UnknownOutcome),
+        failed("b", OperationError::UnknownOutcome),
+        failed("queued", OperationError::Unavailable),
     ];
     assert_eq!(rig.failed(), expected);
     rig.left();
@@ -422,9 +421,9 @@ async fn a_detach_ends_the_incarnation_and_the_next_one_starts_at_sequence_one()
     rig.left();
     let old = rig.pending.incarnation();
     rig.lease.revoke();
-    assert!(rig.pending.end(old, Failure::Unavailable));
+    assert!(rig.pending.end(old, OperationError::Unavailable));
     settle().await;
-    let expected = ["a", "b", "queued"].map(|name| failed(name, Failure::Unavailable));
+    let expected = ["a", "b", "queued"].map(|name| failed(name, OperationError::Unavailable));
     assert_eq!(rig.failed(), expected, "surely not written");
     let new = rig.register().await;
     assert_ne!(new, old);
@@ -452,9 +451,9 @@ async fn a_lost_lease_ends_the_incarnation_with_unknown_outcomes() {
     assert!(rig.lease.expire(SECOND));
     settle().await;
     let expected = [
-        failed("a", Failure::UnknownOutcome),
-        failed("b", Failure::UnknownOutcome),
-        failed("queued", Failure::Unavailable),
+        failed("a", OperationError::UnknownOutcome),
+        failed("b", OperationError::UnknownOutcome),
+        failed("queued", OperationError::Unavailable),
     ];
     assert_eq!(rig.failed(), expected);
     assert!(matches!(rig.left()[..], [Left::Register(_)]));
@@ -468,7 +467,7 @@ async fn a_lease_lost_by_an_earlier_incarnation_does_not_end_the_current_one() {
     assert!(rig.lease.expire(SECOND));
     assert!(
         rig.pending
-            .end(rig.pending.incarnation(), Failure::Unavailable)
+            .end(rig.pending.incarnation(), OperationError::Unavailable)
     );
     settle().await;
     let incarnation = rig.register().await;

@@ -2,7 +2,7 @@
 
 mod costs;
 
-use roomcast_proto::command::{Batch, Founding, Join, Register, command::Body};
+use roomcast_proto::command::{Batch, Founding, Join, Op, Publish, Register, command::Body};
 use roomcast_proto::kept::trim;
 use roomcast_state::{COMMAND_VERSION, GroupState, Payload};
 
@@ -44,7 +44,7 @@ impl Group {
             body: Some(body),
         };
         let command = Bytes::from(command.encode_to_vec());
-        self.state.apply_encoded(index, &command).unwrap();
+        self.state.apply_entry(index, &command).unwrap();
         self.entries.insert(index, command);
     }
 

@@ -5,12 +5,134 @@ use std::sync::Arc;
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 
+use crate::group::replay::merge_tracks;
 use crate::group::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, HistoryFrom, HistoryPage, Owed,
 };
 use crate::join_replays::ReplayPoint;
+use crate::namespace::Namespace;
 use crate::session::Session;
 use crate::wire::{wire_enum, wire_struct};
+
+/// Whether an event is addressed to a session of its namespace, and if not, why.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fate {
+    /// The event is addressed to the session.
+    Owed {
+        /// Whether the client is known to have received it.
+        acknowledged: bool,
+    },
+    /// The session connected after the event.
+    Early,
+    /// The session was in this room, which the event excludes.
+    Excepted(Arc<str>),
+    /// The session was in none of the target rooms; it joined this one later.
+    JoinedLater(Arc<str>),
+    /// The session was in none of the target rooms; it had already left this one.
+    LeftBefore(Arc<str>),
+    /// The session was in none of the target rooms, as far as the state knows.
+    Elsewhere,
+}
+
+impl GroupState {
+    /// Returns the position of the latest event, dropped or not, in any existing namespace.
+    #[must_use]
+    pub fn last_event(&self) -> Position {
+        let last = |namespace: &Arc<Namespace>| {
+            namespace
+                .newest()
+                .unwrap_or_default()
+                .max(namespace.low_water_mark)
+        };
+        self.namespaces.values().map(last).max().unwrap_or_default()
+    }
+
+    /// Returns a namespace's low-water mark: the last event that has left retention, or zero if
+    /// none is known.
+    #[must_use]
+    pub fn floor(&self, namespace: &str) -> Position {
+        match self.namespaces.get(namespace) {
+            Some(namespace) => namespace.low_water_mark,
+            None => self.tombstones.last_dropped(namespace),
+        }
+    }
+
+    /// Whether an event can still be replayed.
+    #[must_use]
+    pub fn is_kept(&self, namespace: &str, position: Position) -> bool {
+        let event = self
+            .namespaces
+            .get(namespace)
+            .and_then(|it| it.event(position));
+        event.is_some_and(|event| !event.is_deleted)
+    }
+
+    /// Returns the events published with an idempotency key, by any publisher, oldest first.
+    #[must_use]
+    pub fn events_of_key(&self, namespace: &str, key: &str) -> Vec<Position> {
+        let namespace = self.namespaces.get(namespace).into_iter();
+        let keys = namespace.flat_map(|namespace| namespace.keys.iter());
+        let found = keys.filter(|(name, _)| *name.key == *key);
+        found.map(|(_, record)| record.first).collect()
+    }
+
+    /// Explains whether an event at `position`, sent to `rooms` and excluding `except`, is
+    /// addressed to a session.
+    #[must_use]
+    pub fn fate(
+        &self,
+        session: &Session,
+        position: Position,
+        rooms: &[Arc<str>],
+        except: &[Arc<str>],
+    ) -> Fate {
+        if position <= session.connected_at {
+            return Fate::Early;
+        }
+        let was_in = |room: &&Arc<str>| session.was_in(room, position);
+        if let Some(room) = except.iter().find(was_in) {
+            return Fate::Excepted(Arc::clone(room));
+        }
+        if rooms.is_empty() || rooms.iter().any(|room| was_in(&room)) {
+            let cursor = self.cursor(&session.id);
+            let acknowledged = cursor.is_some_and(|cursor| position <= cursor);
+            return Fate::Owed { acknowledged };
+        }
+        let memberships = session.closed.iter();
+        let left = memberships
+            .rev()
+            .find(|closed| rooms.contains(&closed.room));
+        match (rooms.iter().find(|room| session.is_in(room)), left) {
+            (_, Some(closed)) if closed.to <= position => {
+                Fate::LeftBefore(Arc::clone(&closed.room))
+            }
+            (Some(room), _) => Fate::JoinedLater(Arc::clone(room)),
+            (None, Some(closed)) => Fate::JoinedLater(Arc::clone(&closed.room)),
+            (None, None) => Fate::Elsewhere,
+        }
+    }
+
+    /// Counts, up to `limit`, the events addressed to a session after a position. Events that
+    /// exclude the session are counted too.
+    #[must_use]
+    pub fn owed_count(&self, session: &Session, after: Position, limit: usize) -> usize {
+        let namespace = self.namespaces.get(&session.namespace);
+        namespace.map_or(0, |namespace| {
+            merge_tracks(session, namespace, after, limit)
+                .positions
+                .len()
+        })
+    }
+
+    /// Whether an unacknowledged event of a session was dropped, so that its client will have to
+    /// start a new session.
+    #[must_use]
+    pub fn is_lost(&self, session: &Session) -> bool {
+        let namespace = self.namespaces.get(&session.namespace);
+        let cursor = self.cursor(&session.id).unwrap_or_default();
+        namespace.is_some_and(|namespace| self.has_lost(session, namespace, cursor))
+    }
+}
 
 /// Finds the next page of a socket's replay. The result is `None` if the session is away or has
 /// another generation.

@@ -1,18 +1,32 @@
-//! The reads that need the whole state. A node with a replica runs them itself. A thin gateway
-//! encodes them and sends them to a replica (docs/internals/design.md, "Reads").
+//! Reads of the state: methods of [`GroupState`], and a [`Query`] for each read that a thin gateway
+//! needs. A node with a replica runs a query itself. A thin gateway encodes it and sends it to a
+//! replica (docs/internals/design.md, "Reads").
 //!
+//! - `log`: the log's position and time, the settings and the nodes.
+//! - `counts`: the sizes of the state and of its namespaces.
+//! - `members`: the members of a room, and the targets of a selection.
+//! - `payloads`: the payloads that the log must keep, or that a gateway does not need.
 //! - `sessions`: sessions, lists of sockets, and revocations.
-//! - `rooms`: room members and their changes, and lists of rooms and namespaces.
+//! - `rooms`: rosters and their changes, and lists of rooms and namespaces.
 //! - `events`: the positions of events, for replays, history and streams.
 
+mod counts;
 mod events;
+mod log;
+mod members;
+mod payloads;
 mod rooms;
 mod sessions;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-pub use events::{History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage};
+pub use counts::{Counts, NamespaceCounts};
+pub use events::{
+    Fate, History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage,
+};
+pub use members::{MembersPage, MembersQuery};
+pub use payloads::Payload;
 use roomcast_types::ids::{Position, SocketId};
 pub use rooms::{
     ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
@@ -23,8 +37,8 @@ pub use sessions::{
     Revocations, Sockets,
 };
 
-use super::{GroupState, HistoryPage, MembersPage, NamespaceCounts, SnapshotError};
-use crate::codec::{Reader, Writer};
+use super::{GroupState, HistoryPage};
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::records::LifecycleRecord;
 use crate::revocations::{Revocation, Revoked};
 use crate::session::Session;

@@ -1,20 +1,78 @@
 //! Queries of room members and their changes, and lists of rooms and namespaces.
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
+use std::ops::{Bound, Deref};
 use std::sync::Arc;
 
 use roomcast_types::ids::{Position, SocketId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::members::contains_ignore_case;
 use crate::group::{
-    FollowItem, FollowPage, FollowQuery, GroupState, Member, MembersPage, MembersQuery,
-    NamespaceCounts,
+    FollowItem, FollowPage, FollowQuery, GroupState, MembersPage, MembersQuery, NamespaceCounts,
 };
 use crate::records::LifecycleKind;
+use crate::session::Member;
 use crate::wire::{wire_enum, wire_struct};
 
-/// A member with the status that its client has set. [`Member`] is released and cannot gain fields.
+impl GroupState {
+    /// Returns the names of the namespaces that have connected or away sessions, sorted.
+    #[must_use]
+    pub fn inhabited(&self) -> Vec<Arc<str>> {
+        let namespaces = self.namespaces.values();
+        let inhabited = namespaces.filter(|namespace| !namespace.sessions.is_empty());
+        inhabited
+            .map(|namespace| Arc::clone(&namespace.name))
+            .collect()
+    }
+
+    /// Whether a room has members or retained events.
+    #[must_use]
+    pub fn is_room(&self, namespace: &str, room: &str) -> bool {
+        self.room(namespace, room).is_some()
+    }
+
+    /// Whether a room is the private room of a session. It may outlive the session while its events
+    /// are retained.
+    pub fn is_private(&self, namespace: &str, room: &str) -> bool {
+        self.room(namespace, room).is_some_and(|room| room.private)
+    }
+
+    /// Returns at most `limit` non-empty rooms after the name `after`, with their member counts,
+    /// sorted by name. The sockets' private rooms are excluded.
+    #[must_use]
+    pub fn rooms(
+        &self,
+        namespace: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<(Arc<str>, usize)> {
+        self.search_rooms(namespace, "", after, limit)
+    }
+
+    /// Like [`GroupState::rooms`], but only rooms whose name contains `search`, ignoring case.
+    #[must_use]
+    pub fn search_rooms(
+        &self,
+        namespace: &str,
+        search: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<(Arc<str>, usize)> {
+        let search = search.to_lowercase();
+        let Some(namespace) = self.namespaces.get(namespace) else {
+            return Vec::new();
+        };
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rooms = namespace.rooms.range::<_, str>((start, Bound::Unbounded));
+        let shown = rooms.filter(|(_, room)| !room.private && !room.members.is_empty());
+        let found = shown.filter(|(name, _)| contains_ignore_case(name, &search));
+        let counted = found.map(|(name, room)| (Arc::clone(name), room.members.len()));
+        counted.take(limit).collect()
+    }
+}
+
+/// A member with the status that its client has set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RosterMember {
     pub member: Member,

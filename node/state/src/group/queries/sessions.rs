@@ -3,17 +3,68 @@
 use std::sync::Arc;
 
 use roomcast_proto::command::Token;
-use roomcast_types::ids::{NodeId, Pid, Position, SocketId};
+use roomcast_types::ids::{Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_types::limits::PAGE_BYTES_MAX;
 
 use crate::group::GroupState;
-use crate::records::{LifecycleKind, LifecycleRecord};
+use crate::records::{CompactRecord, LifecycleKind, LifecycleRecord};
 use crate::revocations::{Revocation, Revoked};
 use crate::session::Session;
 use crate::wire::{wire_enum, wire_struct};
 
 /// The approximate size of a socket in a list, without its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;
+
+impl GroupState {
+    /// Returns a session, connected or away.
+    #[must_use]
+    pub fn session_by_id(&self, id: &SocketId) -> Option<&Session> {
+        self.sessions.get(id).map(AsRef::as_ref)
+    }
+
+    /// Iterates over all sessions, including away ones, in order of id.
+    pub fn sessions(&self) -> impl Iterator<Item = &Session> {
+        self.sessions.values().map(AsRef::as_ref)
+    }
+
+    /// Returns the connected sessions of an incarnation, sorted by id.
+    #[must_use]
+    pub fn sessions_of(&self, incarnation: Incarnation) -> Vec<SocketId> {
+        let producer = self.producers.get(&incarnation);
+        producer.map_or(Vec::new(), |producer| {
+            producer.sessions.iter().copied().collect()
+        })
+    }
+
+    /// Iterates over an identity's sessions in a namespace, oldest first.
+    pub fn sessions_of_identity(
+        &self,
+        namespace: &str,
+        identity: &str,
+    ) -> impl Iterator<Item = &Session> {
+        let ids = self.session_index.of_identity_in(identity, namespace);
+        ids.filter_map(|id| self.session_by_id(&id))
+    }
+
+    /// Returns the node that holds or last held a session's connection, or `None` if that
+    /// incarnation was detached.
+    #[must_use]
+    pub fn node_of(&self, session: &Session) -> Option<NodeId> {
+        let producer = self.producers.get(&session.owner)?;
+        Some(producer.node)
+    }
+
+    /// Iterates over the retained lifecycle records, in log order.
+    pub fn records(&self) -> impl DoubleEndedIterator<Item = LifecycleRecord> {
+        self.records.retained.iter().map(CompactRecord::expand)
+    }
+
+    /// Whether a token of this identity was revoked.
+    #[must_use]
+    pub fn is_revoked(&self, identity: Option<&str>, token: &Token) -> bool {
+        self.check_token(identity, Some(token)).is_err()
+    }
+}
 
 /// Finds one session, connected or away.
 #[derive(Debug, Clone)]

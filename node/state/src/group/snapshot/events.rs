@@ -6,13 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{FORMAT_OF_UNTRUSTED_USERS, SnapshotError};
-use crate::codec::{Reader, Writer};
+use crate::accounts::Owner;
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::read_event;
-use crate::fair_queue::Owner;
-use crate::namespace::{EventMeta, Namespace};
+use crate::namespace::{EventMeta, Namespace, PinnedEvent};
 use crate::room::Track;
-use crate::subscribers::PinnedEvent;
+use crate::versions::FORMAT_OF_UNTRUSTED_USERS;
 
 pub(super) fn write_events(
     out: &mut Writer,

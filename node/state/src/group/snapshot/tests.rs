@@ -47,7 +47,7 @@ impl Log {
             ..Command::default()
         };
         let index = self.state.position().index + 1;
-        self.state.apply(index, &command).unwrap()
+        self.state.apply_command(index, &command).unwrap().effects
     }
 
     fn register(&mut self) {

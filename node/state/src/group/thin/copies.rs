@@ -12,7 +12,7 @@ use roomcast_types::ids::{Incarnation, Position};
 use super::journal::Touch;
 use crate::room_grant::RoomGrant;
 use crate::session::{OpenInterval, Presence, Session};
-use crate::session_index::Token;
+use crate::token::Token;
 use crate::wire::{wire_enum, wire_struct};
 
 /// All that one entry has changed in one session.

@@ -50,7 +50,7 @@ impl GroupState {
             && let Some(session) = self.sessions.get(socket)
             && let Some(node) = self.gateway_node(session.owner)
         {
-            self.details.journal.touched.push((node, *socket, touch()));
+            self.journal.touched.push((node, *socket, touch()));
         }
     }
 
@@ -63,7 +63,7 @@ impl GroupState {
     ) {
         let nodes = self.routes.gateways(namespace, rooms);
         if !nodes.is_empty() {
-            self.details.journal.routes.push((position.op, nodes));
+            self.journal.routes.push((position.op, nodes));
         }
     }
 

@@ -78,11 +78,11 @@ impl LocalState {
             log_time_us: whole.log_time_us,
             identity: whole.identity.clone(),
             lineage: whole.lineage.clone(),
-            settings: whole.settings.clone(),
             feature_level: whole.feature_level,
             assigned_node: whole.assigned_node,
             ..GroupState::new()
         };
+        state.set_settings(whole.settings.clone());
         let producers = whole.producers.values().filter(|it| it.node == node);
         let own: BTreeSet<Incarnation> = producers.map(|it| it.incarnation).collect();
         for session in whole.sessions.values().filter(|it| own.contains(&it.owner)) {
@@ -167,10 +167,10 @@ impl LocalState {
         self.state.group_of_bucket(bucket)
     }
 
-    /// See [`GroupState::settings`].
+    /// See [`GroupState::current_settings`].
     #[must_use]
     pub fn settings(&self) -> &Settings {
-        self.state.settings()
+        self.state.current_settings()
     }
 
     /// See [`GroupState::feature_level`].
@@ -300,7 +300,8 @@ impl Thin {
         if let Some(identity) = &mut state.identity {
             identity.epoch = header.epoch;
         }
-        (state.lineage, state.settings) = (header.lineage, header.settings);
+        state.lineage = header.lineage;
+        state.set_settings(header.settings);
         state.feature_level = header.feature_level;
         state.assigned_node = header.assigned_node;
         self.summary = header.summary;

@@ -8,9 +8,10 @@ use roomcast_proto::kept;
 use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
-use crate::codec::{Reader, Writer};
+use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{read_identity, write_identity};
-use crate::group::{GivenNode, GroupIdentity, GroupState, SnapshotError};
+use crate::group::{GivenNode, GroupState};
+use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
 use crate::settings::Settings;
 use crate::wire::{Decoded, Wire, wire_struct};
@@ -219,17 +220,14 @@ impl Page {
         while !from.is_empty() {
             let mut entry = EntryEffects {
                 index: from.int_up_to(mark.index, "entry index")?,
-                command: bytes.slice_ref(from.bytes()?),
                 ..EntryEffects::default()
             };
             if entries.last().is_some_and(|last| last.index >= entry.index) {
                 return Err(SnapshotError::Invalid("entry order"));
             }
-            entry.read_items(from.bytes()?)?;
-            for (position, sockets) in Vec::<(Position, Vec<SocketId>)>::get(&mut from)? {
-                let recipients = sockets.into_iter().collect();
-                entry.details.recipients.insert(position, recipients);
-            }
+            let (command, items) = (bytes.slice_ref(from.bytes()?), from.bytes()?);
+            let recipients = Vec::<(Position, Vec<SocketId>)>::get(&mut from)?;
+            entry.read_items(command, items, recipients.into_iter().collect())?;
             entries.push(entry);
         }
         Ok(Self {

@@ -10,9 +10,10 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits::GATEWAY_UPDATES_RETAINED;
 
 use super::update::{Update, split};
-use crate::effect::{Effect, EffectDetails};
-use crate::group::{GroupState, LEVEL_OF_THIN_GATEWAYS};
+use crate::effect::Effect;
+use crate::group::{AppliedEntry, GroupState};
 use crate::recent_requests::RecentRequests;
+use crate::versions::LEVEL_OF_THIN_GATEWAYS;
 
 /// The most expired updates that one entry frees. Later entries free the rest.
 const EXPIRED_PER_ENTRY_MAX: usize = 4_096;
@@ -65,23 +66,19 @@ impl Router {
 
     /// Stores the updates of the entry that `state` has just applied, and returns their gateways.
     /// It must be called after every entry. The caller limits the memory with [`Self::shrink_to`].
-    pub fn route(
-        &mut self,
-        state: &GroupState,
-        effects: &[Effect],
-        details: &EffectDetails,
-    ) -> Vec<NodeId> {
+    pub fn route(&mut self, state: &GroupState, entry: &AppliedEntry) -> Vec<NodeId> {
         if state.feature_level < LEVEL_OF_THIN_GATEWAYS {
             self.complete_after = state.index;
             return Vec::new();
         }
         self.evict_old(state);
-        if state.routes.gateway_count == 0 && !details.changes_header {
+        if state.routes.gateway_count == 0 && !entry.changes_header {
             return Vec::new();
         }
-        for effect in effects {
+        for effect in &entry.effects {
             if let Effect::Published(event) = effect
-                && let Some(recipients) = details.recipients.get(&event.position)
+                && let Some(request) = &event.request
+                && let Some(recipients) = &request.recipients
             {
                 self.requests.note(event, recipients);
             }
@@ -89,7 +86,7 @@ impl Router {
         if state.routes.gateway_count == 0 {
             self.requests = RecentRequests::default();
         }
-        let updates = split(state, (effects, details), &self.requests);
+        let updates = split(state, entry, &self.requests);
         let store = |(node, update): (NodeId, Update)| {
             self.bytes += update.bytes();
             self.order.push_back((state.log_time_us, node, state.index));

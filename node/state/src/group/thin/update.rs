@@ -11,12 +11,11 @@ use roomcast_proto::ops::Ops;
 use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 use super::copies::{Change, Touched};
-use super::journal::Touch;
-use crate::codec::{Reader, Writer};
-use crate::effect::{
-    AckRequest, Effect, EffectDetails, Event, JoinOutcome, OpResult, ResumeRefusal, Verdict,
-};
-use crate::group::{GroupState, SnapshotError};
+use super::journal::{Journal, Touch};
+use crate::codec::{Reader, SnapshotError, Writer};
+use crate::effect::{Effect, JoinOutcome, OpResult, Verdict};
+use crate::event::{AckRequest, Event};
+use crate::group::{AppliedEntry, GroupState};
 use crate::recent_requests::RecentRequests;
 use crate::recipients::Recipients;
 use crate::wire::{Decoded, Wire, wire_enum};
@@ -45,10 +44,6 @@ pub struct EntryEffects {
     pub index: u64,
     /// The effects that concern the gateway, in order.
     pub effects: Vec<Effect>,
-    /// Their details.
-    pub details: EffectDetails,
-    /// The entry, trimmed to the events among the effects. Empty if there are none.
-    pub command: Bytes,
     /// Set if the entry attaches sockets: what they need to know of earlier ack requests.
     pub requests: Option<RecentRequests>,
     pub(super) sessions: Vec<(SocketId, Change)>,
@@ -59,10 +54,11 @@ pub struct EntryEffects {
 #[derive(Debug)]
 enum Item {
     Effect(Effect),
-    /// An [`Effect::Published`] whose event is in the entry.
-    Published(u32, Option<AckRequest>),
+    /// An [`Effect::Published`] whose event is in the entry, with the id of its ack request.
+    Published(u32, Option<(u64, Incarnation)>),
     /// An [`Effect::Op`] for the operation after that of the previous one.
     NextOp(OpResult),
+    /// This item and the next two complete the effect before them.
     Join(Position, JoinOutcome),
     Takeover(Position),
     /// The loss is encoded as the verdict of a failed resume.
@@ -92,7 +88,7 @@ wire_enum! {
         0 => Joined { position, socket, owner, namespace, rooms },
         1 => Left { position, socket, owner, namespace, rooms },
         2 => Published(event),
-        3 => Fenced { position, socket, owner, generation },
+        3 => Fenced { position, socket, owner, generation; skip is_takeover },
         4 => Kicked { position, socket, owner, close },
         5 => Revoked { position, socket, owner },
         6 => CrowdedOut { position, socket, owner },
@@ -132,7 +128,7 @@ impl Draft {
 
     fn add_op(&mut self, (incarnation, sequence, position): OpId, result: &OpResult) {
         let previous = self.last_op.replace((incarnation, sequence, position));
-        let (op, result) = (position.op, result.clone());
+        let (op, result) = (position.op, result.stored());
         match previous == Some((incarnation, sequence, position.previous())) {
             true => self.add(&Item::NextOp(result)),
             false => self.add(&Item::Effect(Effect::Op {
@@ -173,7 +169,7 @@ impl Draft {
 /// Splits the effects of the entry that a state has just applied among the gateways.
 struct Splitter<'a> {
     state: &'a GroupState,
-    details: &'a EffectDetails,
+    journal: &'a Journal,
     /// The gateway that wrote the entry's batch.
     producer: Option<NodeId>,
     drafts: BTreeMap<NodeId, Draft>,
@@ -183,21 +179,22 @@ struct Splitter<'a> {
 /// that entry's ack requests.
 pub(super) fn split(
     state: &GroupState,
-    (effects, details): (&[Effect], &EffectDetails),
+    entry: &AppliedEntry,
     requests: &RecentRequests,
 ) -> Vec<(NodeId, Update)> {
+    let (effects, journal) = (&entry.effects, &entry.journal);
     let producer = effects.iter().find_map(|effect| match effect {
         Effect::Op { incarnation, .. } => Some(*incarnation),
         _ => None,
     });
     let mut splitter = Splitter {
         state,
-        details,
+        journal,
         producer: producer.and_then(|producer| state.gateway_node(producer)),
         drafts: BTreeMap::new(),
     };
     effects.iter().for_each(|effect| splitter.effect(effect));
-    for (node, socket, touch) in &details.journal.touched {
+    for (node, socket, touch) in &journal.touched {
         let draft = splitter.draft(*node);
         draft.sessions.entry(*socket).or_default().add(touch);
         draft.has_attaches |= matches!(touch, Touch::Attached | Touch::Moved { .. });
@@ -259,10 +256,12 @@ impl Splitter<'_> {
                 }
             }
             Effect::Fenced {
-                position, owner, ..
+                position,
+                owner,
+                is_takeover,
+                ..
             } => {
-                let is_takeover = self.details.takeovers.contains(position);
-                if let Some(draft) = self.send(*owner, effect).filter(|_| is_takeover) {
+                if let Some(draft) = self.send(*owner, effect).filter(|_| *is_takeover) {
                     draft.add(&Item::Takeover(*position));
                 }
             }
@@ -281,39 +280,43 @@ impl Splitter<'_> {
     }
 
     fn event(&mut self, event: &Event) {
-        let (details, position) = (self.details, event.position);
-        let routes = &details.journal.routes;
+        let (position, request) = (event.position, event.request.as_ref());
+        let routes = &self.journal.routes;
         let found = routes.binary_search_by_key(&position.op, |(op, _)| *op);
         let nodes = found.map_or(&[][..], |at| &routes[at].1);
         let mut requester = None;
         if let Some(node) = self.producer {
             let draft = self.draft(node);
             draft.namespaces.insert(Arc::clone(&event.namespace));
-            if let Some(recipients) = details.recipients.get(&position) {
+            if let Some(recipients) = request.and_then(|it| it.recipients.as_ref()) {
                 draft.recipients.push((position, recipients.clone()));
                 requester = Some(node).filter(|node| !nodes.contains(node));
             }
         }
+        let request = request.map(|it| (it.number, it.incarnation));
         for node in nodes.iter().copied().chain(requester) {
             let draft = self.draft(node);
             draft.events.push(position.op);
-            draft.add(&Item::Published(position.op, event.request.clone()));
+            draft.add(&Item::Published(position.op, request));
         }
     }
 
     /// Reports an operation to its gateway, and to the gateways for whose sockets it starts a
     /// replay.
     fn operation(&mut self, id: OpId, result: &OpResult) {
-        let (details, position) = (self.details, id.2);
+        let position = id.2;
         if let Some(node) = self.producer {
             let draft = self.draft(node);
             draft.add_op(id, result);
-            if let Some(loss) = details.losses.get(&position) {
+            if let OpResult::Resume(Verdict::Recovered {
+                loss: Some(loss), ..
+            }) = result
+            {
                 let verdict = OpResult::Resume(Verdict::NotRecovered(*loss));
                 draft.add(&Item::Loss(position, verdict));
             }
         }
-        let Some(join) = details.joins.get(&position) else {
+        let OpResult::Joined(join) = result else {
             return;
         };
         let mut replaying = BTreeMap::from_iter(self.producer.map(|node| (node, Vec::new())));
@@ -346,10 +349,15 @@ impl Update {
 }
 
 impl EntryEffects {
-    /// Decodes the items of an update, whose `index` and `command` are set.
-    pub(super) fn read_items(&mut self, items: &[u8]) -> Decoded<()> {
-        let command = Command::decode(self.command.clone());
-        let command = command.map_err(|_| SnapshotError::Invalid("entry"))?;
+    /// Decodes the items of an update whose `index` is set. `command` is the entry, trimmed to the
+    /// events among the items.
+    pub(super) fn read_items(
+        &mut self,
+        command: Bytes,
+        items: &[u8],
+        mut recipients: BTreeMap<Position, Vec<SocketId>>,
+    ) -> Decoded<()> {
+        let command = Command::decode(command).map_err(|_| SnapshotError::Invalid("entry"))?;
         let mut ops = command.body.and_then(Ops::of_command);
         let (mut from, mut last_op) = (Reader::new(items), None);
         while !from.is_empty() {
@@ -373,13 +381,27 @@ impl EntryEffects {
                     let Some(Kind::Publish(publish)) = kind else {
                         return Err(SnapshotError::Invalid("event"));
                     };
-                    let event = Event::of(&publish, Position::new(self.index, op), command.wall_ms);
-                    let event = Arc::new(Event { request, ..event });
-                    self.effects.push(Effect::Published(event));
+                    let position = Position::new(self.index, op);
+                    let mut event = Event::of(publish, position, command.wall_ms);
+                    event.request = request.map(|(number, incarnation)| AckRequest {
+                        number,
+                        incarnation,
+                        recipients: recipients.remove(&position).map(Recipients::from_iter),
+                    });
+                    self.effects.push(Effect::Published(Arc::new(event)));
                 }
-                Item::Join(at, outcome) => drop(self.details.joins.insert(at, outcome)),
-                Item::Takeover(at) => drop(self.details.takeovers.insert(at)),
-                Item::Loss(at, verdict) => drop(self.details.losses.insert(at, loss(&verdict)?)),
+                Item::Join(_, outcome) => *self.last_result()? = OpResult::Joined(outcome),
+                Item::Takeover(_) => match self.effects.last_mut() {
+                    Some(Effect::Fenced { is_takeover, .. }) => *is_takeover = true,
+                    _ => return Err(SnapshotError::Invalid("takeover")),
+                },
+                Item::Loss(_, verdict) => match (self.last_result()?, verdict) {
+                    (
+                        OpResult::Resume(Verdict::Recovered { loss, .. }),
+                        OpResult::Resume(Verdict::NotRecovered(reason)),
+                    ) => *loss = Some(reason),
+                    _ => return Err(SnapshotError::Invalid("a subscriber's loss")),
+                },
                 Item::Session(socket, change) => self.sessions.push((socket, change)),
                 Item::RoomCount(namespace, count) => self.room_counts.push((namespace, count)),
                 Item::Requests(is_outstanding, missed) => {
@@ -388,6 +410,13 @@ impl EntryEffects {
             }
         }
         Ok(())
+    }
+
+    fn last_result(&mut self) -> Decoded<&mut OpResult> {
+        match self.effects.last_mut() {
+            Some(Effect::Op { result, .. }) => Ok(result),
+            _ => Err(SnapshotError::Invalid("operation")),
+        }
     }
 
     fn push(&mut self, effect: Effect, last_op: &mut Option<OpId>) {
@@ -401,12 +430,5 @@ impl EntryEffects {
             *last_op = Some((incarnation, sequence, position));
         }
         self.effects.push(effect);
-    }
-}
-
-fn loss(verdict: &OpResult) -> Decoded<ResumeRefusal> {
-    match verdict {
-        OpResult::Resume(Verdict::NotRecovered(reason)) => Ok(*reason),
-        _ => Err(SnapshotError::Invalid("a subscriber's loss")),
     }
 }

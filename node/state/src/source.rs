@@ -1,12 +1,9 @@
 //! Who published an event: the server or a client.
-//!
-//! The released `roomcast_state::Event` cannot gain a field, so a [`Source`] travels beside it.
 
 use bytes::Bytes;
 use prost::Message as _;
 use roomcast_proto::socketio::{binary, plain};
 use roomcast_proto::{api, command};
-use roomcast_state::Session;
 use roomcast_types::ids::SocketId;
 use roomcast_types::json_object::JsonObject;
 
@@ -25,11 +22,11 @@ impl Source {
         sender: Bytes::new(),
     };
 
-    pub fn client(session: &Session) -> Self {
+    pub fn client(id: SocketId, identity: Option<&str>, data: Bytes) -> Self {
         let sender = command::Sender {
-            id: Bytes::copy_from_slice(&session.id.0),
-            identity: session.identity.as_deref().map(str::to_owned),
-            data: session.data.clone(),
+            id: Bytes::copy_from_slice(&id.0),
+            identity: identity.map(str::to_owned),
+            data,
         };
         Self {
             by_server: false,
@@ -54,7 +51,7 @@ impl Source {
 
     /// Returns the sender as a Socket.IO client sees it. In a packet with attachments, data that
     /// imitates a placeholder would be read as one, so such data is withheld.
-    pub(crate) fn sender_json(&self) -> Option<JsonObject> {
+    pub fn sender_json(&self) -> Option<JsonObject> {
         let api::Sender { id, identity, data } = self.sender()?;
         let data = Some(Bytes::from(data)).filter(|data| !binary::has_false_placeholder(data, 0));
         let data = data.and_then(|data| plain::compact(&data));

@@ -1,0 +1,200 @@
+//! Released items that must be defined in this crate. Only `roomcast::compat` and tests use them.
+//! The internal types of the same names describe the variants.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_proto::command::Command;
+use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
+
+use crate::effect::{self, ExpiredSession, Refusal, ResumeRefusal, SubscriberLimit};
+use crate::group::{AppliedEntry, ApplyError, GroupState};
+use crate::public::{Event, Settings};
+
+/// One consequence of an entry. An operation's effects precede its [`Effect::Op`].
+#[derive(Debug, Clone)]
+pub enum Effect {
+    Joined {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+        namespace: Arc<str>,
+        rooms: Vec<Arc<str>>,
+    },
+    Left {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+        namespace: Arc<str>,
+        rooms: Vec<Arc<str>>,
+    },
+    Published(Arc<Event>),
+    Fenced {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+        generation: u64,
+    },
+    Kicked {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+        close: bool,
+    },
+    Revoked {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+    },
+    CrowdedOut {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+    },
+    WentAway {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+    },
+    Ended {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+        namespace: Arc<str>,
+        expired: bool,
+        limit: Option<SubscriberLimit>,
+    },
+    Expired {
+        position: Position,
+        runner: Incarnation,
+        session: ExpiredSession,
+    },
+    Op {
+        incarnation: Incarnation,
+        sequence: u64,
+        op: u32,
+        position: Position,
+        result: OpResult,
+    },
+    Gap {
+        incarnation: Incarnation,
+        sequence: u64,
+        expected: u64,
+    },
+    UnknownProducer {
+        incarnation: Incarnation,
+        sequence: u64,
+    },
+    Registered {
+        node: NodeId,
+        incarnation: Incarnation,
+    },
+    Detached {
+        position: Position,
+        node: NodeId,
+        incarnation: Incarnation,
+    },
+    Founded {
+        epoch: u64,
+        group: GroupId,
+    },
+}
+
+/// The outcome of one operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OpResult {
+    Done,
+    Duplicate { first: Position },
+    Resume(Verdict),
+    Refused(Refusal),
+}
+
+/// The outcome of a resume.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    Recovered {
+        socket: SocketId,
+        pid: Option<Pid>,
+        generation: u64,
+        start: Position,
+        rooms: Vec<Arc<str>>,
+    },
+    NotRecovered(ResumeRefusal),
+}
+
+impl GroupState {
+    /// Applies an entry, and returns its effects.
+    ///
+    /// # Errors
+    /// As for [`Self::apply_command`].
+    pub fn apply(&mut self, index: u64, command: &Command) -> Result<Vec<Effect>, ApplyError> {
+        self.apply_command(index, command).map(effects_of)
+    }
+
+    /// Decodes and applies an entry, and returns its effects.
+    ///
+    /// # Errors
+    /// As for [`Self::apply_entry`].
+    pub fn apply_encoded(&mut self, index: u64, entry: &Bytes) -> Result<Vec<Effect>, ApplyError> {
+        self.apply_entry(index, entry).map(effects_of)
+    }
+
+    /// Returns the settings in effect.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.public_settings
+    }
+}
+
+/// Matches a value of an internal enum. The listed variants keep the listed fields, and the arms
+/// after the semicolon convert the others.
+macro_rules! convert {
+    ($value:ident: $type:ident, $($variant:ident { $($field:ident),+ }),+; $($arms:tt)+) => {
+        match $value {
+            $(effect::$type::$variant { $($field,)+ .. } => $type::$variant { $($field),+ },)+
+            $($arms)+
+        }
+    };
+}
+
+fn effects_of(entry: AppliedEntry) -> Vec<Effect> {
+    entry.effects.into_iter().filter_map(effect_of).collect()
+}
+
+/// Returns `None` for an effect that no release had.
+fn effect_of(effect: effect::Effect) -> Option<Effect> {
+    Some(convert! { effect: Effect,
+        Joined { position, socket, owner, namespace, rooms },
+        Left { position, socket, owner, namespace, rooms },
+        Fenced { position, socket, owner, generation },
+        Kicked { position, socket, owner, close },
+        Revoked { position, socket, owner },
+        CrowdedOut { position, socket, owner },
+        WentAway { position, socket, owner },
+        Ended { position, socket, owner, namespace, expired, limit },
+        Expired { position, runner, session },
+        Gap { incarnation, sequence, expected },
+        UnknownProducer { incarnation, sequence },
+        Registered { node, incarnation },
+        Detached { position, node, incarnation },
+        Founded { epoch, group };
+        effect::Effect::Published(event) => {
+            Effect::Published(Arc::new(Arc::unwrap_or_clone(event).into()))
+        }
+        effect::Effect::Op { incarnation, sequence, op, position, result } => {
+            Effect::Op { incarnation, sequence, op, position, result: result_of(result) }
+        }
+    })
+}
+
+fn result_of(result: effect::OpResult) -> OpResult {
+    match result {
+        effect::OpResult::Done | effect::OpResult::Joined(_) => OpResult::Done,
+        effect::OpResult::Duplicate { first } => OpResult::Duplicate { first },
+        effect::OpResult::Refused(refusal) => OpResult::Refused(refusal),
+        effect::OpResult::Resume(verdict) => OpResult::Resume(convert! { verdict: Verdict,
+            Recovered { socket, pid, generation, start, rooms };
+            effect::Verdict::NotRecovered(reason) => Verdict::NotRecovered(reason),
+        }),
+    }
+}
