@@ -32,7 +32,7 @@ export const MAIN_CLUSTER_TESTS = [
 const PLATFORM_SUBJECTS = /^(os|process|wal::disk|storage|dev)::|^restart::sessions_/;
 
 /** @param {Test} test */
-export const startsCluster = (test) => ["cluster", "stock"].includes(test.program);
+export const startsCluster = (test) => ["cluster", "official_client"].includes(test.program);
 
 /** @param {Test} test */
 const isUpgrade = ({ reason = "" }) => reason.includes("an earlier release");

@@ -1,6 +1,6 @@
 // Drives any number of official Socket.IO clients in one process. Commands come as JSON lines on
 // stdin, reports leave as JSON lines on stdout; the process ends when stdin does. The Rust side is
-// src/stock.rs. Binary arguments travel as {"$binary": hex}. What an event asks is answered with its
+// src/external.rs. Binary arguments travel as {"$binary": hex}. What an event asks is answered with its
 // own arguments.
 import { createInterface } from "node:readline";
 import { Manager } from "socket.io-client";

@@ -16,40 +16,40 @@ use std::time::Duration;
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
+use roomcast_testkit::proxy::Route;
 use tokio::time::{Instant, sleep};
 
 pub use self::members::INDEXES;
 use crate::cluster::Cluster;
-use crate::link::Route;
 use crate::operator::Operator;
-use crate::seat::Seat;
+use crate::subscriber::Subscriber;
 
 /// The deadline for a drained node of a busy cluster to exit.
 const DRAINED_WITHIN: Duration = Duration::from_secs(40);
 
 /// Each fault with its weight and the name that enables it. Connection faults are always enabled.
-const TROUBLES: [(Trouble, u32, &str); 21] = [
-    (Trouble::Cut, 30, ""),
-    (Trouble::CloseByClient, 10, ""),
-    (Trouble::HalfOpen, 15, ""),
-    (Trouble::Freeze, 8, ""),
-    (Trouble::StayAway, 6, ""),
-    (Trouble::MoveRooms, 12, ""),
-    (Trouble::Kill, 10, "kill"),
-    (Trouble::LoseQuorum, 2, "kill"),
-    (Trouble::Pause, 8, "pause"),
-    (Trouble::Drain, 4, "drain"),
-    (Trouble::FullDisk, 5, FULL),
-    (Trouble::OldDisk, 4, OLD),
-    (Trouble::FrozenDisk, 5, FROZEN),
-    (Trouble::AddNode, 12, MEMBERS),
-    (Trouble::RemoveNode, 12, MEMBERS),
-    (Trouble::WipeNode, 14, MEMBERS),
-    (Trouble::ReplaceNode, 8, MEMBERS),
-    (Trouble::AddGateway, 4, GATEWAYS),
-    (Trouble::RemoveGateway, 4, GATEWAYS),
-    (Trouble::WipeGateway, 4, GATEWAYS),
-    (Trouble::ReplaceGateway, 4, GATEWAYS),
+const TROUBLES: [(Fault, u32, &str); 21] = [
+    (Fault::Cut, 30, ""),
+    (Fault::CloseByClient, 10, ""),
+    (Fault::HalfOpen, 15, ""),
+    (Fault::Freeze, 8, ""),
+    (Fault::StayAway, 6, ""),
+    (Fault::MoveRooms, 12, ""),
+    (Fault::Kill, 10, "kill"),
+    (Fault::LoseQuorum, 2, "kill"),
+    (Fault::Pause, 8, "pause"),
+    (Fault::Drain, 4, "drain"),
+    (Fault::FullDisk, 5, FULL),
+    (Fault::OldDisk, 4, OLD),
+    (Fault::FrozenDisk, 5, FROZEN),
+    (Fault::AddNode, 12, MEMBERS),
+    (Fault::RemoveNode, 12, MEMBERS),
+    (Fault::WipeNode, 14, MEMBERS),
+    (Fault::ReplaceNode, 8, MEMBERS),
+    (Fault::AddGateway, 4, GATEWAYS),
+    (Fault::RemoveGateway, 4, GATEWAYS),
+    (Fault::WipeGateway, 4, GATEWAYS),
+    (Fault::ReplaceGateway, 4, GATEWAYS),
 ];
 /// Enables full disks. Each node needs its own disk.
 pub const FULL: &str = "full";
@@ -66,7 +66,7 @@ const FIRST_TIME_FACTOR: u32 = 20;
 
 /// A fault. Variants from `Kill` on affect nodes, and those from `AddNode` on the membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trouble {
+pub enum Fault {
     /// Some connections end.
     Cut,
     /// Some clients close their transports.
@@ -120,10 +120,10 @@ fn pick(rng: &mut StdRng, indexes: &[usize]) -> usize {
 pub struct Chaos {
     rng: StdRng,
     /// The enabled faults with their weights.
-    troubles: Vec<(Trouble, u32)>,
+    faults: Vec<(Fault, u32)>,
     /// How often each enabled fault was injected.
-    pub counts: BTreeMap<Trouble, u64>,
-    /// Rooms that seats move between.
+    pub counts: BTreeMap<Fault, u64>,
+    /// Rooms that subscribers move between.
     rooms: Vec<String>,
     /// Changes the membership, and knows which indexes are members and gateways.
     pub operator: Operator,
@@ -146,16 +146,11 @@ impl Chaos {
             return Err(io::Error::other(format!("there is no trouble `{kind}`")));
         }
         let asked = |word: &str| word.is_empty() || kinds.iter().any(|kind| kind == word);
-        let troubles = TROUBLES.iter().filter(|(_, _, word)| asked(word));
+        let faults = TROUBLES.iter().filter(|(_, _, word)| asked(word));
         Ok(Self {
             rng: rand::SeedableRng::seed_from_u64(seed),
-            counts: troubles
-                .clone()
-                .map(|(trouble, ..)| (*trouble, 0))
-                .collect(),
-            troubles: troubles
-                .map(|(trouble, weight, _)| (*trouble, *weight))
-                .collect(),
+            counts: faults.clone().map(|(fault, ..)| (*fault, 0)).collect(),
+            faults: faults.map(|(fault, weight, _)| (*fault, *weight)).collect(),
             rooms,
             operator,
         })
@@ -168,143 +163,145 @@ impl Chaos {
     pub async fn run(
         &mut self,
         cluster: &mut Cluster,
-        seats: &[Seat],
+        subscribers: &[Subscriber],
         end: Instant,
     ) -> io::Result<()> {
         let started = Instant::now();
         while Instant::now() < end {
-            let trouble = self.choose();
-            *self.counts.entry(trouble).or_default() += 1;
-            if trouble >= Trouble::Kill {
+            let fault = self.choose();
+            *self.counts.entry(fault).or_default() += 1;
+            if fault >= Fault::Kill {
                 println!(
-                    "soak: {:>4} s, {trouble:?} with members at {:?}, gateways at {:?}",
+                    "soak: {:>4} s, {fault:?} with members at {:?}, gateways at {:?}",
                     started.elapsed().as_secs(),
                     self.operator.members(),
                     self.operator.gateways()
                 );
             }
-            self.make(trouble, cluster, seats).await?;
+            self.inject(fault, cluster, subscribers).await?;
             // A pause after a membership change would hide readiness that comes too early.
-            if trouble < Trouble::AddNode {
+            if fault < Fault::AddNode {
                 sleep(Duration::from_millis(self.rng.random_range(200..1_500))).await;
             }
         }
-        for seat in seats {
-            seat.link.route(Route::RoundRobin);
+        for subscriber in subscribers {
+            subscriber.proxy.route(Route::RoundRobin);
         }
         cluster.wait_all_ready().await
     }
 
-    fn choose(&mut self) -> Trouble {
-        let weight = |(trouble, weight): &(Trouble, u32)| match self.counts[trouble] {
-            _ if !members::is_possible(*trouble, &self.operator) => 0,
+    fn choose(&mut self) -> Fault {
+        let weight = |(fault, weight): &(Fault, u32)| match self.counts[fault] {
+            _ if !members::is_possible(*fault, &self.operator) => 0,
             0 => weight * FIRST_TIME_FACTOR,
             _ => *weight,
         };
-        self.troubles
+        self.faults
             .choose_weighted(&mut self.rng, weight)
-            .map_or(Trouble::Cut, |(trouble, _)| *trouble)
+            .map_or(Fault::Cut, |(fault, _)| *fault)
     }
 
-    async fn make(
+    async fn inject(
         &mut self,
-        trouble: Trouble,
+        fault: Fault,
         cluster: &mut Cluster,
-        seats: &[Seat],
+        subscribers: &[Subscriber],
     ) -> io::Result<()> {
-        if trouble >= Trouble::Kill {
+        if fault >= Fault::Kill {
             // Let the clients of a failed node reconnect to the other nodes.
-            for seat in seats {
-                seat.link.route(Route::RoundRobin);
+            for subscriber in subscribers {
+                subscriber.proxy.route(Route::RoundRobin);
             }
         }
         let members = self.operator.members();
-        match trouble {
-            _ if trouble >= Trouble::AddNode => {
-                members::change(trouble, &mut self.rng, &mut self.operator, cluster).await
+        match fault {
+            _ if fault >= Fault::AddNode => {
+                members::change(fault, &mut self.rng, &mut self.operator, cluster).await
             }
-            Trouble::Kill | Trouble::Pause | Trouble::Drain => {
-                self.break_node(trouble, cluster).await
-            }
-            Trouble::LoseQuorum => self.lose_quorum(cluster).await,
-            Trouble::FullDisk => disks::fill(&mut self.rng, cluster, &members).await,
-            Trouble::OldDisk => disks::restore(&mut self.rng, cluster, &members).await,
-            Trouble::FrozenDisk => disks::freeze(&mut self.rng, cluster, &members).await,
-            Trouble::MoveRooms => {
-                for seat in self.some(seats) {
-                    self.move_room(seat).await;
+            Fault::Kill | Fault::Pause | Fault::Drain => self.break_node(fault, cluster).await,
+            Fault::LoseQuorum => self.lose_quorum(cluster).await,
+            Fault::FullDisk => disks::fill(&mut self.rng, cluster, &members).await,
+            Fault::OldDisk => disks::restore(&mut self.rng, cluster, &members).await,
+            Fault::FrozenDisk => disks::freeze(&mut self.rng, cluster, &members).await,
+            Fault::MoveRooms => {
+                for subscriber in self.some(subscribers) {
+                    self.move_room(subscriber).await;
                 }
                 Ok(())
             }
             _ => {
-                self.break_connections(trouble, seats, &cluster.running())
+                self.break_connections(fault, subscribers, &cluster.running())
                     .await;
                 Ok(())
             }
         }
     }
 
-    fn some<'a>(&mut self, seats: &'a [Seat]) -> Vec<&'a Seat> {
-        let count = self.rng.random_range(1..=seats.len().div_ceil(3));
-        seats.choose_multiple(&mut self.rng, count).collect()
+    fn some<'a>(&mut self, subscribers: &'a [Subscriber]) -> Vec<&'a Subscriber> {
+        let count = self.rng.random_range(1..=subscribers.len().div_ceil(3));
+        subscribers.choose_multiple(&mut self.rng, count).collect()
     }
 
-    async fn break_connections(&mut self, trouble: Trouble, seats: &[Seat], running: &[usize]) {
-        let seats = self.some(seats);
-        for seat in &seats {
+    async fn break_connections(
+        &mut self,
+        fault: Fault,
+        subscribers: &[Subscriber],
+        running: &[usize],
+    ) {
+        let subscribers = self.some(subscribers);
+        for subscriber in &subscribers {
             let only = running.get(self.rng.random_range(0..=running.len()));
-            seat.link
+            subscriber
+                .proxy
                 .route(only.map_or(Route::RoundRobin, |index| Route::Only(*index)));
-            match trouble {
-                Trouble::Cut => seat.link.cut(),
-                Trouble::CloseByClient => seat.client.cut().await,
-                Trouble::HalfOpen => seat.link.half_open(),
-                Trouble::Freeze => seat.link.freeze(),
+            match fault {
+                Fault::Cut => subscriber.proxy.cut(),
+                Fault::CloseByClient => subscriber.client.cut().await,
+                Fault::HalfOpen => subscriber.proxy.half_open(),
+                Fault::Freeze => subscriber.proxy.freeze(),
                 _ => {
-                    seat.link.route(Route::Nowhere);
-                    seat.link.cut();
+                    subscriber.proxy.route(Route::Nowhere);
+                    subscriber.proxy.cut();
                 }
             }
         }
-        match trouble {
-            Trouble::Freeze => {
-                sleep(Duration::from_millis(self.rng.random_range(100..2_000))).await
-            }
-            Trouble::StayAway => {
+        match fault {
+            Fault::Freeze => sleep(Duration::from_millis(self.rng.random_range(100..2_000))).await,
+            Fault::StayAway => {
                 sleep(Duration::from_millis(self.rng.random_range(1_000..9_000))).await
             }
             _ => {}
         }
-        for seat in &seats {
-            seat.link.thaw();
-            if trouble == Trouble::StayAway {
-                seat.link.route(Route::RoundRobin);
+        for subscriber in &subscribers {
+            subscriber.proxy.thaw();
+            if fault == Fault::StayAway {
+                subscriber.proxy.route(Route::RoundRobin);
             }
         }
     }
 
-    async fn move_room(&mut self, seat: &Seat) {
+    async fn move_room(&mut self, subscriber: &Subscriber) {
         let Some(room) = self.rooms.choose(&mut self.rng).cloned() else {
             return;
         };
         // A lost acknowledgement is not an error: the oracle tracks the uncertainty.
-        if seat.rooms().contains(&room) && seat.rooms().len() > 1 {
-            let _certain = seat.leave(&room).await;
+        if subscriber.rooms().contains(&room) && subscriber.rooms().len() > 1 {
+            let _certain = subscriber.leave(&room).await;
         } else {
-            seat.join(&room).await;
+            subscriber.join(&room).await;
         }
     }
 
-    async fn break_node(&mut self, trouble: Trouble, cluster: &mut Cluster) -> io::Result<()> {
+    async fn break_node(&mut self, fault: Fault, cluster: &mut Cluster) -> io::Result<()> {
         let index = pick(&mut self.rng, &cluster.running());
-        match trouble {
-            Trouble::Pause => {
+        match fault {
+            Fault::Pause => {
                 cluster.nodes[index].pause()?;
                 sleep(Duration::from_millis(self.rng.random_range(300..9_000))).await;
                 cluster.nodes[index].wake()?;
                 return cluster.wait_ready(index).await;
             }
-            Trouble::Drain => {
+            Fault::Drain => {
                 cluster.nodes[index].terminate()?;
                 if cluster.nodes[index]
                     .wait_exit(DRAINED_WITHIN)

@@ -1,5 +1,5 @@
 //! The common interface of all test clients: ordered signals, a state to wait for, and calls with
-//! an acknowledgement. [`crate::stock`], [`crate::sdk`] and [`crate::raw`] implement it.
+//! an acknowledgement. [`crate::external`], [`crate::sdk`] and [`crate::raw`] implement it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::external::ExternalSocket;
 use crate::offset::Offset;
 use crate::raw::RawClient;
 use crate::sdk::SdkSocket;
-use crate::stock::StockSocket;
 
 /// An event from the server.
 #[derive(Debug, Clone, PartialEq)]
@@ -169,7 +169,7 @@ pub enum CallError {
 #[derive(Debug, Clone)]
 pub enum Client {
     /// The official JavaScript client.
-    Stock(StockSocket),
+    External(ExternalSocket),
     /// Our Rust client.
     Sdk(SdkSocket),
     /// The harness's own raw protocol client.
@@ -188,7 +188,7 @@ impl Client {
         wait: Duration,
     ) -> Result<Value, CallError> {
         match self {
-            Self::Stock(client) => client.call(event, args, wait).await,
+            Self::External(client) => client.call(event, args, wait).await,
             Self::Sdk(client) => client.call(event, args, wait).await,
             Self::Raw(client) => client.call(event, args, wait).await,
         }
@@ -197,7 +197,7 @@ impl Client {
     /// Emits an event without asking for an acknowledgement.
     pub async fn emit(&self, event: &str, args: Vec<Value>) {
         match self {
-            Self::Stock(client) => client.emit(event, args).await,
+            Self::External(client) => client.emit(event, args).await,
             Self::Sdk(client) => client.emit(event, args).await,
             Self::Raw(client) => client.emit(event, args).await,
         }
@@ -206,7 +206,7 @@ impl Client {
     /// Closes the transport on the client side. The client reconnects automatically.
     pub async fn cut(&self) {
         match self {
-            Self::Stock(client) => client.cut().await,
+            Self::External(client) => client.cut().await,
             Self::Sdk(client) => client.cut().await,
             Self::Raw(client) => client.cut().await,
         }
@@ -215,7 +215,7 @@ impl Client {
     /// Disconnects permanently.
     pub async fn close(&self) {
         match self {
-            Self::Stock(client) => client.close().await,
+            Self::External(client) => client.close().await,
             Self::Sdk(client) => client.close().await,
             Self::Raw(client) => client.close().await,
         }
@@ -225,7 +225,7 @@ impl Client {
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<State> {
         match self {
-            Self::Stock(client) => client.monitor().watch(),
+            Self::External(client) => client.monitor().watch(),
             Self::Sdk(client) => client.monitor().watch(),
             Self::Raw(client) => client.monitor().watch(),
         }

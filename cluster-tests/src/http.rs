@@ -9,6 +9,7 @@ use hyper::Request;
 use hyper::client::conn::http1;
 use hyper::header::{CONNECTION, HOST, HeaderValue, RETRY_AFTER};
 use hyper_util::rt::TokioIo;
+use roomcast_testkit::wire::WireError;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -31,6 +32,12 @@ pub enum HttpError {
     /// The request timed out.
     #[error("no answer in time")]
     Timeout,
+}
+
+impl From<HttpError> for WireError {
+    fn from(error: HttpError) -> Self {
+        Self::Http(Box::new(error))
+    }
 }
 
 /// An HTTP response.

@@ -2,35 +2,37 @@
 //! real clients.
 //!
 //! The harness uses only the server's external interfaces: its command line, ports and signals. A
-//! test opens a [`stage::Stage`], adds subscribers ("seats"), starts publishers, injects a fault,
+//! test opens a [`fixture::Fixture`], adds subscribers, starts publishers, injects a fault,
 //! and lets the [`oracle::Oracle`] check the run:
 //!
 //! ```no_run
 //! # async fn example() -> std::io::Result<()> {
-//! use roomcast_cluster_tests::{publisher::PublishSpec, stage::Stage};
+//! use roomcast_cluster_tests::{publisher::PublishSpec, fixture::Fixture};
 //!
-//! let mut stage = Stage::three().await?;
-//! stage.seat_everywhere(&["lobby"]).await?;
-//! stage.publish_everywhere(&PublishSpec::new("lobby"));
-//! stage.cluster.nodes[0].kill9()?;
-//! stage.finish("a killed node").await;
+//! let mut fixture = Fixture::three().await?;
+//! fixture.subscribe_everywhere(&["lobby"]).await?;
+//! fixture.publish_everywhere(&PublishSpec::new("lobby"));
+//! fixture.cluster.nodes[0].kill9()?;
+//! fixture.finish("a killed node").await;
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! - `authority`: a certificate authority.
 //! - `backend`: a gRPC backend.
-//! - `balancer`: HAProxy and nginx.
 //! - `chaos`: random fault injection.
+//! - `churn`: short-lived clients.
 //! - `client`: the common interface of all clients.
 //! - `cluster`: a cluster of node processes.
+//! - `consumer`: a consumer of the lifecycle stream.
 //! - `disk`: disks that can be filled or frozen.
-//! - `follower`: a consumer of the lifecycle stream.
+//! - `external`: the driver of third-party clients.
+//! - `fixture`: the fixture that most tests share.
 //! - `http`: single HTTP requests.
 //! - `leaders`: the distribution of group leaders.
 //! - `ledger`: acknowledged writes in every Raft group.
-//! - `link`: a TCP proxy with faults, between clients and nodes.
-//! - `load`: the load generator of the benchmarks.
+//! - `load_balancer`: HAProxy and nginx.
+//! - `load`: the tested parts of the load generator.
 //! - `mesh`: a network with partitions, between nodes.
 //! - `offset`: an independent offset parser.
 //! - `operator`: membership changes by the operator's commands.
@@ -45,26 +47,26 @@
 //! - `raw`: a reconnecting raw client.
 //! - `replicas`: the comparison of replica states.
 //! - `sdk`: the adapter for the Rust client.
-//! - `seat`: a subscriber that reports to the oracle.
 //! - `session`: a raw socket that does not reconnect.
-//! - `stage`: the fixture that most tests share.
-//! - `stock`: the driver of third-party clients.
-//! - `visitor`: short-lived clients.
-//! - `wire`: a raw WebSocket connection.
+//! - `subscriber`: a subscriber that reports to the oracle.
+//!
+//! The raw connection, the TCP proxy and the wait function are in `roomcast-testkit`.
 
 pub mod authority;
 pub mod backend;
-pub mod balancer;
 pub mod chaos;
+pub mod churn;
 pub mod client;
 pub mod cluster;
+pub mod consumer;
 pub mod disk;
-pub mod follower;
+pub mod external;
+pub mod fixture;
 pub mod http;
 pub mod leaders;
 pub mod ledger;
-pub mod link;
 pub mod load;
+pub mod load_balancer;
 pub mod mesh;
 pub mod offset;
 pub mod operator;
@@ -79,9 +81,5 @@ pub mod publisher;
 pub mod raw;
 pub mod replicas;
 pub mod sdk;
-pub mod seat;
 pub mod session;
-pub mod stage;
-pub mod stock;
-pub mod visitor;
-pub mod wire;
+pub mod subscriber;

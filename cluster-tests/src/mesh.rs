@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_testkit::proxy::{Mode, Verdict, pump};
 use tokio::io::split;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -27,7 +28,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::authority::Authority;
 use crate::cluster::{Cluster, ClusterSpec};
-use crate::link::{Mode, pump};
 use crate::ports::loopback;
 
 /// The ALPN protocol between nodes.
@@ -186,7 +186,8 @@ async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::
     let is_caller = |node: &Node| shown.first().is_some_and(|of| **of == *node.certificate);
     let from = nodes.iter().position(is_caller);
     let from = from.ok_or(io::ErrorKind::PermissionDenied)?;
-    let mut mode = nodes[to].from[from].subscribe();
+    let route = &nodes[to].from[from];
+    let mut mode = route.subscribe();
     if *mode.borrow() != Mode::Open {
         // The callee never saw this connection, so the caller must reconnect.
         let _over = mode.wait_for(|mode| *mode != Mode::Frozen).await.is_err();
@@ -198,8 +199,8 @@ async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::
     let called = ends.connector.connect(name, stream).await?;
     let (caller_read, caller_write) = split(caller);
     let (called_read, called_write) = split(called);
-    let there = pump(caller_read, called_write, mode.clone());
-    let back = pump(called_read, caller_write, mode);
+    let there = pump(caller_read, called_write, route, |_| Verdict::Forward);
+    let back = pump(called_read, caller_write, route, |_| Verdict::Forward);
     tokio::join!(there, back);
     Ok(())
 }

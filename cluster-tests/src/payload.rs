@@ -3,14 +3,13 @@
 //! The event `e` carries the publisher, the sequence number, the body length, and a body derived
 //! from those values. The body is text or one binary attachment.
 
+use roomcast_testkit::wire::{BINARY, hex};
 use serde_json::{Value, json};
 
 use crate::oracle::EventId;
 
 /// The name of every event that the oracle checks.
 pub const EVENT: &str = "e";
-/// The key that holds a binary argument in a [`Value`], as hexadecimal text.
-pub const BINARY: &str = "$binary";
 
 /// The body of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,32 +67,6 @@ fn bytes(id: EventId, length: usize) -> Vec<u8> {
     (0..length).map(|_| step()).collect()
 }
 
-/// Hexadecimal text of bytes.
-#[must_use]
-pub fn hex(bytes: &[u8]) -> String {
-    let digit = |nibble: u8| char::from_digit(u32::from(nibble), 16).unwrap_or('0');
-    bytes
-        .iter()
-        .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)])
-        .collect()
-}
-
-/// Bytes of hexadecimal text.
-#[must_use]
-pub fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = text
-        .chars()
-        .map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
-    Some(
-        digits
-            .chunks(2)
-            .map(|pair| pair[0] << 4 | pair[1])
-            .collect(),
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,7 +91,5 @@ mod tests {
             assert_eq!(check(&good[..3]), None);
         }
         assert_eq!(check(&[json!(3), json!(77), json!(3), json!("zzx")]), None);
-        assert_eq!(unhex(&hex(&[0, 127, 255])), Some(vec![0, 127, 255]));
-        assert_eq!(unhex("0"), None);
     }
 }

@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use roomcast_testkit::wire::{Packet, WireError, prefix};
 use serde_json::Value;
 
 use crate::http::{self, Answer};
-use crate::wire::{Packet, WireError, prefix};
 
 /// The separator between the packets of a payload.
 const SEPARATOR: char = '\u{1e}';

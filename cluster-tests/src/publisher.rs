@@ -20,7 +20,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use crate::client::{AskError, Client};
 use crate::oracle::{EventId, Oracle, Outcome, Target};
 use crate::payload::{Body, EVENT, arguments};
-use crate::seat::is_passing;
+use crate::subscriber::is_temporary;
 
 /// The timeout of one attempt. The server responds within 5 s.
 const ASK_WAIT: Duration = Duration::from_secs(7);
@@ -63,7 +63,7 @@ pub type Refusals = Arc<Mutex<BTreeMap<String, u64>>>;
 
 /// The timing of one publish that was eventually acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub struct Took {
+pub struct Timing {
     /// When the first attempt was sent.
     pub sent: Instant,
     /// The time from the first attempt to the acknowledgement.
@@ -82,7 +82,7 @@ pub struct Publisher {
     /// The number of acknowledged publishes.
     pub acked: Arc<AtomicUsize>,
     /// The timing of each acknowledged publish.
-    pub took: Arc<Mutex<Vec<Took>>>,
+    pub took: Arc<Mutex<Vec<Timing>>>,
     stop: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
@@ -94,8 +94,8 @@ impl Publisher {
         let refusals = Refusals::default();
         let acked = Arc::new(AtomicUsize::new(0));
         let stop = Arc::new(AtomicBool::new(false));
-        let took = Arc::<Mutex<Vec<Took>>>::default();
-        let desk = Desk {
+        let took = Arc::<Mutex<Vec<Timing>>>::default();
+        let shared = Shared {
             client: client.clone(),
             oracle: oracle.clone(),
             number: oracle.publisher(),
@@ -104,7 +104,7 @@ impl Publisher {
             took: Arc::clone(&took),
             stop: Arc::clone(&stop),
         };
-        let task = tokio::spawn(run(Arc::new(desk), spec));
+        let task = tokio::spawn(run(Arc::new(shared), spec));
         Self {
             client,
             refusals,
@@ -130,17 +130,17 @@ impl Publisher {
     }
 }
 
-struct Desk {
+struct Shared {
     client: Client,
     oracle: Oracle,
     number: u32,
     refusals: Refusals,
     acked: Arc<AtomicUsize>,
-    took: Arc<Mutex<Vec<Took>>>,
+    took: Arc<Mutex<Vec<Timing>>>,
     stop: Arc<AtomicBool>,
 }
 
-async fn run(desk: Arc<Desk>, spec: PublishSpec) {
+async fn run(shared: Arc<Shared>, spec: PublishSpec) {
     let mut rng: StdRng = rand::SeedableRng::seed_from_u64(spec.seed);
     let places = Arc::new(Semaphore::new(spec.in_flight));
     let mut flights = JoinSet::new();
@@ -148,7 +148,7 @@ async fn run(desk: Arc<Desk>, spec: PublishSpec) {
     if let Some(pace) = &mut pace {
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     }
-    let mut watch = desk.client.watch();
+    let mut watch = shared.client.watch();
     for seq in 0u32.. {
         if let Some(pace) = &mut pace {
             pace.tick().await;
@@ -163,23 +163,23 @@ async fn run(desk: Arc<Desk>, spec: PublishSpec) {
         {
             break;
         }
-        if desk.stop.load(Ordering::Relaxed) {
+        if shared.stop.load(Ordering::Relaxed) {
             break;
         }
         let id = EventId {
-            publisher: desk.number,
+            publisher: shared.number,
             seq,
         };
         let target = spec.targets[rng.random_range(0..spec.targets.len())].clone();
         let body = spec.bodies[rng.random_range(0..spec.bodies.len())];
-        desk.oracle.sent(id, target.clone());
-        let desk = Arc::clone(&desk);
+        shared.oracle.sent(id, target.clone());
+        let shared = Arc::clone(&shared);
         flights.spawn(async move {
-            let outcome = publish(&desk, id, &target, body).await;
+            let outcome = publish(&shared, id, &target, body).await;
             if matches!(outcome, Outcome::Acked(_)) {
-                desk.acked.fetch_add(1, Ordering::Relaxed);
+                shared.acked.fetch_add(1, Ordering::Relaxed);
             }
-            desk.oracle.settled(id, outcome);
+            shared.oracle.settled(id, outcome);
             drop(place);
         });
         while flights.try_join_next().is_some() {}
@@ -188,13 +188,13 @@ async fn run(desk: Arc<Desk>, spec: PublishSpec) {
 }
 
 /// Retries one event until its outcome is known or can no longer be determined.
-async fn publish(desk: &Desk, id: EventId, target: &Target, body: Body) -> Outcome {
+async fn publish(shared: &Shared, id: EventId, target: &Target, body: Body) -> Outcome {
     let mut args = vec![
         target_json(target, &format!("k{}-{}", id.publisher, id.seq)),
         json!(EVENT),
     ];
     args.extend(arguments(id, body));
-    let session = desk.client.state().fresh;
+    let session = shared.client.state().fresh;
     let sent = Instant::now();
     let deadline = sent + SETTLE_WITHIN;
     let mut perhaps_written = false;
@@ -202,23 +202,23 @@ async fn publish(desk: &Desk, id: EventId, target: &Target, body: Body) -> Outco
         if Instant::now() >= deadline {
             break;
         }
-        match desk.client.ask("publish", args.clone(), ASK_WAIT).await {
+        match shared.client.ask("publish", args.clone(), ASK_WAIT).await {
             Ok(reply) => match reply.offset() {
                 Ok(offset) => {
                     let time = sent.elapsed();
-                    desk.took.lock().push(Took { sent, time, failed });
+                    shared.took.lock().push(Timing { sent, time, failed });
                     return Outcome::Acked(offset);
                 }
-                Err(error) => note(desk, &error),
+                Err(error) => note(shared, &error),
             },
             Err(AskError::Call(error)) => {
                 perhaps_written |= error != crate::client::CallError::NotConnected;
             }
             Err(error) => {
-                note(desk, &error);
+                note(shared, &error);
                 let code = error.code().unwrap_or_default();
                 perhaps_written |= matches!(code, "unknown_outcome" | "timeout");
-                if !is_passing(code) {
+                if !is_temporary(code) {
                     return if perhaps_written {
                         Outcome::Unknown
                     } else {
@@ -229,14 +229,14 @@ async fn publish(desk: &Desk, id: EventId, target: &Target, body: Body) -> Outco
         }
         sleep(RETRY_PAUSE).await;
         let returned = async {
-            let mut watch = desk.client.watch();
+            let mut watch = shared.client.watch();
             watch
                 .wait_for(|state| state.connected || state.gave_up.is_some())
                 .await
                 .is_ok()
         };
         let _late = timeout(ASK_WAIT, returned).await.is_err();
-        if desk.client.state().fresh != session {
+        if shared.client.state().fresh != session {
             return if perhaps_written {
                 Outcome::Unknown
             } else {
@@ -251,11 +251,11 @@ async fn publish(desk: &Desk, id: EventId, target: &Target, body: Body) -> Outco
     }
 }
 
-fn note(desk: &Desk, error: &AskError) {
+fn note(shared: &Shared, error: &AskError) {
     let name = error
         .code()
         .map_or_else(|| error.to_string(), ToOwned::to_owned);
-    *desk.refusals.lock().entry(name).or_default() += 1;
+    *shared.refusals.lock().entry(name).or_default() += 1;
 }
 
 fn target_json(target: &Target, key: &str) -> Value {

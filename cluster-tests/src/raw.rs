@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_testkit::wire::{Frame, Packet, Wire, WireError, event, prefix};
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::client::{CallError, Event, Monitor, Signal, Tap};
-use crate::wire::{Frame, Packet, Wire, event, prefix};
 
 /// The capacity of the call queue. Further callers wait.
 const CALLS_MAX: usize = 1024;
@@ -179,7 +179,7 @@ impl Task {
         self.attempt += 1;
         let mut wire = timeout(DIAL_TIMEOUT, Wire::connect(addr, ""))
             .await
-            .unwrap_or(Err(crate::wire::WireError::Timeout))
+            .unwrap_or(Err(WireError::Timeout))
             .map_err(|error| Some(error.to_string()))?;
         let mut auth = self.spec.auth.clone();
         for (key, value) in [("pid", &self.pid), ("offset", &self.offset)] {
@@ -274,7 +274,7 @@ impl Task {
             }
         };
         if text == "2" {
-            let sent = wire.send("3".to_owned()).await;
+            let sent = wire.try_send("3".to_owned()).await;
             return (!sent).then(|| End::Gone("write failed".to_owned()));
         }
         let Some(mut packet) = Packet::parse(&text) else {
@@ -333,7 +333,7 @@ impl Task {
             End::Gone(reason) => (reason, true),
             End::Dismissed => ("io server disconnect".to_owned(), false),
             End::Closed => {
-                wire.send(format!("41{}", prefix(&self.spec.namespace)))
+                wire.try_send(format!("41{}", prefix(&self.spec.namespace)))
                     .await;
                 ("io client disconnect".to_owned(), false)
             }

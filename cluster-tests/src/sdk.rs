@@ -8,11 +8,10 @@ use roomcast_client::{
     AckError, Args, BackoffOptions, Client, ClientOptions, DisconnectReason, Inbox, Notice,
     ResumeReport, Socket, SocketOptions,
 };
+use roomcast_testkit::wire::{BINARY, put_attachments, unhex};
 use serde_json::{Map, Value, json};
 
 use crate::client::{CallError, Event, Monitor, Signal, Tap};
-use crate::payload::{BINARY, unhex};
-use crate::wire::put_attachments;
 
 /// The timeout for a node that accepts a connection but never responds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use roomcast_testkit::wire::{Frame, Packet, Wire, WireError, event};
 use serde_json::{Value, json};
 
 use crate::offset::Offset;
-use crate::wire::{Frame, Packet, Wire, WireError, event};
 
 /// The deadline for an acknowledgement. The server responds within 5 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
@@ -130,7 +130,7 @@ impl Session {
         within: Duration,
     ) -> Result<(Option<u16>, String), WireError> {
         loop {
-            match self.wire.next(within).await? {
+            match self.wire.frame(within).await? {
                 Frame::Closed { code, word } => return Ok((code, word)),
                 Frame::Text(text) => {
                     let packet = Packet::parse(&text).ok_or(WireError::Protocol(text))?;

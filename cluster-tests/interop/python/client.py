@@ -1,7 +1,7 @@
 """Drives any number of python-socketio clients in one process.
 
 Commands come as JSON lines on stdin, reports leave as JSON lines on stdout; the process ends when
-stdin does. It speaks as ../client.mjs does; the Rust side is src/stock.rs. Binary arguments travel
+stdin does. It speaks as ../client.mjs does; the Rust side is src/external.rs. Binary arguments travel
 as {"$binary": hex}. The clients are the asynchronous ones: those of threads handle each event in a
 thread of its own, in no order.
 """

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::ports::{PortBlock, loopback};
 use roomcast_cluster_tests::process::{Launch, NodeProcess};
-use roomcast_cluster_tests::wire::{Wire, WireError, event};
+use roomcast_testkit::wire::{Wire, WireError, event};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::sleep;

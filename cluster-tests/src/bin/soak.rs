@@ -15,27 +15,27 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use roomcast_cluster_tests::chaos::{Chaos, FROZEN, FULL, INDEXES};
+use roomcast_cluster_tests::churn::{Churn, ChurnSpec};
 use roomcast_cluster_tests::client::{Client, State};
 use roomcast_cluster_tests::cluster::ClusterSpec;
+use roomcast_cluster_tests::consumer::{ConsumerSpec, StreamConsumer};
 use roomcast_cluster_tests::disk::Disk;
-use roomcast_cluster_tests::follower::{Follower, FollowerSpec};
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::fixture::{Fixture, calm, lifecycle_calm};
 use roomcast_cluster_tests::operator::{Discovery, Operator};
 use roomcast_cluster_tests::oracle::lifecycle::Lifecycle;
 use roomcast_cluster_tests::oracle::{Oracle, Report, Target};
 use roomcast_cluster_tests::payload::Body;
 use roomcast_cluster_tests::publisher::{PublishSpec, Publisher};
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::seat::{Make, Seat, SeatSpec};
-use roomcast_cluster_tests::stage::{Stage, calm, lifecycle_calm};
-use roomcast_cluster_tests::visitor::{VisitorSpec, Visitors};
+use roomcast_cluster_tests::subscriber::{ClientKind, Subscriber, SubscriberSpec};
+use roomcast_testkit::proxy::Route;
 use tokio::time::{Instant, interval};
 
 /// The nodes that bootstrap the cluster.
 const NODES: usize = 3;
 const ROOMS: usize = 6;
 /// Subscribers of each client kind in the first namespace.
-const SEATS_PER_MAKE: usize = 6;
+const SUBSCRIBERS_PER_KIND: usize = 6;
 const SECOND_NAMESPACE: &str = "/second";
 const PROGRESS_EVERY: Duration = Duration::from_secs(15);
 /// Long enough for every client that reconnects, and short enough to see other sessions expire.
@@ -53,14 +53,14 @@ const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
 /// Failed commands that the summary shows.
 const EXAMPLES_MAX: usize = 10;
 
-/// The participants other than the stage's seats and publishers.
+/// The participants other than the fixture's subscribers and publishers.
 #[derive(Default)]
-struct Cast {
+struct Participants {
     /// The publishers of the second namespace.
     publishers: Vec<Publisher>,
     /// Clients that only publish, with their lifecycle numbers.
-    speakers: Vec<(Lifecycle, usize)>,
-    visitors: Vec<Visitors>,
+    publishing_clients: Vec<(Lifecycle, usize)>,
+    churn: Vec<Churn>,
 }
 
 /// The result of one final check.
@@ -107,83 +107,104 @@ fn publish_spec(rng: &mut StdRng) -> PublishSpec {
     }
 }
 
-async fn seat(
-    stage: &Stage,
+async fn subscriber(
+    fixture: &Fixture,
     rng: &mut StdRng,
     number: usize,
-    make: Make,
+    client_kind: ClientKind,
     oracle: &Oracle,
     namespace: &str,
-) -> Seat {
+) -> Subscriber {
     let rooms: Vec<String> = (0..ROOMS).map(room).collect();
-    let spec = SeatSpec {
+    let spec = SubscriberSpec {
         name: format!("subscriber {number} of {namespace}"),
-        make,
+        client_kind,
         namespace: namespace.to_owned(),
         rooms: rooms.choose_multiple(rng, 3).cloned().collect(),
         auth: serde_json::Map::new(),
-        upstreams: stage.cluster.clients(),
+        upstreams: fixture.cluster.clients(),
         route: Route::Only(number % NODES),
         witness: None,
     };
-    Seat::take(spec, oracle).await.expect("a link can listen")
+    Subscriber::connect(spec, oracle)
+        .await
+        .expect("a proxy can listen")
 }
 
-/// Starts seats of every client kind in the first namespace and some in the second, visitors in
+/// Starts subscribers of every client kind in the first namespace and some in the second, churn in
 /// both, and publishers on every node.
-async fn populate(stage: &mut Stage, second: &Oracle, rng: &mut StdRng) -> Cast {
-    let makes = [stage.stock(), Make::Sdk, Make::Raw];
-    let mut cast = Cast::default();
-    for number in 0..SEATS_PER_MAKE * makes.len() {
-        let make = makes[number % makes.len()].clone();
-        let seat = seat(stage, rng, number, make, &stage.oracle, "/").await;
-        stage.seats.push(seat);
+async fn populate(fixture: &mut Fixture, second: &Oracle, rng: &mut StdRng) -> Participants {
+    let client_kinds = [fixture.official(), ClientKind::Sdk, ClientKind::Raw];
+    let mut participants = Participants::default();
+    for number in 0..SUBSCRIBERS_PER_KIND * client_kinds.len() {
+        let client_kind = client_kinds[number % client_kinds.len()].clone();
+        let subscriber = subscriber(fixture, rng, number, client_kind, &fixture.oracle, "/").await;
+        fixture.subscribers.push(subscriber);
     }
-    for (number, make) in makes.into_iter().enumerate() {
-        let seat = seat(stage, rng, number, make.clone(), second, SECOND_NAMESPACE).await;
-        stage.seats.push(seat);
-        let visitors = [("/", &stage.oracle), (SECOND_NAMESPACE, second)];
-        for (namespace, oracle) in visitors {
-            let spec = VisitorSpec {
-                make: make.clone(),
+    for (number, client_kind) in client_kinds.into_iter().enumerate() {
+        let subscriber = subscriber(
+            fixture,
+            rng,
+            number,
+            client_kind.clone(),
+            second,
+            SECOND_NAMESPACE,
+        )
+        .await;
+        fixture.subscribers.push(subscriber);
+        let churn = [("/", &fixture.oracle), (SECOND_NAMESPACE, second)];
+        for (namespace, oracle) in churn {
+            let spec = ChurnSpec {
+                client_kind: client_kind.clone(),
                 namespace: namespace.to_owned(),
                 rooms: (0..ROOMS).map(room).collect(),
-                upstreams: stage.cluster.clients(),
+                upstreams: fixture.cluster.clients(),
                 seed: rng.random(),
             };
-            cast.visitors.push(Visitors::start(spec, &oracle.lifecycle));
+            participants
+                .churn
+                .push(Churn::start(spec, &oracle.lifecycle));
         }
     }
     for node in 0..NODES {
-        let client = speaker(stage, &mut cast, node, "/", &stage.oracle).await;
-        stage
+        let client =
+            publishing_client(fixture, &mut participants, node, "/", &fixture.oracle).await;
+        fixture
             .publishers
-            .push(Publisher::start(client, &stage.oracle, publish_spec(rng)));
-        let client = speaker(stage, &mut cast, node, SECOND_NAMESPACE, second).await;
-        cast.publishers
+            .push(Publisher::start(client, &fixture.oracle, publish_spec(rng)));
+        let client =
+            publishing_client(fixture, &mut participants, node, SECOND_NAMESPACE, second).await;
+        participants
+            .publishers
             .push(Publisher::start(client, second, publish_spec(rng)));
     }
     // One subscriber of each client kind also publishes.
-    for seat in stage.seats.iter().take(3) {
-        let publisher = Publisher::start(seat.client.clone(), &stage.oracle, publish_spec(rng));
-        stage.publishers.push(publisher);
+    for subscriber in fixture.subscribers.iter().take(3) {
+        let publisher = Publisher::start(
+            subscriber.client.clone(),
+            &fixture.oracle,
+            publish_spec(rng),
+        );
+        fixture.publishers.push(publisher);
     }
-    cast
+    participants
 }
 
 /// Starts a client that joins no room and first connects to one given node.
-async fn speaker(
-    stage: &Stage,
-    cast: &mut Cast,
+async fn publishing_client(
+    fixture: &Fixture,
+    participants: &mut Participants,
     node: usize,
     namespace: &str,
     oracle: &Oracle,
 ) -> Client {
     let number = oracle.lifecycle.client(&format!("speaker of {namespace}"));
-    cast.speakers.push((oracle.lifecycle.clone(), number));
+    participants
+        .publishing_clients
+        .push((oracle.lifecycle.clone(), number));
     let spec = RawSpec {
         namespace: namespace.to_owned(),
-        ..RawSpec::new(stage.cluster.clients_from(node))
+        ..RawSpec::new(fixture.cluster.clients_from(node))
     };
     let client = Client::Raw(RawClient::start(spec, oracle.lifecycle.tap(number)));
     client
@@ -192,24 +213,24 @@ async fn speaker(
     client
 }
 
-async fn follow(stage: &Stage, namespace: &str, lifecycle: &Lifecycle) -> Follower {
-    let spec = FollowerSpec {
-        nodes: stage.cluster.apis(),
+async fn follow(fixture: &Fixture, namespace: &str, lifecycle: &Lifecycle) -> StreamConsumer {
+    let spec = ConsumerSpec {
+        nodes: fixture.cluster.apis(),
         namespace: namespace.to_owned(),
         stay: FOLLOWER_STAY,
     };
-    Follower::start(spec, lifecycle).await
+    StreamConsumer::start(spec, lifecycle).await
 }
 
 /// Injects faults until the end of the run, and prints progress periodically.
 async fn make_trouble(
-    stage: &mut Stage,
+    fixture: &mut Fixture,
     second: &Oracle,
     mut chaos: Chaos,
     period: Duration,
 ) -> io::Result<()> {
     let started = Instant::now();
-    let (oracle, mut ticks) = (stage.oracle.clone(), interval(PROGRESS_EVERY));
+    let (oracle, mut ticks) = (fixture.oracle.clone(), interval(PROGRESS_EVERY));
     let progress = async {
         loop {
             ticks.tick().await;
@@ -221,11 +242,11 @@ async fn make_trouble(
         }
     };
     let ended = tokio::select! {
-        ended = chaos.run(&mut stage.cluster, &stage.seats, started + period) => ended,
+        ended = chaos.run(&mut fixture.cluster, &fixture.subscribers, started + period) => ended,
         () = progress => unreachable!("progress is endless"),
     };
-    for (trouble, count) in &chaos.counts {
-        println!("soak: {count:>4} steps of {trouble:?}");
+    for (fault, count) in &chaos.counts {
+        println!("soak: {count:>4} steps of {fault:?}");
     }
     let retried = &chaos.operator.retried;
     println!("soak: {} commands failed and were repeated", retried.len());
@@ -273,8 +294,11 @@ async fn check_lifecycle(namespace: &str, lifecycle: &Lifecycle, checks: &mut Ve
     });
 }
 
-fn check_clients(seats: &[Seat], checks: &mut Vec<Check>) {
-    let states: Vec<State> = seats.iter().map(|seat| seat.client.state()).collect();
+fn check_clients(subscribers: &[Subscriber], checks: &mut Vec<Check>) {
+    let states: Vec<State> = subscribers
+        .iter()
+        .map(|subscriber| subscriber.client.state())
+        .collect();
     let sum = |of: fn(&State) -> u64| states.iter().map(of).sum::<u64>();
     let refused = sum(|state| state.fresh.saturating_sub(1));
     let stuck = states
@@ -342,18 +366,18 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
     }
     let (operator, cluster) = Operator::bootstrap(spec, discovery, NODES).await?;
     let chaos = Chaos::new(seed, operator, (0..ROOMS).map(room).collect(), &kinds)?;
-    let mut stage = Stage::on(cluster)?;
+    let mut fixture = Fixture::on(cluster)?;
     let second = Oracle::new();
     let lifecycles = [
-        ("/", stage.oracle.lifecycle.clone()),
+        ("/", fixture.oracle.lifecycle.clone()),
         (SECOND_NAMESPACE, second.lifecycle.clone()),
     ];
     let mut followers = Vec::new();
     for (namespace, lifecycle) in &lifecycles {
-        followers.push(follow(&stage, namespace, lifecycle).await);
+        followers.push(follow(&fixture, namespace, lifecycle).await);
     }
-    let cast = populate(&mut stage, &second, &mut rng).await;
-    let ended = make_trouble(&mut stage, &second, chaos, period).await;
+    let participants = populate(&mut fixture, &second, &mut rng).await;
+    let ended = make_trouble(&mut fixture, &second, chaos, period).await;
     if let Err(error) = &ended {
         // The publishers of a cluster that has stopped do not finish, so no summary may follow.
         println!("soak: a step failed: {error}");
@@ -363,22 +387,22 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
         .err()
         .map_or("every node came back".to_owned(), |error| error.to_string());
     let mut checks = vec![Check { what, passed }];
-    for visitors in cast.visitors {
-        visitors.finish().await;
+    for churn in participants.churn {
+        churn.finish().await;
     }
-    for publisher in cast.publishers {
+    for publisher in participants.publishers {
         publisher.finish().await;
     }
-    check_report("/", &stage.calm().await, &mut checks);
+    check_report("/", &fixture.calm().await, &mut checks);
     check_report(SECOND_NAMESPACE, &calm(&second).await, &mut checks);
     // These clients ended with their publishers.
-    for (lifecycle, number) in cast.speakers {
+    for (lifecycle, number) in participants.publishing_clients {
         lifecycle.closing(number);
     }
     for (namespace, lifecycle) in &lifecycles {
         check_lifecycle(namespace, lifecycle, &mut checks).await;
     }
-    check_clients(&stage.seats, &mut checks);
+    check_clients(&fixture.subscribers, &mut checks);
     Ok(checks)
 }
 

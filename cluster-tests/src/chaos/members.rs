@@ -9,7 +9,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::time::sleep;
 
-use super::{Trouble, pick};
+use super::{Fault, pick};
 use crate::cluster::Cluster;
 use crate::operator::Operator;
 
@@ -23,38 +23,38 @@ const SEEDS_MIN: usize = 2;
 pub const INDEXES: usize = *MEMBERS.end() + GATEWAYS_MAX + 2;
 
 /// Whether the cluster's size allows a step.
-pub(super) fn is_possible(trouble: Trouble, operator: &Operator) -> bool {
+pub(super) fn is_possible(fault: Fault, operator: &Operator) -> bool {
     let (members, gateways) = (operator.members().len(), operator.gateways().len());
-    match trouble {
-        Trouble::AddNode => members < *MEMBERS.end(),
-        Trouble::RemoveNode => members > *MEMBERS.start(),
-        Trouble::AddGateway => gateways < GATEWAYS_MAX,
-        Trouble::RemoveGateway | Trouble::WipeGateway | Trouble::ReplaceGateway => gateways > 0,
+    match fault {
+        Fault::AddNode => members < *MEMBERS.end(),
+        Fault::RemoveNode => members > *MEMBERS.start(),
+        Fault::AddGateway => gateways < GATEWAYS_MAX,
+        Fault::RemoveGateway | Fault::WipeGateway | Fault::ReplaceGateway => gateways > 0,
         _ => true,
     }
 }
 
 /// Makes one change, and waits until every process is ready.
 pub(super) async fn change(
-    trouble: Trouble,
+    fault: Fault,
     rng: &mut StdRng,
     operator: &mut Operator,
     cluster: &mut Cluster,
 ) -> io::Result<()> {
     operator.wait_ready(cluster).await?;
-    match trouble {
-        Trouble::AddNode => drop(operator.add_node(cluster).await?),
-        Trouble::RemoveNode => {
+    match fault {
+        Fault::AddNode => drop(operator.add_node(cluster).await?),
+        Fault::RemoveNode => {
             let index = pick(rng, &removable(operator));
             operator.remove_node(cluster, index).await?;
         }
-        Trouble::WipeNode => {
+        Fault::WipeNode => {
             let index = pick(rng, &operator.members());
             cluster.wipe(index)?;
             sleep(Duration::from_millis(rng.random_range(0..2_000))).await;
             operator.replace_disk(cluster, index).await?;
         }
-        Trouble::ReplaceNode => {
+        Fault::ReplaceNode => {
             let old = pick(rng, &removable(operator));
             // Either the old machine has died, or it runs until it is removed.
             if rng.random_bool(0.5) {
@@ -64,20 +64,20 @@ pub(super) async fn change(
             operator.wait_ready(cluster).await?;
             operator.remove_node(cluster, old).await?;
         }
-        Trouble::AddGateway => drop(operator.add_gateway(cluster)?),
-        _ => change_gateway(trouble, rng, operator, cluster).await?,
+        Fault::AddGateway => drop(operator.add_gateway(cluster)?),
+        _ => change_gateway(fault, rng, operator, cluster).await?,
     }
     operator.wait_ready(cluster).await
 }
 
 async fn change_gateway(
-    trouble: Trouble,
+    fault: Fault,
     rng: &mut StdRng,
     operator: &mut Operator,
     cluster: &mut Cluster,
 ) -> io::Result<()> {
     let index = pick(rng, &operator.gateways());
-    if trouble == Trouble::WipeGateway {
+    if fault == Fault::WipeGateway {
         // All state of a gateway is in memory.
         cluster.nodes[index].kill9()?;
         return cluster.nodes[index].restart();
@@ -85,7 +85,7 @@ async fn change_gateway(
     if rng.random_bool(0.5) {
         cluster.nodes[index].kill9()?;
     }
-    if trouble == Trouble::ReplaceGateway {
+    if fault == Fault::ReplaceGateway {
         operator.add_gateway(cluster)?;
         operator.wait_ready(cluster).await?;
     }

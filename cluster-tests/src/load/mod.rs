@@ -1,22 +1,12 @@
-//! A lightweight load generator. It uses one thread, builds WebSocket frames by hand and parses no
-//! JSON, so that its own cost does not distort the measurement.
+//! The parts of the load generator that tests use or cover. The rest is in `roomcast-bench`, which
+//! the tests do not compile.
 //!
-//! - `ages`: latency percentiles.
-//! - `doors`: gRPC and HTTP publishers.
-//! - `nats`: a NATS JetStream cluster and client.
-//! - `peers`: other Socket.IO servers.
+//! - `latencies`: latency percentiles.
 //! - `procfs`: CPU time and memory of processes.
-//! - `publishers`: many publishers that wait for acknowledgements.
-//! - `room`: sockets that count deliveries.
 //! - `socket`: a minimal Socket.IO connection.
-//! - `speaker`: a single paced publisher.
+//! - `tally`: delivery counters.
 
-pub mod ages;
-pub mod doors;
-pub mod nats;
-pub mod peers;
+pub mod latencies;
 pub mod procfs;
-pub mod publishers;
-pub mod room;
 pub mod socket;
-pub mod speaker;
+pub mod tally;

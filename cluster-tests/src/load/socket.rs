@@ -3,11 +3,11 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use roomcast_testkit::wire::narrow;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::http::{self, Answer};
-use crate::wire::narrow;
 
 /// The initial buffer size. The buffer grows when a frame does not fit.
 const BUFFER_BYTES: usize = 8 * 1024;

@@ -3,33 +3,33 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::report::Report;
-use super::{Book, EventId, Outcome, Sent, Subscriber};
+use super::{EventId, Outcome, Record, Sent, Subscriber};
 use crate::offset::Offset;
 
 /// The position of each event, as far as any client learned it.
 type Log = BTreeMap<Offset, EventId>;
 
-pub(super) fn audit(book: &Book) -> Report {
+pub(super) fn audit(record: &Record) -> Report {
     let mut report = Report {
-        subscribers: book.subscribers.len() as u64,
+        subscribers: record.subscribers.len() as u64,
         ..Report::default()
     };
-    count_outcomes(book, &mut report);
-    let log = agree(book, &mut report);
-    causality(book, &mut report);
+    count_outcomes(record, &mut report);
+    let log = agree(record, &mut report);
+    causality(record, &mut report);
     let mut undelivered = HashSet::new();
-    for subscriber in &book.subscribers {
+    for subscriber in &record.subscribers {
         report.deliveries += subscriber.received.len() as u64;
         report.corrupted += subscriber.corrupted;
-        check_arrivals(book, subscriber, &mut report);
-        check_owed(book, subscriber, &log, &mut undelivered, &mut report);
+        check_arrivals(record, subscriber, &mut report);
+        check_owed(record, subscriber, &log, &mut undelivered, &mut report);
     }
     report.undelivered = undelivered.len() as u64;
     report
 }
 
-fn count_outcomes(book: &Book, report: &mut Report) {
-    for sent in book.sent.values() {
+fn count_outcomes(record: &Record, report: &mut Report) {
+    for sent in record.sent.values() {
         report.published += 1;
         match sent.outcome {
             Outcome::Acked(_) => report.acknowledged += 1,
@@ -40,15 +40,15 @@ fn count_outcomes(book: &Book, report: &mut Report) {
 }
 
 /// Checks that all acknowledgements and deliveries agree on one log and one offset per event.
-fn agree(book: &Book, report: &mut Report) -> Log {
-    let acks = book
+fn agree(record: &Record, report: &mut Report) -> Log {
+    let acks = record
         .sent
         .iter()
         .filter_map(|(id, sent)| match sent.outcome {
             Outcome::Acked(offset) => Some((*id, offset, "the acknowledgement")),
             Outcome::Refused | Outcome::Unknown => None,
         });
-    let arrivals = book.subscribers.iter().flat_map(|subscriber| {
+    let arrivals = record.subscribers.iter().flat_map(|subscriber| {
         subscriber
             .received
             .iter()
@@ -72,8 +72,8 @@ fn agree(book: &Book, report: &mut Report) -> Log {
 }
 
 /// Checks that an event sent after an acknowledgement follows the acknowledged event in the log.
-fn causality(book: &Book, report: &mut Report) {
-    for (id, sent) in &book.sent {
+fn causality(record: &Record, report: &mut Report) {
+    for (id, sent) in &record.sent {
         let Outcome::Acked(offset) = sent.outcome else {
             continue;
         };
@@ -90,7 +90,7 @@ fn causality(book: &Book, report: &mut Report) {
 }
 
 /// Checks a subscriber's deliveries for order, duplicates and room membership.
-fn check_arrivals(book: &Book, subscriber: &Subscriber, report: &mut Report) {
+fn check_arrivals(record: &Record, subscriber: &Subscriber, report: &mut Report) {
     let name = &subscriber.name;
     let mut seen = HashSet::new();
     let mut last: Option<Offset> = None;
@@ -105,7 +105,7 @@ fn check_arrivals(book: &Book, subscriber: &Subscriber, report: &mut Report) {
             report.example(|| format!("{name} received {id:?} at {offset} after {last:?}"));
         }
         last = last.max(Some(*offset));
-        match book.sent.get(id) {
+        match record.sent.get(id) {
             None
             | Some(Sent {
                 outcome: Outcome::Refused,
@@ -125,7 +125,7 @@ fn check_arrivals(book: &Book, subscriber: &Subscriber, report: &mut Report) {
 
 /// Checks that a subscriber received every required event. Adjacent losses are reported as one gap.
 fn check_owed(
-    book: &Book,
+    record: &Record,
     subscriber: &Subscriber,
     log: &Log,
     undelivered: &mut HashSet<EventId>,
@@ -134,7 +134,7 @@ fn check_owed(
     let received: HashSet<EventId> = subscriber.received.iter().map(|(id, _)| *id).collect();
     let mut hole: Vec<(Offset, EventId)> = Vec::new();
     for (offset, id) in log {
-        let Some(sent) = book.sent.get(id) else {
+        let Some(sent) = record.sent.get(id) else {
             continue;
         };
         if received.contains(id) {
@@ -163,16 +163,20 @@ fn describe(subscriber: &Subscriber, hole: &mut Vec<(Offset, EventId)>, report: 
 }
 
 fn certain(subscriber: &Subscriber, rooms: &[String], offset: Offset) -> bool {
-    let holds = |stay: &super::Stay| rooms.contains(&stay.room) && stay.must.holds(offset);
-    subscriber.stays.iter().any(holds)
+    let holds = |membership: &super::Membership| {
+        rooms.contains(&membership.room) && membership.must.holds(offset)
+    };
+    subscriber.memberships.iter().any(holds)
 }
 
 fn possible(subscriber: &Subscriber, rooms: &[String], offset: Offset) -> bool {
-    let holds = |stay: &super::Stay| rooms.contains(&stay.room) && stay.may.holds(offset);
+    let holds = |membership: &super::Membership| {
+        rooms.contains(&membership.room) && membership.may.holds(offset)
+    };
     let joining = |(room, attempts): (&String, &super::Attempts)| {
         rooms.contains(room) && attempts.after < offset
     };
-    subscriber.stays.iter().any(holds) || subscriber.joining.iter().any(joining)
+    subscriber.memberships.iter().any(holds) || subscriber.joining.iter().any(joining)
 }
 
 fn is_owed(subscriber: &Subscriber, sent: &Sent, offset: Offset) -> bool {

@@ -6,12 +6,12 @@
 //! - `audit`: the checks.
 //! - `lifecycle`: the oracle for lifecycle events.
 //! - `report`: the counts and faults.
-//! - `stay`: the interval of one room membership.
+//! - `membership`: the interval of one room membership.
 
 mod audit;
 pub mod lifecycle;
+mod membership;
 mod report;
-mod stay;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use self::lifecycle::{Change, Lifecycle};
+use self::membership::Membership;
 pub use self::report::Report;
-use self::stay::Stay;
 use crate::offset::Offset;
 
 /// One published event: publisher and its sequence number, from 0.
@@ -88,7 +88,7 @@ struct Subscriber {
     generation: u64,
     /// In the order of arrival.
     received: Vec<(EventId, Offset)>,
-    stays: Vec<Stay>,
+    memberships: Vec<Membership>,
     /// Joins that have not been acknowledged yet.
     joining: HashMap<String, Attempts>,
     /// Events whose arguments differ from those sent, or that had no offset.
@@ -105,15 +105,15 @@ impl Subscriber {
             .unwrap_or_default()
     }
 
-    fn open_stay(&mut self, room: &str) -> Option<&mut Stay> {
-        self.stays
+    fn open_membership(&mut self, room: &str) -> Option<&mut Membership> {
+        self.memberships
             .iter_mut()
-            .find(|stay| stay.room == room && stay.may.before.is_none())
+            .find(|membership| membership.room == room && membership.may.before.is_none())
     }
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct Record {
     sent: HashMap<EventId, Sent>,
     /// Greatest acknowledged offset of each publisher.
     publishers: Vec<Option<Offset>>,
@@ -123,7 +123,7 @@ struct Book {
 /// A handle to the record of a run; clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Oracle {
-    book: Arc<Mutex<Book>>,
+    record: Arc<Mutex<Record>>,
     /// The lifecycle record of the subscribers' sessions.
     pub lifecycle: Lifecycle,
 }
@@ -138,16 +138,16 @@ impl Oracle {
     /// Registers a publisher.
     #[must_use]
     pub fn publisher(&self) -> u32 {
-        let mut book = self.book.lock();
-        book.publishers.push(None);
-        u32::try_from(book.publishers.len() - 1).expect("tests have few publishers")
+        let mut record = self.record.lock();
+        record.publishers.push(None);
+        u32::try_from(record.publishers.len() - 1).expect("tests have few publishers")
     }
 
     /// Records an event before its first attempt is sent.
     pub fn sent(&self, id: EventId, target: Target) {
-        let mut book = self.book.lock();
-        let after = book.publishers[id.publisher as usize];
-        book.sent.insert(
+        let mut record = self.record.lock();
+        let after = record.publishers[id.publisher as usize];
+        record.sent.insert(
             id,
             Sent {
                 target,
@@ -159,12 +159,12 @@ impl Oracle {
 
     /// Records the outcome of a publish.
     pub fn settled(&self, id: EventId, outcome: Outcome) {
-        let mut book = self.book.lock();
+        let mut record = self.record.lock();
         if let Outcome::Acked(offset) = outcome {
-            let known = &mut book.publishers[id.publisher as usize];
+            let known = &mut record.publishers[id.publisher as usize];
             *known = (*known).max(Some(offset));
         }
-        if let Some(sent) = book.sent.get_mut(&id) {
+        if let Some(sent) = record.sent.get_mut(&id) {
             sent.outcome = outcome;
         }
     }
@@ -173,33 +173,33 @@ impl Oracle {
     #[must_use]
     pub fn subscriber(&self, name: &str) -> usize {
         let client = self.lifecycle.client(name);
-        let mut book = self.book.lock();
-        book.subscribers.push(Subscriber {
+        let mut record = self.record.lock();
+        record.subscribers.push(Subscriber {
             name: name.to_owned(),
             client,
             generation: 0,
             received: Vec::new(),
-            stays: Vec::new(),
+            memberships: Vec::new(),
             joining: HashMap::new(),
             corrupted: 0,
         });
-        book.subscribers.len() - 1
+        record.subscribers.len() - 1
     }
 
     /// Records that a subscriber has a new session, and returns its number, from 1. The old session
     /// requires no events after those that it received.
     pub fn fresh(&self, subscriber: usize, id: &str) -> u64 {
-        let mut book = self.book.lock();
-        let subscriber = &mut book.subscribers[subscriber];
+        let mut record = self.record.lock();
+        let subscriber = &mut record.subscribers[subscriber];
         self.lifecycle.connected(subscriber.client, id);
         let reached = subscriber.last().next();
-        for stay in &mut subscriber.stays {
-            stay.cut(reached);
+        for membership in &mut subscriber.memberships {
+            membership.cut(reached);
         }
         for (room, attempts) in subscriber.joining.drain() {
             subscriber
-                .stays
-                .push(Stay::possible(room, attempts.after, Some(reached)));
+                .memberships
+                .push(Membership::possible(room, attempts.after, Some(reached)));
         }
         subscriber.generation += 1;
         subscriber.generation
@@ -207,8 +207,8 @@ impl Oracle {
 
     /// Records a join before it is sent.
     pub fn joining(&self, subscriber: usize, room: &str) {
-        let mut book = self.book.lock();
-        let subscriber = &mut book.subscribers[subscriber];
+        let mut record = self.record.lock();
+        let subscriber = &mut record.subscribers[subscriber];
         self.lifecycle.asking(subscriber.client, Change::Join, room);
         let last = subscriber.last();
         let first = Attempts {
@@ -224,8 +224,8 @@ impl Oracle {
 
     /// Records that a join of session `generation` was acknowledged at `offset`.
     pub fn joined(&self, subscriber: usize, generation: u64, room: &str, offset: Offset) {
-        let mut book = self.book.lock();
-        let subscriber = &mut book.subscribers[subscriber];
+        let mut record = self.record.lock();
+        let subscriber = &mut record.subscribers[subscriber];
         let session = (subscriber.client, generation);
         self.lifecycle.answered(session, Change::Join, room, offset);
         if subscriber.generation != generation {
@@ -237,72 +237,75 @@ impl Oracle {
             .remove(room)
             .filter(|attempts| attempts.count > 1);
         let possible = unanswered.map_or(offset, |attempts| attempts.after);
-        match subscriber.open_stay(room) {
-            Some(stay) if stay.must.before.is_none() => return,
+        match subscriber.open_membership(room) {
+            Some(membership) if membership.must.before.is_none() => return,
             // A leave was not acknowledged. From this offset on, the new stay applies.
-            Some(stay) => stay.may.before = Some(offset),
+            Some(membership) => membership.may.before = Some(offset),
             None => {}
         }
-        subscriber.stays.push(Stay::certain(room, offset, possible));
+        subscriber
+            .memberships
+            .push(Membership::certain(room, offset, possible));
     }
 
     /// Records a leave before it is sent.
     pub fn leaving(&self, subscriber: usize, room: &str) {
-        let mut book = self.book.lock();
-        let subscriber = &mut book.subscribers[subscriber];
+        let mut record = self.record.lock();
+        let subscriber = &mut record.subscribers[subscriber];
         self.lifecycle
             .asking(subscriber.client, Change::Leave, room);
         let reached = subscriber.last().next();
-        if let Some(stay) = subscriber.open_stay(room) {
-            stay.must.before = Some(reached);
+        if let Some(membership) = subscriber.open_membership(room) {
+            membership.must.before = Some(reached);
         }
     }
 
     /// Records that a leave of session `generation` was acknowledged at `offset`.
     pub fn left(&self, subscriber: usize, generation: u64, room: &str, offset: Offset) {
-        let mut book = self.book.lock();
-        let subscriber = &mut book.subscribers[subscriber];
+        let mut record = self.record.lock();
+        let subscriber = &mut record.subscribers[subscriber];
         let session = (subscriber.client, generation);
         self.lifecycle
             .answered(session, Change::Leave, room, offset);
         if subscriber.generation != generation {
             return;
         }
-        if let Some(stay) = subscriber.open_stay(room) {
-            stay.must.before = Some(offset);
-            stay.may.before = Some(offset);
+        if let Some(membership) = subscriber.open_membership(room) {
+            membership.must.before = Some(offset);
+            membership.may.before = Some(offset);
         }
     }
 
     /// Records that a subscriber leaves permanently. It must have no pending events.
     pub fn closing(&self, subscriber: usize) {
-        let client = self.book.lock().subscribers[subscriber].client;
+        let client = self.record.lock().subscribers[subscriber].client;
         self.lifecycle.closing(client);
     }
 
     /// Records a delivery.
     pub fn received(&self, subscriber: usize, id: EventId, offset: Offset) {
-        self.book.lock().subscribers[subscriber]
+        self.record.lock().subscribers[subscriber]
             .received
             .push((id, offset));
     }
 
     /// Records a delivery that matches nothing that a publisher sent.
     pub fn corrupted(&self, subscriber: usize) {
-        self.book.lock().subscribers[subscriber].corrupted += 1;
+        self.record.lock().subscribers[subscriber].corrupted += 1;
     }
 
     /// How many events a subscriber has received.
     #[must_use]
     pub fn received_count(&self, subscriber: usize) -> usize {
-        self.book.lock().subscribers[subscriber].received.len()
+        self.record.lock().subscribers[subscriber].received.len()
     }
 
     /// How many publishes were acknowledged.
     #[must_use]
     pub fn acked_count(&self) -> usize {
-        let book = self.book.lock();
-        book.sent
+        let record = self.record.lock();
+        record
+            .sent
             .values()
             .filter(|sent| matches!(sent.outcome, Outcome::Acked(_)))
             .count()
@@ -311,7 +314,7 @@ impl Oracle {
     /// Checks the record so far. Events still in flight count as lost.
     #[must_use]
     pub fn audit(&self) -> Report {
-        audit::audit(&self.book.lock())
+        audit::audit(&self.record.lock())
     }
 }
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use roomcast_cluster_tests::client::{Client, Signal};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::wire::Wire;
+use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -74,7 +74,7 @@ async fn connect(cluster: &Cluster, node: usize) -> (Wire, String) {
     let mut wire = Wire::connect(cluster.addrs[node].client, "").await.unwrap();
     let answer = wire.connect_namespace("/", &json!({})).await.unwrap();
     let pid = answer.text("/pid").unwrap().to_owned();
-    let joined = wire.ask("join", &[json!("lobby")], SOON).await.unwrap();
+    let joined = wire.try_ask("join", &[json!("lobby")], SOON).await.unwrap();
     assert_eq!(joined["ok"], json!(true), "{joined}");
     (wire, pid)
 }
@@ -168,21 +168,21 @@ async fn events_that_every_client_acknowledges_are_dropped_before_any_ping() {
     let mut last = Value::Null;
     for number in 0..3 {
         let args = [json!("lobby"), json!("said"), json!(number)];
-        last = ann.ask("publish", &args, SOON).await.unwrap()["offset"].clone();
+        last = ann.try_ask("publish", &args, SOON).await.unwrap()["offset"].clone();
     }
     let answer = ann
-        .ask("ack", std::slice::from_ref(&last), SOON)
+        .try_ask("ack", std::slice::from_ref(&last), SOON)
         .await
         .unwrap();
     assert_eq!(answer["ok"], json!(true), "{answer}");
     // Bob has not acknowledged the events.
     sleep(LOOKED_AFTER).await;
     kept(&cluster, |count| count == 3.0).await;
-    let answer = bob.ask("ack", &[last], SOON).await.unwrap();
+    let answer = bob.try_ask("ack", &[last], SOON).await.unwrap();
     assert_eq!(answer["ok"], json!(true), "{answer}");
     nothing_is_kept(&cluster).await;
     // An offset beyond the end of the log is invalid.
     let later = json!("zzzzzzzzzz.zzzz.0");
-    let answer = bob.ask("ack", &[later], SOON).await.unwrap();
+    let answer = bob.try_ask("ack", &[later], SOON).await.unwrap();
     assert_eq!(answer["error"]["code"], json!("invalid"), "{answer}");
 }

@@ -82,7 +82,7 @@ async fn retained_events_of_mixed_batches_are_read_exactly_from_archives() {
         let client = Client::Raw(RawClient::start(spec, Arc::new(|_| ())));
         others.spawn(fill(client, Arc::clone(&stopped)));
     }
-    let mut speaker = Session::open(cluster.addrs[0].client, "", &json!({}))
+    let mut sender = Session::open(cluster.addrs[0].client, "", &json!({}))
         .await
         .unwrap();
     let deadline = Instant::now() + LATER;
@@ -94,7 +94,7 @@ async fn retained_events_of_mixed_batches_are_read_exactly_from_archives() {
         );
         for _ in 0..20 {
             let args = [json!(count)];
-            speaker.publish(json!(ROOM), "e", &args).await.unwrap();
+            sender.publish(json!(ROOM), "e", &args).await.unwrap();
             count += 1;
         }
     }

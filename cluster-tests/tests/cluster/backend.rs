@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_client::{Args, Client, ClientOptions, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::backend::{KEEP, NAMESPACE, TAKE, TestBackend};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_testkit::wait::until;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -109,9 +110,9 @@ fn spec() -> ClusterSpec {
 
 fn senders(cluster: &Cluster, nodes: &[usize]) -> Vec<Sender> {
     let clients = cluster.clients();
-    let seats = nodes.iter().flat_map(|node| [clients[*node]; CLIENTS]);
+    let subscribers = nodes.iter().flat_map(|node| [clients[*node]; CLIENTS]);
     let firsts = (0..).map(|turn| turn * 1_000_000);
-    let senders = seats
+    let senders = subscribers
         .zip(firsts)
         .map(|(addr, first)| Sender::start(addr, first));
     senders.collect()
@@ -121,14 +122,6 @@ fn apis(cluster: &Cluster, first: usize) -> Vec<SocketAddr> {
     let mut apis: Vec<_> = cluster.addrs.iter().map(|addrs| addrs.api).collect();
     apis.rotate_left(first);
     apis
-}
-
-async fn until(what: &str, is: impl Fn() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !is() {
-        assert!(Instant::now() < deadline, "not so: {what}");
-        sleep(Duration::from_millis(20)).await;
-    }
 }
 
 /// Waits until every client has received further acknowledgements.

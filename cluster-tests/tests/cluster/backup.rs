@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::backend::{NAMESPACE, TAKE, TestBackend};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::follower::read_behind;
+use roomcast_cluster_tests::consumer::read_behind;
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::oracle::lifecycle::Told;
+use roomcast_cluster_tests::oracle::lifecycle::Content;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::session::{Session, offset_of};
-use roomcast_cluster_tests::wire::{Wire, event};
+use roomcast_testkit::wire::{Wire, event};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -289,7 +289,7 @@ async fn after_a_restore_only_offsets_within_the_backup_are_resumed() {
     for (session, is_within, next) in [(&within, true, "b"), (&beyond, false, "c")] {
         let after = offset_of(session.events.last().unwrap()).unwrap();
         let told = read_behind(api, "/", after, 1).await.unwrap();
-        assert_eq!(matches!(told[0].1, Told::Gap), !is_within, "{told:?}");
+        assert_eq!(matches!(told[0].1, Content::Gap), !is_within, "{told:?}");
         assert!(is_within || told[0].0.index > end_of_backup, "{told:?}");
         let path = format!("/v1/history?namespace=/&room={ROOM}&after={after}");
         let page = http::get(api, &path).await.unwrap();
@@ -346,7 +346,7 @@ async fn reaches_backend(addr: SocketAddr, number: u64) {
     let connected = wire.connect_namespace(NAMESPACE, &json!({})).await;
     assert_eq!(connected.unwrap().kind, '0');
     let (text, _) = event(NAMESPACE, Some(1), TAKE, &[json!(number)]);
-    assert!(wire.send(text).await);
+    assert!(wire.try_send(text).await);
     assert_eq!(wire.packet(SOON).await.unwrap().data, json!([number]));
 }
 

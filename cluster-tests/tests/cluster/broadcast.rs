@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::ClusterSpec;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::oracle::Target;
 use roomcast_cluster_tests::payload::Body;
 use roomcast_cluster_tests::publisher::{PublishSpec, Publisher};
-use roomcast_cluster_tests::seat::Make;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::subscriber::ClientKind;
 use serde_json::{Value, json};
 
 const SOON: Duration = Duration::from_secs(20);
@@ -18,8 +18,8 @@ const LATER: Duration = Duration::from_secs(30);
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn every_member_on_every_node_gets_every_event_once() {
-    let mut stage = Stage::three().await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
     let bodies = vec![
         Body::Text(0),
         Body::Text(24),
@@ -27,27 +27,27 @@ async fn every_member_on_every_node_gets_every_event_once() {
         Body::Binary(0),
         Body::Binary(3_000),
     ];
-    stage.publish_everywhere(&PublishSpec {
+    fixture.publish_everywhere(&PublishSpec {
         bodies,
         ..PublishSpec::new("lobby")
     });
-    stage.wait_acked(150, LATER).await;
-    stage.finish("broadcast").await;
+    fixture.wait_acked(150, LATER).await;
+    fixture.finish("broadcast").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn all_nodes_see_one_order_under_concurrent_publishers() {
-    let mut stage = Stage::three().await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
     let spec = PublishSpec {
         pace: None,
         in_flight: 16,
         ..PublishSpec::new("lobby")
     };
-    stage.publish_everywhere(&spec);
-    stage.wait_acked(1500, LATER).await;
-    let report = stage.finish("one order").await;
+    fixture.publish_everywhere(&spec);
+    fixture.wait_acked(1500, LATER).await;
+    let report = fixture.finish("one order").await;
     assert_eq!(
         report.acknowledged, report.published,
         "nothing failed, so all are acknowledged"
@@ -59,15 +59,15 @@ async fn all_nodes_see_one_order_under_concurrent_publishers() {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn events_reach_exactly_the_members_at_their_position() {
-    let mut stage = Stage::three().await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
     for node in 0..3 {
         for rooms in [&["a"][..], &["b"], &["a", "b"], &["a", "quiet"]] {
-            let make = if rooms.len() == 1 {
-                stage.stock()
+            let client_kind = if rooms.len() == 1 {
+                fixture.official()
             } else {
-                Make::Raw
+                ClientKind::Raw
             };
-            stage.seat(make, node, rooms).await.unwrap();
+            fixture.subscribe(client_kind, node, rooms).await.unwrap();
         }
     }
     let room = |names: &[&str]| {
@@ -92,42 +92,46 @@ async fn events_reach_exactly_the_members_at_their_position() {
         targets,
         ..PublishSpec::new("a")
     };
-    stage.publish_everywhere(&spec);
-    let stock = stage.stock();
-    let speaker = stage.seat(stock, 1, &["b"]).await.unwrap();
-    let client = stage.seats[speaker].client.clone();
-    stage.publishers.push(Publisher::start(
+    fixture.publish_everywhere(&spec);
+    let official = fixture.official();
+    let sender = fixture.subscribe(official, 1, &["b"]).await.unwrap();
+    let client = fixture.subscribers[sender].client.clone();
+    fixture.publishers.push(Publisher::start(
         client,
-        &stage.oracle,
+        &fixture.oracle,
         PublishSpec { seed: 9, ..spec },
     ));
     for round in 0..12 {
         for index in [0, 5, 6, 11] {
-            let seat = &stage.seats[index];
+            let subscriber = &fixture.subscribers[index];
             let room = ["a", "b", "quiet"][(round + index) % 3];
-            if seat.rooms().iter().any(|have| have == room) {
-                assert!(seat.leave(room).await, "{} cannot leave {room}", seat.name);
+            if subscriber.rooms().iter().any(|have| have == room) {
+                assert!(
+                    subscriber.leave(room).await,
+                    "{} cannot leave {room}",
+                    subscriber.name
+                );
             } else {
-                seat.join(room).await;
+                subscriber.join(room).await;
             }
         }
         // Ensure that there are events between the membership changes, however fast those are.
-        stage.wait_acked(10, LATER).await;
+        fixture.wait_acked(10, LATER).await;
     }
-    let report = stage.finish("membership").await;
+    let report = fixture.finish("membership").await;
     assert!(report.acknowledged > 100, "{report}");
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn events_do_not_cross_namespaces() {
-    let mut stage = Stage::three().await.unwrap();
-    stage.namespace = "/one".to_owned();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.namespace = "/one".to_owned();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
     // The same room in another namespace. The oracle would report its events as phantoms.
-    stage.namespace = "/two".to_owned();
-    let stranger = stage.raw(0);
+    fixture.namespace = "/two".to_owned();
+    let stranger = fixture.raw(0);
     stranger
         .wait_for("connected", SOON, |state| state.connected)
         .await;
@@ -143,13 +147,13 @@ async fn events_do_not_cross_namespaces() {
         ];
         stranger.ask("publish", args, SOON).await.unwrap();
     }
-    stage.wait_acked(50, LATER).await;
-    stage.finish("namespaces").await;
+    fixture.wait_acked(50, LATER).await;
+    fixture.finish("namespaces").await;
 }
 
 /// Connects two sockets to one node and joins them to the lobby.
-async fn two_in_the_lobby(stage: &Stage) -> (Client, Client) {
-    let (ann, bob) = (stage.raw(0), stage.raw(0));
+async fn two_in_the_lobby(fixture: &Fixture) -> (Client, Client) {
+    let (ann, bob) = (fixture.raw(0), fixture.raw(0));
     for client in [&ann, &bob] {
         client
             .wait_for("connected", SOON, |state| state.connected)
@@ -162,8 +166,8 @@ async fn two_in_the_lobby(stage: &Stage) -> (Client, Client) {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn rejections_carry_the_documented_error_codes() {
-    let stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
-    let (ann, bob) = two_in_the_lobby(&stage).await;
+    let fixture = Fixture::open(&ClusterSpec::new(1)).await.unwrap();
+    let (ann, bob) = two_in_the_lobby(&fixture).await;
     let keyed = json!({ "rooms": ["lobby"], "key": "k" });
     let first = vec![keyed.clone(), json!("hello"), json!(1)];
     ann.ask("publish", first, SOON).await.unwrap();
@@ -188,8 +192,8 @@ async fn rejections_carry_the_documented_error_codes() {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn the_built_in_handler_responds_as_documented_on_one_node() {
-    let stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
-    let (ann, _bob) = two_in_the_lobby(&stage).await;
+    let fixture = Fixture::open(&ClusterSpec::new(1)).await.unwrap();
+    let (ann, _bob) = two_in_the_lobby(&fixture).await;
     let ask = async |event: &str, args: Value| {
         let Value::Array(args) = args else {
             panic!("arguments are an array")

@@ -11,10 +11,10 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::polling::Polling;
 use roomcast_cluster_tests::session::{Session, offset_of};
-use roomcast_cluster_tests::wire::{Packet, Wire, event};
+use roomcast_testkit::wait::until_within;
+use roomcast_testkit::wire::{Packet, Wire, event};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
 
 const SOON: Duration = Duration::from_secs(20);
 /// How long to wait for a volatile event before it is sent again.
@@ -64,12 +64,8 @@ impl Counter {
     /// Waits for `count` more publishes.
     async fn wait(&self, count: u64) {
         let goal = self.acked.load(Ordering::Relaxed) + count;
-        let waited = timeout(Duration::from_secs(60), async {
-            while self.acked.load(Ordering::Relaxed) < goal {
-                sleep(Duration::from_millis(5)).await;
-            }
-        });
-        waited.await.unwrap();
+        let is_reached = || self.acked.load(Ordering::Relaxed) >= goal;
+        until_within(Duration::from_secs(60), "acknowledgements", is_reached).await;
     }
 
     /// Stops and returns the number of published events.
@@ -134,40 +130,45 @@ async fn a_client_that_declines_recovery_gets_no_pid_and_no_offset() {
 #[tokio::test]
 async fn connect_comes_first_then_the_replay_then_live_events() {
     let cluster = three().await;
-    let mut seat = open(&cluster, 0, &json!({})).await;
-    seat.join("lobby").await.unwrap();
+    let mut subscriber = open(&cluster, 0, &json!({})).await;
+    subscriber.join("lobby").await.unwrap();
     let counter = Counter::start(&cluster, 1).await;
-    seat.wait_events(20, SOON).await.unwrap();
+    subscriber.wait_events(20, SOON).await.unwrap();
     for node in 1..=4 {
-        let auth = seat.auth();
-        let Session { mut events, .. } = seat;
+        let auth = subscriber.auth();
+        let Session { mut events, .. } = subscriber;
         counter.wait(60).await;
         let missed = usize::try_from(counter.acked.load(Ordering::Relaxed)).unwrap();
         // `open` requires that the first packet is CONNECT.
-        seat = open(&cluster, node, &auth).await;
-        assert_eq!(seat.pid(), auth["pid"].as_str(), "{:?}", seat.connected);
-        events.append(&mut seat.events);
-        seat.events = events;
+        subscriber = open(&cluster, node, &auth).await;
+        assert_eq!(
+            subscriber.pid(),
+            auth["pid"].as_str(),
+            "{:?}",
+            subscriber.connected
+        );
+        events.append(&mut subscriber.events);
+        subscriber.events = events;
         // Wait for the replay, and for the events published during and after it.
-        seat.wait_events(missed + 30, SOON).await.unwrap();
-        assert_counted(&seat.events, seat.events.len() as u64);
+        subscriber.wait_events(missed + 30, SOON).await.unwrap();
+        assert_counted(&subscriber.events, subscriber.events.len() as u64);
     }
     let count = counter.finish().await;
     let total = usize::try_from(count).unwrap();
-    seat.wait_events(total, SOON).await.unwrap();
-    assert_counted(&seat.events, count);
+    subscriber.wait_events(total, SOON).await.unwrap();
+    assert_counted(&subscriber.events, count);
 }
 
 #[tokio::test]
 async fn the_same_order_holds_on_polling() {
     let cluster = three().await;
-    let mut seat = open(&cluster, 0, &json!({})).await;
-    seat.join("lobby").await.unwrap();
+    let mut subscriber = open(&cluster, 0, &json!({})).await;
+    subscriber.join("lobby").await.unwrap();
     let counter = Counter::start(&cluster, 1).await;
-    seat.wait_events(20, SOON).await.unwrap();
-    let pid = seat.pid().unwrap().to_owned();
-    let mut auth = seat.auth();
-    let Session { mut events, .. } = seat;
+    subscriber.wait_events(20, SOON).await.unwrap();
+    let pid = subscriber.pid().unwrap().to_owned();
+    let mut auth = subscriber.auth();
+    let Session { mut events, .. } = subscriber;
     for node in 1..=4 {
         counter.wait(60).await;
         let missed = usize::try_from(counter.acked.load(Ordering::Relaxed)).unwrap();
@@ -204,29 +205,32 @@ async fn the_same_order_holds_on_polling() {
 async fn id_and_pid_survive_three_resumes_and_connect_reports_the_result() {
     let cluster = three().await;
     let mut writer = open(&cluster, 0, &json!({})).await;
-    let mut seat = open(&cluster, 0, &json!({})).await;
+    let mut subscriber = open(&cluster, 0, &json!({})).await;
     assert_eq!(
-        seat.connected.data.get("resume"),
+        subscriber.connected.data.get("resume"),
         None,
         "it resumed nothing"
     );
-    seat.join("lobby").await.unwrap();
-    let (sid, pid) = (seat.sid().to_owned(), seat.pid().unwrap().to_owned());
+    subscriber.join("lobby").await.unwrap();
+    let (sid, pid) = (
+        subscriber.sid().to_owned(),
+        subscriber.pid().unwrap().to_owned(),
+    );
     for round in 0..4 {
         writer
             .publish(json!("lobby"), "n", &[json!(0)])
             .await
             .unwrap();
         writer.publish(json!(sid), "n", &[json!(1)]).await.unwrap();
-        seat.wait_events(2, SOON).await.unwrap();
-        let numbers: Vec<&Value> = seat.events.iter().map(|event| &event[1]).collect();
+        subscriber.wait_events(2, SOON).await.unwrap();
+        let numbers: Vec<&Value> = subscriber.events.iter().map(|event| &event[1]).collect();
         assert_eq!(numbers, [&json!(0), &json!(1)], "round {round}");
-        let auth = seat.auth();
-        drop(seat);
-        seat = open(&cluster, round + 1, &auth).await;
-        assert_eq!(seat.sid(), sid);
-        assert_eq!(seat.pid(), Some(pid.as_str()));
-        let verdict = &seat.connected.data["resume"];
+        let auth = subscriber.auth();
+        drop(subscriber);
+        subscriber = open(&cluster, round + 1, &auth).await;
+        assert_eq!(subscriber.sid(), sid);
+        assert_eq!(subscriber.pid(), Some(pid.as_str()));
+        let verdict = &subscriber.connected.data["resume"];
         assert_eq!(verdict["ok"], json!(true), "{verdict}");
         assert_eq!(verdict["from"], auth["offset"], "{verdict}");
     }

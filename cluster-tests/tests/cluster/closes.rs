@@ -9,7 +9,7 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::polling::Polling;
 use roomcast_cluster_tests::session::Session;
-use roomcast_cluster_tests::wire::{Frame, Packet, Wire, WireError, event};
+use roomcast_testkit::wire::{Frame, Packet, Wire, WireError, event};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -119,7 +119,7 @@ async fn a_drain_closes_transports_with_the_reason_draining() {
 async fn a_drain_sends_no_close_code_unless_the_client_has_opted_in() {
     let cluster = three().await;
     let addr = cluster.addrs[0].client;
-    let mut wire = Wire::connect_as(addr, "EIO=4&transport=websocket")
+    let mut wire = Wire::connect_as(addr, "/socket.io/?EIO=4&transport=websocket", &[])
         .await
         .unwrap();
     wire.connect_namespace("/", &json!({})).await.unwrap();
@@ -133,7 +133,7 @@ async fn a_drain_sends_no_close_code_unless_the_client_has_opted_in() {
     let (waited, ()) = tokio::join!(waiting, draining);
     assert_unknown(waited);
     let (code, word) = (None, String::new());
-    let closed = wire.next(SOON).await.unwrap();
+    let closed = wire.frame(SOON).await.unwrap();
     assert_eq!(closed, Frame::Closed { code, word });
 }
 
@@ -148,8 +148,8 @@ async fn without_a_quorum_transports_are_closed_and_new_clients_get_503() {
     }
     // While the lease lasts, a CONNECT is held, and then its transport is closed.
     let mut late = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
-    assert!(late.send("40".to_owned()).await);
-    let (held, closed) = (late.next(SOON), old.wait_closed(SOON));
+    assert!(late.try_send("40".to_owned()).await);
+    let (held, closed) = (late.frame(SOON), old.wait_closed(SOON));
     let (held, closed) = tokio::join!(held, closed);
     let no_quorum = (Some(4004), "no quorum".to_owned());
     assert_eq!(closed.unwrap(), no_quorum);

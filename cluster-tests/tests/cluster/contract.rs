@@ -9,7 +9,8 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::ports::{PortBlock, loopback};
 use roomcast_cluster_tests::process::{Launch, NodeProcess, roomcast_binary};
-use roomcast_cluster_tests::wire::{Wire, event};
+use roomcast_testkit::wait::eventually;
+use roomcast_testkit::wire::{Wire, event};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -182,18 +183,13 @@ async fn a_node_takes_flags_variables_and_a_file_and_flags_win() {
 }
 
 async fn wait_status(addr: std::net::SocketAddr, path: &str, status: u16) {
-    let deadline = Instant::now() + 2 * SOON;
-    loop {
-        let answer = http::get(addr, path).await;
-        if matches!(&answer, Ok(answer) if answer.status == status) {
-            return;
+    eventually(2 * SOON, Duration::from_millis(50), || async {
+        match http::get(addr, path).await {
+            Ok(response) if response.status == status => Ok(()),
+            other => Err(format!("{path} is {other:?} instead of {status}")),
         }
-        assert!(
-            Instant::now() < deadline,
-            "{path} is {answer:?} instead of {status}"
-        );
-        sleep(Duration::from_millis(50)).await;
-    }
+    })
+    .await;
 }
 
 /// Calls the `pubsub` handler once, on a new connection.
@@ -301,7 +297,7 @@ async fn production_mode_opens_nothing() {
     let connected = wire.connect_namespace("/", &json!({})).await.unwrap();
     if connected.kind == '0' {
         let (text, _) = event("/", Some(1), "join", &[json!("lobby")]);
-        assert!(wire.send(text).await);
+        assert!(wire.try_send(text).await);
         let answer = wire.packet(SOON).await.unwrap();
         assert_eq!(
             answer.data.pointer("/0/ok"),

@@ -2,17 +2,17 @@
 //! unknown or unsafe state as success.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use roomcast_client::{Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::process::roomcast_binary;
+use roomcast_testkit::proxy::{Proxy, Route};
+use roomcast_testkit::wait::{ensure, eventually};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 /// The deadline of every wait.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -28,23 +28,25 @@ async fn run(api: SocketAddr, args: &[&str]) -> (String, i32) {
 }
 
 /// Repeats a command until its output and exit code are as expected.
-async fn until(api: SocketAddr, args: &[&str], is_expected: impl Fn(&str, i32) -> bool) -> String {
-    let start = Instant::now();
-    loop {
+async fn wait_output(
+    api: SocketAddr,
+    args: &[&str],
+    is_expected: impl Fn(&str, i32) -> bool,
+) -> String {
+    eventually(LIMIT, POLL, || async {
         let (text, code) = run(api, args).await;
-        if is_expected(&text, code) {
-            println!("{text}");
-            return text;
-        }
-        assert!(start.elapsed() < LIMIT, "{args:?} exits {code}:\n{text}");
-        sleep(POLL).await;
-    }
+        let error = format!("{args:?} exits {code}:\n{text}");
+        ensure(is_expected(&text, code), error)?;
+        println!("{text}");
+        Ok(text)
+    })
+    .await
 }
 
 /// Waits until `status --check` begins with `first` and exits with `code`.
 async fn status_begins(api: SocketAddr, first: &str, code: i32) -> String {
     let is_expected = |text: &str, exit| text.starts_with(first) && exit == code;
-    until(api, &["status", "--check"], is_expected).await
+    wait_output(api, &["status", "--check"], is_expected).await
 }
 
 /// Waits until the Raft log of the node has this many gateways.
@@ -53,7 +55,7 @@ async fn registered(api: SocketAddr, count: usize) {
         let status: Value = serde_json::from_str(text).unwrap();
         status["gateways"].as_array().unwrap().len() == count
     };
-    until(api, &["status", "--json"], has_count).await;
+    wait_output(api, &["status", "--json"], has_count).await;
 }
 
 async fn connect(address: SocketAddr, identity: &str) -> (Client, Socket, Inbox) {
@@ -77,29 +79,6 @@ async fn publish(api: SocketAddr) -> String {
     published["offset"].as_str().unwrap().to_owned()
 }
 
-/// A proxy that delays every response of `upstream`.
-async fn delayed(upstream: SocketAddr, delay: Duration) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let carry = move |client: TcpStream| async move {
-        let (mut requests, mut to_client) = client.into_split();
-        let (mut responses, mut to_node) = TcpStream::connect(upstream).await?.into_split();
-        tokio::spawn(async move { tokio::io::copy(&mut requests, &mut to_node).await });
-        let mut buffer = vec![0; 64 * 1024];
-        while let count @ 1.. = responses.read(&mut buffer).await? {
-            sleep(delay).await;
-            to_client.write_all(&buffer[..count]).await?;
-        }
-        std::io::Result::Ok(())
-    };
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(carry(client));
-        }
-    });
-    address
-}
-
 #[tokio::test]
 async fn status_warns_about_two_voters_and_reports_a_dead_one_as_the_root_cause() {
     let mut cluster = Cluster::start(&ClusterSpec::new(2)).await.unwrap();
@@ -109,7 +88,7 @@ async fn status_warns_about_two_voters_and_reports_a_dead_one_as_the_root_cause(
     }
     cluster.nodes[1].kill9().unwrap();
     let has_all = |text: &str, _| text.contains("- consequence: node 1 is not ready");
-    let text = until(apis[0], &["status"], has_all).await;
+    let text = wait_output(apis[0], &["status"], has_all).await;
     assert!(
         text.starts_with("ERROR    node 2 does not respond"),
         "{text}"
@@ -167,15 +146,15 @@ async fn explain_names_the_node_that_did_not_respond() {
         |start: String| move |text: &str, _: i32| text.lines().last().unwrap().starts_with(&start);
     let offset = publish(api).await;
     let all = verdict("the event was sent to all of 12 sockets".to_owned());
-    until(api, &["explain", "--offset", &offset], all).await;
+    wait_output(api, &["explain", "--offset", &offset], all).await;
 
     cluster.nodes[1].pause().unwrap();
     let offset = publish(api).await;
     let why = format!("node {gateway} does not respond");
     let most = format!("the event was sent to 11 of 12 sockets; unknown for 1: {why}");
-    until(api, &["explain", "--offset", &offset], verdict(most)).await;
+    wait_output(api, &["explain", "--offset", &offset], verdict(most)).await;
     let unknown = format!("it is unknown whether anything is missing: {why}");
-    until(api, &["explain", "--identity", "ada"], verdict(unknown)).await;
+    wait_output(api, &["explain", "--identity", "ada"], verdict(unknown)).await;
     status_begins(api, "WARNING  a gateway does not respond", 3).await;
 }
 
@@ -183,7 +162,10 @@ async fn explain_names_the_node_that_did_not_respond() {
 async fn round_trips_are_shown_and_those_above_the_setting_are_a_warning() {
     let spec = ClusterSpec::new(3).flag("--peer-round-trip", "10ms");
     let mut cluster = Cluster::prepare(&spec).unwrap();
-    cluster.addrs[2].known = delayed(cluster.addrs[2].peer, Duration::from_millis(20)).await;
+    let upstreams = vec![cluster.addrs[2].peer];
+    let proxy = Proxy::start(upstreams, Route::Only(0)).await.unwrap();
+    proxy.delay(Duration::from_millis(20));
+    cluster.addrs[2].known = proxy.addr();
     cluster.run(&spec).await.unwrap();
     let is_expected = |text: &str, code| {
         let parts = [
@@ -196,5 +178,5 @@ async fn round_trips_are_shown_and_those_above_the_setting_are_a_warning() {
         code == 3 && parts.iter().all(|part| text.contains(part))
     };
     // Node 3 reaches the others directly, and learns of the delay from them.
-    until(cluster.addrs[2].api, &["status", "--check"], is_expected).await;
+    wait_output(cluster.addrs[2].api, &["status", "--check"], is_expected).await;
 }

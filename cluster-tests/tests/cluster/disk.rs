@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::disk::Disk;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::http::{self, Answer, metric};
 use roomcast_cluster_tests::payload::Body;
 use roomcast_cluster_tests::prerequisite::unsupported;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_testkit::wait::{ensure, eventually};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -21,6 +22,7 @@ use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 const LATER: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(100);
 const GIB: u64 = 1 << 30;
 const LOW: &str = "roomcast_log_space_low";
 const WRITTEN: &str = "roomcast_log_written_bytes_total";
@@ -29,32 +31,24 @@ const RESERVE: &str = "512MiB";
 const BELOW_RESERVE: u64 = 448 << 20;
 
 async fn wait_low(cluster: &Cluster, node: usize, wanted: bool) {
-    let deadline = Instant::now() + 2 * LATER;
-    loop {
+    eventually(2 * LATER, POLL, || async {
         let low = metric(&cluster.metrics(node).await, LOW, &[]) > 0.0;
-        if low == wanted {
-            return;
-        }
-        assert!(Instant::now() < deadline, "node {node} is low: {low}");
-        sleep(Duration::from_millis(100)).await;
-    }
+        ensure(low == wanted, format!("node {node} is low: {low}"))
+    })
+    .await;
 }
 
 /// Waits until a node reports that it is not ready, with this reason.
 async fn wait_not_ready(cluster: &Cluster, node: usize, why: &str) {
-    let deadline = Instant::now() + LATER;
-    loop {
-        let answer = http::get(cluster.addrs[node].client, "/readyz").await;
-        if matches!(&answer, Ok(a) if a.status == 503 && a.body.contains(why)) {
-            return;
+    eventually(LATER, POLL, || async {
+        let response = http::get(cluster.addrs[node].client, "/readyz").await;
+        if matches!(&response, Ok(it) if it.status == 503 && it.body.contains(why)) {
+            return Ok(());
         }
         assert!(!cluster.nodes[node].has_ended(), "node {node} has ended");
-        assert!(
-            Instant::now() < deadline,
-            "node {node}: {answer:?} and not {why}"
-        );
-        sleep(Duration::from_millis(100)).await;
-    }
+        Err(format!("node {node}: {response:?} and not {why}"))
+    })
+    .await;
 }
 
 async fn publish(cluster: &Cluster, node: usize, text: &str) -> Answer {
@@ -71,22 +65,24 @@ async fn history(cluster: &Cluster, node: usize) -> Answer {
 }
 
 async fn wait_history(cluster: &Cluster, node: usize) {
-    let deadline = Instant::now() + LATER;
-    while history(cluster, node).await.status != 200 {
-        assert!(Instant::now() < deadline, "node {node} serves no history");
-        sleep(Duration::from_millis(100)).await;
-    }
+    eventually(LATER, POLL, || async {
+        let status = history(cluster, node).await.status;
+        ensure(status == 200, format!("node {node} serves no history"))
+    })
+    .await;
 }
 
 /// Keeps a node's disk full, including space that its log frees, until the node accepts no more
 /// entries. Its state is then stale, and it serves no history.
 async fn wait_no_history(cluster: &Cluster, node: usize, disk: &Disk, left: u64) {
-    let deadline = Instant::now() + LATER;
-    while history(cluster, node).await.status != 503 {
-        assert!(Instant::now() < deadline, "node {node} goes on answering");
+    eventually(LATER, POLL, || async {
+        if history(cluster, node).await.status == 503 {
+            return Ok(());
+        }
         disk.fill(left).unwrap();
-        sleep(Duration::from_millis(100)).await;
-    }
+        Err(format!("node {node} still serves history"))
+    })
+    .await;
 }
 
 /// Checks every group, because successful publishes prove something only about their own.
@@ -129,26 +125,26 @@ async fn a_full_disk_rejects_publishes_until_there_is_space() {
     let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).flag("--disk-reserve-bytes", RESERVE);
     spec.within = Some(disk.path());
-    let mut stage = Stage::open(&spec).await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(100, LATER).await;
+    let mut fixture = Fixture::open(&spec).await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(100, LATER).await;
 
     disk.fill(BELOW_RESERVE).unwrap();
     for node in 0..3 {
-        wait_low(&stage.cluster, node, true).await;
+        wait_low(&fixture.cluster, node, true).await;
     }
     // The other nodes learn of the leader's rejection with their next renewal.
     let deadline = Instant::now() + LATER;
     loop {
-        let answer = publish(&stage.cluster, 0, "refused").await;
+        let answer = publish(&fixture.cluster, 0, "refused").await;
         if answer.body.contains("disk-reserve-bytes") {
             break;
         }
         assert!(Instant::now() < deadline, "{answer:?}");
         sleep(Duration::from_millis(100)).await;
     }
-    let client = stage.raw(0);
+    let client = fixture.raw(0);
     client
         .wait_for("connected", LATER, |state| state.connected)
         .await;
@@ -159,10 +155,10 @@ async fn a_full_disk_rejects_publishes_until_there_is_space() {
 
     disk.empty().unwrap();
     for node in 0..3 {
-        wait_low(&stage.cluster, node, false).await;
+        wait_low(&fixture.cluster, node, false).await;
     }
-    stage.wait_acked(100, LATER).await;
-    stage.finish("a disk that was full").await;
+    fixture.wait_acked(100, LATER).await;
+    fixture.finish("a disk that was full").await;
 }
 
 /// A node that only forwards publishes needs disk space only for its replica. Its clients continue,
@@ -173,17 +169,17 @@ async fn a_node_that_is_low_on_space_does_not_lead_but_keeps_its_clients() {
     let disk = Disk::in_memory("1g").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", RESERVE);
     spec.node_within.insert(0, disk.path());
-    let mut stage = Stage::open(&spec).await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    let mut fixture = Fixture::open(&spec).await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
     disk.fill(BELOW_RESERVE).unwrap();
-    wait_not_ready(&stage.cluster, 0, "disk-reserve-bytes").await;
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(300, LATER).await;
-    let answer = publish(&stage.cluster, 0, "through the node that is low").await;
+    wait_not_ready(&fixture.cluster, 0, "disk-reserve-bytes").await;
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(300, LATER).await;
+    let answer = publish(&fixture.cluster, 0, "through the node that is low").await;
     assert_eq!(answer.status, 200, "{answer:?}");
-    wait_first_leads_nothing(&stage.cluster).await;
+    wait_first_leads_nothing(&fixture.cluster).await;
     disk.empty().unwrap();
-    stage.finish("one disk is low").await;
+    fixture.finish("one disk is low").await;
 }
 
 /// The test writes more than the disk holds, long before a snapshot is due. The nodes reject
@@ -200,20 +196,20 @@ async fn a_small_disk_that_fills_is_survived() {
         .flag("--retention-min", "1s")
         .flag("--disk-reserve-bytes", "256MiB");
     spec.within = Some(disk.path());
-    let mut stage = Stage::open(&spec).await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec {
+    let mut fixture = Fixture::open(&spec).await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec {
         bodies: vec![Body::Text(100_000)],
         pace: Some(Duration::from_millis(60)),
         ..PublishSpec::new("lobby")
     });
-    stage.wait_acked(300, 4 * LATER).await;
-    wait_low(&stage.cluster, 0, true).await;
-    wait_low(&stage.cluster, 0, false).await;
-    stage.wait_acked(10, LATER).await;
-    let written = metric(&stage.cluster.metrics(0).await, WRITTEN, &[]);
+    fixture.wait_acked(300, 4 * LATER).await;
+    wait_low(&fixture.cluster, 0, true).await;
+    wait_low(&fixture.cluster, 0, false).await;
+    fixture.wait_acked(10, LATER).await;
+    let written = metric(&fixture.cluster.metrics(0).await, WRITTEN, &[]);
     println!("{:.0} MB written on each node", written / 1e6);
-    stage.finish("a small disk").await;
+    fixture.finish("a small disk").await;
 }
 
 /// The disk has no space left for anything, including the node's own output.
@@ -266,24 +262,24 @@ async fn a_follower_with_a_full_disk_disconnects_its_clients() {
     let disk = Disk::in_memory("260m").unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(2, "--disk-reserve-bytes", "60MiB");
     spec.node_within.insert(2, disk.path());
-    let mut stage = Stage::open(&spec).await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(100, LATER).await;
+    let mut fixture = Fixture::open(&spec).await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(100, LATER).await;
     disk.fill(20 << 20).unwrap();
-    wait_not_ready(&stage.cluster, 2, "this node's disk has").await;
-    wait_no_history(&stage.cluster, 2, &disk, 20 << 20).await;
-    let refused = publish(&stage.cluster, 2, "nobody would know").await;
+    wait_not_ready(&fixture.cluster, 2, "this node's disk has").await;
+    wait_no_history(&fixture.cluster, 2, &disk, 20 << 20).await;
+    let refused = publish(&fixture.cluster, 2, "nobody would know").await;
     assert!(refused.body.contains("disk-reserve-bytes"), "{refused:?}");
-    // The last seats can connect only to that node.
-    let client = &stage.seats.last().unwrap().client;
+    // The last subscribers can connect only to that node.
+    let client = &fixture.subscribers.last().unwrap().client;
     client
         .wait_for("sent away", LATER, |state| !state.connected)
         .await;
-    stage.wait_acked(300, LATER).await;
+    fixture.wait_acked(300, LATER).await;
     disk.empty().unwrap();
-    stage.cluster.wait_ready(2).await.unwrap();
-    stage.finish("a follower with a full disk").await;
+    fixture.cluster.wait_ready(2).await.unwrap();
+    fixture.finish("a follower with a full disk").await;
 }
 
 /// The followers fall below half of the reserve first, so an event that they have rejected precedes
@@ -334,30 +330,22 @@ async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_th
 }
 
 async fn wait_published(cluster: &Cluster, node: usize, text: &str) {
-    let deadline = Instant::now() + LATER;
-    loop {
-        let answer = publish(cluster, node, text).await;
-        if answer.status == 200 {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{answer:?}");
-        sleep(Duration::from_millis(100)).await;
-    }
+    eventually(LATER, POLL, || async {
+        let response = publish(cluster, node, text).await;
+        ensure(response.status == 200, format!("{response:?}"))
+    })
+    .await;
 }
 
 async fn wait_backed_up(cluster: &Cluster, node: usize, file: &Path) {
-    let deadline = Instant::now() + 2 * LATER;
     let api = cluster.addrs[node].api.to_string();
-    loop {
+    eventually(2 * LATER, POLL, || async {
         let mut backup = Command::new(roomcast_binary().unwrap());
         backup.args(["backup", "--api", &api, "--to"]).arg(file);
         let output = backup.output().await.unwrap();
-        if output.status.success() {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{output:?}");
-        sleep(Duration::from_millis(100)).await;
-    }
+        ensure(output.status.success(), format!("{output:?}"))
+    })
+    .await;
 }
 
 /// The leader must not buffer in memory what its disk does not accept.
@@ -367,20 +355,20 @@ async fn a_leader_whose_disk_hangs_loses_leadership() {
     let mut disk = Disk::that_freezes(GIB / 2).unwrap();
     let mut spec = ClusterSpec::new(3).node_flag(0, "--disk-reserve-bytes", "16MiB");
     spec.node_within.insert(0, disk.path());
-    let mut stage = Stage::open(&spec).await.unwrap();
+    let mut fixture = Fixture::open(&spec).await.unwrap();
     for group in 0..4 {
-        let_first_lead(&stage.cluster, group).await;
+        let_first_lead(&fixture.cluster, group).await;
     }
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(100, LATER).await;
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(100, LATER).await;
     assert!(disk.freeze(), "{}", unsupported("ext4 cannot be frozen"));
-    wait_not_ready(&stage.cluster, 0, "this node's disk has not finished").await;
-    stage.wait_acked(300, LATER).await;
-    wait_first_leads_nothing(&stage.cluster).await;
+    wait_not_ready(&fixture.cluster, 0, "this node's disk has not finished").await;
+    fixture.wait_acked(300, LATER).await;
+    wait_first_leads_nothing(&fixture.cluster).await;
     assert!(disk.thaw());
-    stage.cluster.wait_ready(0).await.unwrap();
-    stage.finish("a disk that hung").await;
+    fixture.cluster.wait_ready(0).await.unwrap();
+    fixture.finish("a disk that hung").await;
 }
 
 /// Sends a WebSocket handshake on a new connection. Returns the connection if it was accepted, and

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::client::Client;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::stage::Stage;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};
@@ -46,17 +46,17 @@ async fn first_ack(clients: &[Client], killed: Instant) -> Duration {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn the_first_publish_after_a_leaders_death_is_acknowledged_soon() {
-    let mut stage = Stage::three().await.unwrap();
-    let group = stage.group_of_namespace().await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    let mut fixture = Fixture::three().await.unwrap();
+    let group = fixture.group_of_namespace().await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
     let mut gaps = Vec::new();
     for kill in 0..KILLS {
-        stage.wait_acked(30, Duration::from_secs(30)).await;
-        let leader = stage.cluster.leader(group).await.unwrap();
+        fixture.wait_acked(30, Duration::from_secs(30)).await;
+        let leader = fixture.cluster.leader(group).await.unwrap();
         let survivors: Vec<Client> = (0..3)
             .filter(|node| *node != leader)
-            .map(|node| stage.raw(node))
+            .map(|node| fixture.raw(node))
             .collect();
         for client in &survivors {
             client
@@ -66,7 +66,7 @@ async fn the_first_publish_after_a_leaders_death_is_acknowledged_soon() {
                 .await;
         }
         let killed = Instant::now();
-        stage.cluster.nodes[leader].kill9().unwrap();
+        fixture.cluster.nodes[leader].kill9().unwrap();
         let gap = first_ack(&survivors, killed).await;
         println!(
             "kill {kill}: node {} led group {group}: {} ms",
@@ -77,7 +77,7 @@ async fn the_first_publish_after_a_leaders_death_is_acknowledged_soon() {
         for client in &survivors {
             client.close().await;
         }
-        stage.cluster.restart(leader).await.unwrap();
+        fixture.cluster.restart(leader).await.unwrap();
         sleep(Duration::from_millis(300)).await;
     }
     gaps.sort_unstable();
@@ -88,5 +88,5 @@ async fn the_first_publish_after_a_leaders_death_is_acknowledged_soon() {
         median.as_millis(),
         worst.as_millis()
     );
-    stage.finish("failover").await;
+    fixture.finish("failover").await;
 }

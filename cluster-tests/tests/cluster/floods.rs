@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::wire::{Wire, WireError};
+use roomcast_testkit::wire::{Wire, WireError};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -121,7 +121,7 @@ async fn a_connection_above_its_rates_waits_and_loses_nothing() {
     for _ in 0..4 {
         let large = json!("x".repeat(100_000));
         let args = [json!("r"), json!("e"), large];
-        let answer = wire.ask("publish", &args, SOON).await.unwrap();
+        let answer = wire.try_ask("publish", &args, SOON).await.unwrap();
         assert_eq!(answer["ok"], true, "{answer}");
     }
     assert!(started.elapsed() > Duration::from_millis(1_500));
@@ -141,7 +141,7 @@ async fn a_connection_above_its_rates_waits_and_loses_nothing() {
 
 async fn publish(wire: &mut Wire, room: &str) -> Value {
     let args = [json!(room), json!("e")];
-    wire.ask("publish", &args, SOON).await.unwrap()
+    wire.try_ask("publish", &args, SOON).await.unwrap()
 }
 
 #[tokio::test]
@@ -184,16 +184,16 @@ async fn publishes_and_rooms_per_namespace_are_limited() {
     let cluster = node(&limits).await;
     let mut wire = joined(&cluster, json!({})).await;
     for room in ["a", "b", "a"] {
-        let answer = wire.ask("join", &[json!(room)], SOON).await.unwrap();
+        let answer = wire.try_ask("join", &[json!(room)], SOON).await.unwrap();
         assert_eq!(answer["ok"], true, "{answer}");
     }
-    let full = wire.ask("join", &[json!("c")], SOON).await.unwrap();
+    let full = wire.try_ask("join", &[json!("c")], SOON).await.unwrap();
     assert_eq!(full["error"]["code"], "overloaded", "{full}");
     assert_eq!(publish(&mut wire, "c").await["error"]["code"], "overloaded");
     expect_reached(&cluster, "rooms_per_namespace").await;
-    let left = wire.ask("leave", &[json!("b")], SOON).await.unwrap();
+    let left = wire.try_ask("leave", &[json!("b")], SOON).await.unwrap();
     assert_eq!(left["ok"], true);
-    let joined_later = wire.ask("join", &[json!("c")], SOON).await.unwrap();
+    let joined_later = wire.try_ask("join", &[json!("c")], SOON).await.unwrap();
     assert_eq!(joined_later["ok"], true, "{joined_later}");
 
     let mut refusals = 0;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::link::Route;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::seat::Make;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::subscriber::ClientKind;
+use roomcast_testkit::proxy::Route;
 use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(30);
@@ -35,24 +35,37 @@ async fn sent(cluster: &Cluster, group: u32) -> Vec<f64> {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn clients_of_gateways_miss_nothing_when_any_node_is_killed() {
-    let mut stage = Stage::open(&spec()).await.unwrap();
-    let group = stage.group_of_namespace().await.unwrap();
+    let mut fixture = Fixture::open(&spec()).await.unwrap();
+    let group = fixture.group_of_namespace().await.unwrap();
     for gateway in GATEWAYS {
-        let polling = stage.stock_over(&["polling"]);
-        for make in [stage.stock(), Make::Raw, Make::Sdk, polling] {
-            let seat = stage.seat(make, gateway, &["lobby"]).await.unwrap();
+        let polling = fixture.official_over(&["polling"]);
+        for client_kind in [
+            fixture.official(),
+            ClientKind::Raw,
+            ClientKind::Sdk,
+            polling,
+        ] {
+            let subscriber = fixture
+                .subscribe(client_kind, gateway, &["lobby"])
+                .await
+                .unwrap();
             // Later connections go to any node. With polling, that applies to every request.
-            stage.seats[seat].link.route(Route::RoundRobin);
+            fixture.subscribers[subscriber]
+                .proxy
+                .route(Route::RoundRobin);
         }
     }
-    stage.seat(Make::Raw, 0, &["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(100, LATER).await;
+    fixture
+        .subscribe(ClientKind::Raw, 0, &["lobby"])
+        .await
+        .unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(100, LATER).await;
 
-    let leader = stage.cluster.leader(group).await.unwrap();
-    let before = sent(&stage.cluster, group).await;
-    stage.wait_acked(50, LATER).await;
-    let after = sent(&stage.cluster, group).await;
+    let leader = fixture.cluster.leader(group).await.unwrap();
+    let before = sent(&fixture.cluster, group).await;
+    fixture.wait_acked(50, LATER).await;
+    let after = sent(&fixture.cluster, group).await;
     let sent: Vec<f64> = after.iter().zip(&before).map(|(a, b)| a - b).collect();
     println!("node {} leads; sent to gateways: {sent:?}", leader + 1);
     // The upstream is not the leader, unless it became the leader afterwards.
@@ -62,38 +75,41 @@ async fn clients_of_gateways_miss_nothing_when_any_node_is_killed() {
 
     for victim in [followed, GATEWAYS[0], leader] {
         println!("kill -9 of node {}", victim + 1);
-        stage.cluster.nodes[victim].kill9().unwrap();
-        stage.wait_acked(100, LATER).await;
-        stage.cluster.restart(victim).await.unwrap();
+        fixture.cluster.nodes[victim].kill9().unwrap();
+        fixture.wait_acked(100, LATER).await;
+        fixture.cluster.restart(victim).await.unwrap();
     }
-    stage.wait_acked(50, LATER).await;
-    stage.finish("gateways").await;
+    fixture.wait_acked(50, LATER).await;
+    fixture.finish("gateways").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn clients_of_an_unreachable_gateway_resume_on_another_gateway() {
     let spec = spec().node_flag(0, "--role", "core");
-    let mut stage = Stage::open(&spec).await.unwrap();
+    let mut fixture = Fixture::open(&spec).await.unwrap();
     let handshake = "/socket.io/?EIO=4&transport=polling";
-    let core = http::get(stage.cluster.addrs[0].client, handshake).await;
+    let core = http::get(fixture.cluster.addrs[0].client, handshake).await;
     assert_eq!(core.unwrap().status, 503, "it takes no clients");
     let [first, second] = GATEWAYS;
-    for make in [stage.stock(), Make::Raw] {
-        stage.seat(make, first, &["lobby"]).await.unwrap();
+    for client_kind in [fixture.official(), ClientKind::Raw] {
+        fixture
+            .subscribe(client_kind, first, &["lobby"])
+            .await
+            .unwrap();
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(50, LATER).await;
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(50, LATER).await;
     // The pause exceeds the lease, so the other nodes detach the gateway's sessions.
-    stage.cluster.nodes[first].pause().unwrap();
+    fixture.cluster.nodes[first].pause().unwrap();
     sleep(Duration::from_secs(7)).await;
-    for seat in &stage.seats {
-        seat.link.route(Route::Only(second));
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::Only(second));
     }
-    stage.cluster.nodes[first].wake().unwrap();
-    for seat in &stage.seats {
-        seat.wait_resumed(1, LATER).await;
+    fixture.cluster.nodes[first].wake().unwrap();
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, LATER).await;
     }
-    stage.cluster.wait_all_ready().await.unwrap();
-    stage.finish("a gateway that was cut off").await;
+    fixture.cluster.wait_all_ready().await.unwrap();
+    fixture.finish("a gateway that was cut off").await;
 }

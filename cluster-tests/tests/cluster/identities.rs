@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::client::{Client, State};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
-use roomcast_cluster_tests::wire::Wire;
+use roomcast_testkit::wire::Wire;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 const SOON: Duration = Duration::from_secs(20);
 
 /// Opens an unmodified client with an identity at a node. The node may reject it.
-async fn open(driver: &Arc<StockDriver>, cluster: &Cluster, node: usize, who: &str) -> Client {
+async fn open(driver: &Arc<ExternalDriver>, cluster: &Cluster, node: usize, who: &str) -> Client {
     let auth = json!({ "identity": who });
-    let spec = StockSpec {
+    let spec = ExternalSpec {
         auth: auth.as_object().unwrap().clone(),
-        ..StockSpec::new(cluster.addrs[node].client)
+        ..ExternalSpec::new(cluster.addrs[node].client)
     };
-    Client::Stock(driver.open(spec, Arc::new(|_| {})).await)
+    Client::External(driver.open(spec, Arc::new(|_| {})).await)
 }
 
 async fn connected(client: &Client) -> State {
@@ -53,7 +53,7 @@ async fn listed(cluster: &Cluster, words: &str, count: usize) {
 #[ignore = "needs Node.js packages"]
 async fn a_revoked_identity_is_disconnected_on_every_node() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
-    let driver = StockDriver::start().unwrap();
+    let driver = ExternalDriver::start().unwrap();
     let ann = open(&driver, &cluster, 0, "ann").await;
     let bob = open(&driver, &cluster, 1, "bob").await;
     let before = connected(&ann).await;
@@ -91,7 +91,7 @@ async fn a_session_over_the_identity_limit_evicts_the_oldest_or_is_rejected() {
             .flag("--sessions-per-identity-max", "2")
             .flag("--sessions-per-identity-policy", policy);
         let cluster = Cluster::start(&spec).await.unwrap();
-        let driver = StockDriver::start().unwrap();
+        let driver = ExternalDriver::start().unwrap();
         let mut tabs = Vec::new();
         for node in 0..3 {
             let tab = open(&driver, &cluster, node, "ann").await;

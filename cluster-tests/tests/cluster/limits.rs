@@ -7,11 +7,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast_cluster_tests::client::{Client, Signal};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::link::{Link, Route};
-use roomcast_cluster_tests::payload::{BINARY, hex};
+use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
-use roomcast_cluster_tests::wire::{Frame, Wire};
+use roomcast_testkit::proxy::{Proxy, Route};
+use roomcast_testkit::wire::{BINARY, Frame, Wire, hex};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -32,11 +31,11 @@ fn binary_args(bytes: usize) -> Value {
 /// A member of `lobby` and the arguments it has received.
 struct Listener {
     client: Client,
-    link: Link,
+    proxy: Proxy,
     heard: Arc<Mutex<Vec<Value>>>,
 }
 
-async fn listen(cluster: &Cluster, driver: Option<&Arc<StockDriver>>, node: usize) -> Listener {
+async fn listen(cluster: &Cluster, driver: Option<&Arc<ExternalDriver>>, node: usize) -> Listener {
     let heard = Arc::new(Mutex::new(Vec::new()));
     let ears = Arc::clone(&heard);
     let tap = Arc::new(move |signal: &Signal| {
@@ -44,12 +43,12 @@ async fn listen(cluster: &Cluster, driver: Option<&Arc<StockDriver>>, node: usiz
             ears.lock().extend(event.args.first().cloned());
         }
     });
-    let link = Link::start(cluster.clients(), Route::Only(node))
+    let proxy = Proxy::start(cluster.clients(), Route::Only(node))
         .await
         .unwrap();
     let client = match driver {
-        Some(driver) => Client::Stock(driver.open(StockSpec::new(link.addr()), tap).await),
-        None => Client::Raw(RawClient::start(RawSpec::new(vec![link.addr()]), tap)),
+        Some(driver) => Client::External(driver.open(ExternalSpec::new(proxy.addr()), tap).await),
+        None => Client::Raw(RawClient::start(RawSpec::new(vec![proxy.addr()]), tap)),
     };
     client
         .wait_for("connected", SOON, |state| state.connected)
@@ -57,7 +56,7 @@ async fn listen(cluster: &Cluster, driver: Option<&Arc<StockDriver>>, node: usiz
     client.join("lobby", SOON).await.unwrap();
     Listener {
         client,
-        link,
+        proxy,
         heard,
     }
 }
@@ -87,7 +86,7 @@ async fn expect(listener: &Listener, expected: &[Value]) {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn every_node_accepts_the_largest_event_and_rejects_one_byte_more() {
-    let driver = StockDriver::start().unwrap();
+    let driver = ExternalDriver::start().unwrap();
     let mut cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let mut listeners = Vec::new();
     for node in 0..3 {
@@ -96,13 +95,13 @@ async fn every_node_accepts_the_largest_event_and_rejects_one_byte_more() {
     }
     // This client is disconnected, and receives everything after the restart.
     let absent = listen(&cluster, Some(&driver), 2).await;
-    absent.link.route(Route::Nowhere);
-    absent.link.cut();
+    absent.proxy.route(Route::Nowhere);
+    absent.proxy.cut();
 
-    let speaker = listen(&cluster, None, 0).await;
+    let sender = listen(&cluster, None, 0).await;
     let say = async |arg: Value| {
         let args = vec![json!("lobby"), json!("e"), arg];
-        speaker.client.ask("publish", args, SOON).await
+        sender.client.ask("publish", args, SOON).await
     };
     let mut expected = Vec::new();
     for make in [text_args, binary_args] {
@@ -114,7 +113,7 @@ async fn every_node_accepts_the_largest_event_and_rejects_one_byte_more() {
     say(json!("small")).await.unwrap();
     expected.push(json!("small"));
     assert_eq!(
-        speaker.client.state().disconnects,
+        sender.client.state().disconnects,
         Vec::<String>::new(),
         "the sender stays connected"
     );
@@ -126,19 +125,19 @@ async fn every_node_accepts_the_largest_event_and_rejects_one_byte_more() {
         .kill_and_restart_all(Duration::from_millis(500))
         .await
         .unwrap();
-    absent.link.route(Route::RoundRobin);
+    absent.proxy.route(Route::RoundRobin);
     absent
         .client
         .wait_for("resumed", SOON, |state| state.recovered == 1)
         .await;
     expect(&absent, &expected).await;
-    speaker
+    sender
         .client
         .wait_for("back", SOON, |state| state.connected)
         .await;
     let history = async |options: Value| {
         let args = vec![json!("lobby"), options];
-        let page = speaker.client.ask("history", args, SOON).await;
+        let page = sender.client.ask("history", args, SOON).await;
         page.unwrap().0
     };
     let page = history(json!({ "last": 2 })).await;
@@ -160,10 +159,10 @@ async fn the_limit_is_a_cluster_setting() {
     let spec = ClusterSpec::new(3).flag("--event-bytes-max", "5000");
     let cluster = Cluster::start(&spec).await.unwrap();
     for node in 0..3 {
-        let speaker = listen(&cluster, None, node).await;
+        let sender = listen(&cluster, None, node).await;
         for (bytes, code) in [(5_000, None), (5_001, Some("too_large"))] {
             let args = vec![json!("lobby"), json!("e"), text_args(bytes)];
-            let answer = speaker.client.ask("publish", args, SOON).await;
+            let answer = sender.client.ask("publish", args, SOON).await;
             assert_eq!(
                 answer.err().as_ref().and_then(|error| error.code()),
                 code,
@@ -183,8 +182,8 @@ async fn a_message_beyond_the_payload_limit_closes_the_transport() {
         max >= EVENT_BYTES_MAX,
         "the largest event fits into a message: {max}"
     );
-    wire.send(format!("42[\"{}\"]", "x".repeat(max))).await;
-    let end = wire.next(SOON).await.unwrap();
+    wire.try_send(format!("42[\"{}\"]", "x".repeat(max))).await;
+    let end = wire.frame(SOON).await.unwrap();
     assert!(
         matches!(
             end,

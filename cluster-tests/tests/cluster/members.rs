@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_testkit::wait::{ensure, eventually};
 use serde_json::Value;
-use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(40);
 
@@ -31,37 +31,31 @@ async fn members(cluster: &Cluster, node: usize) -> BTreeMap<String, (u64, bool)
 
 /// Waits until exactly the nodes at these indexes are members and voters. Returns their ids.
 async fn wait_voters(cluster: &Cluster, places: &[usize]) -> Vec<u64> {
-    let deadline = Instant::now() + LATER;
-    loop {
+    eventually(LATER, Duration::from_millis(200), || async {
         let members = members(cluster, places[0]).await;
         let known = places.iter().filter_map(|place| {
             let address = cluster.addrs[*place].peer.to_string();
             members.get(&address).filter(|(_, votes)| *votes)
         });
         let ids: Vec<u64> = known.map(|(id, _)| *id).collect();
-        if ids.len() == places.len() && members.len() == places.len() {
-            return ids;
-        }
-        assert!(Instant::now() < deadline, "{places:?}: {members:?}");
-        sleep(Duration::from_millis(200)).await;
-    }
+        let is_exact = ids.len() == places.len() && members.len() == places.len();
+        ensure(is_exact, format!("{places:?}: {members:?}"))?;
+        Ok(ids)
+    })
+    .await
 }
 
 /// Waits until the first node knows a member at this index whose id is not in `old`.
 async fn wait_new(cluster: &Cluster, place: usize, old: &[u64]) {
-    let deadline = Instant::now() + LATER;
     let address = cluster.addrs[place].peer.to_string();
-    loop {
+    eventually(LATER, Duration::from_millis(50), || async {
         let members = members(cluster, 0).await;
-        if members
-            .get(&address)
-            .is_some_and(|(id, _)| !old.contains(id))
-        {
-            return;
+        match members.get(&address) {
+            Some((id, _)) if !old.contains(id) => Ok(()),
+            _ => Err(format!("{place}: {members:?}")),
         }
-        assert!(Instant::now() < deadline, "{place}: {members:?}");
-        sleep(Duration::from_millis(50)).await;
-    }
+    })
+    .await;
 }
 
 /// Runs an operator command against the first node and returns its output.
@@ -79,62 +73,62 @@ fn operate(cluster: &Cluster, args: &[&str]) -> String {
 #[ignore = "needs Node.js packages"]
 async fn a_cluster_grows_and_shrinks_and_replaces_disks_under_load() {
     let spec = ClusterSpec::new(5).founded_by(3);
-    let mut stage = Stage::open(&spec).await.unwrap();
-    assert_eq!(wait_voters(&stage.cluster, &[0, 1, 2]).await, [1, 2, 3]);
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(50, LATER).await;
+    let mut fixture = Fixture::open(&spec).await.unwrap();
+    assert_eq!(wait_voters(&fixture.cluster, &[0, 1, 2]).await, [1, 2, 3]);
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(50, LATER).await;
 
-    stage.cluster.join(&spec).await.unwrap();
+    fixture.cluster.join(&spec).await.unwrap();
     // One member is dead when the next one joins.
-    stage.cluster.nodes[1].kill9().unwrap();
-    stage.cluster.join(&spec).await.unwrap();
-    stage.cluster.restart(1).await.unwrap();
-    let grown = wait_voters(&stage.cluster, &[0, 1, 2, 3, 4]).await;
-    stage.wait_acked(50, LATER).await;
+    fixture.cluster.nodes[1].kill9().unwrap();
+    fixture.cluster.join(&spec).await.unwrap();
+    fixture.cluster.restart(1).await.unwrap();
+    let grown = wait_voters(&fixture.cluster, &[0, 1, 2, 3, 4]).await;
+    fixture.wait_acked(50, LATER).await;
 
     // A node loses its disk and restarts at the same address.
-    stage.cluster.nodes[1].kill9().unwrap();
-    fs::remove_dir_all(stage.cluster.data_dir(1)).unwrap();
-    stage.cluster.restart(1).await.unwrap();
-    let now = members(&stage.cluster, 1).await;
-    let (_, votes) = now[&stage.cluster.addrs[1].peer.to_string()];
+    fixture.cluster.nodes[1].kill9().unwrap();
+    fs::remove_dir_all(fixture.cluster.data_dir(1)).unwrap();
+    fixture.cluster.restart(1).await.unwrap();
+    let now = members(&fixture.cluster, 1).await;
+    let (_, votes) = now[&fixture.cluster.addrs[1].peer.to_string()];
     assert!(
         votes,
         "it is ready without the vote that is missing: {now:?}"
     );
-    wait_new(&stage.cluster, 1, &grown).await;
-    let replaced = wait_voters(&stage.cluster, &[0, 1, 2, 3, 4]).await;
+    wait_new(&fixture.cluster, 1, &grown).await;
+    let replaced = wait_voters(&fixture.cluster, &[0, 1, 2, 3, 4]).await;
     assert!(replaced[1] > *grown.iter().max().unwrap(), "{replaced:?}");
-    stage.wait_acked(50, LATER).await;
+    fixture.wait_acked(50, LATER).await;
 
     for place in [4, 3] {
         operate(
-            &stage.cluster,
+            &fixture.cluster,
             &["remove-node", &replaced[place].to_string()],
         );
-        let gone = stage.cluster.nodes[place].wait_exit(LATER).await.unwrap();
+        let gone = fixture.cluster.nodes[place].wait_exit(LATER).await.unwrap();
         assert!(gone.expect("it ends by itself").success());
     }
-    wait_voters(&stage.cluster, &[0, 1, 2]).await;
+    wait_voters(&fixture.cluster, &[0, 1, 2]).await;
     // With its old disk, the node joins as a new standby node.
-    stage.cluster.restart(3).await.unwrap();
-    wait_new(&stage.cluster, 3, &replaced).await;
-    let back = members(&stage.cluster, 0).await;
-    let (id, votes) = back[&stage.cluster.addrs[3].peer.to_string()];
+    fixture.cluster.restart(3).await.unwrap();
+    wait_new(&fixture.cluster, 3, &replaced).await;
+    let back = members(&fixture.cluster, 0).await;
+    let (id, votes) = back[&fixture.cluster.addrs[3].peer.to_string()];
     assert!(id > *replaced.iter().max().unwrap() && !votes, "{back:?}");
-    stage.wait_acked(50, LATER).await;
-    stage.finish("members that come and go").await;
+    fixture.wait_acked(50, LATER).await;
+    fixture.finish("members that come and go").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn a_lost_disk_is_replaced_by_the_two_commands_that_the_node_names() {
-    let mut stage = Stage::three().await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(30, LATER).await;
-    let cluster = &mut stage.cluster;
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(30, LATER).await;
+    let cluster = &mut fixture.cluster;
     cluster.nodes[2].kill9().unwrap();
     fs::remove_dir_all(cluster.data_dir(2)).unwrap();
     cluster.nodes[2].restart().unwrap();
@@ -148,8 +142,8 @@ async fn a_lost_disk_is_replaced_by_the_two_commands_that_the_node_names() {
     assert!(said.contains("--node-id 4"), "{said}");
     cluster.restart_as(2, 4).await.unwrap();
     assert_eq!(wait_voters(cluster, &[0, 1, 2]).await, [1, 2, 4]);
-    stage.wait_acked(30, LATER).await;
-    stage.finish("a replaced disk").await;
+    fixture.wait_acked(30, LATER).await;
+    fixture.finish("a replaced disk").await;
 }
 
 /// A node that lost its disk may have an outdated configuration file.

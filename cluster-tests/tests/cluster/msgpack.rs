@@ -4,63 +4,66 @@
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::payload::Body;
 use roomcast_cluster_tests::publisher::{PublishSpec, Publisher};
-use roomcast_cluster_tests::seat::Make;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::subscriber::ClientKind;
+use roomcast_testkit::proxy::Route;
 use serde_json::json;
 
 const LATER: Duration = Duration::from_secs(40);
 
-fn msgpack(stage: &Stage, transports: &[&str]) -> Make {
-    stage.stock_with([
+fn msgpack(fixture: &Fixture, transports: &[&str]) -> ClientKind {
+    fixture.official_with([
         ("parser", json!("msgpack")),
         ("transports", json!(transports)),
     ])
 }
 
-/// Publishes text and binary events from the client of a seat.
-fn publish_from(stage: &mut Stage, seat: usize) {
+/// Publishes text and binary events from the client of a subscriber.
+fn publish_from(fixture: &mut Fixture, subscriber: usize) {
     let spec = PublishSpec {
         bodies: vec![Body::Text(24), Body::Text(300), Body::Binary(200)],
-        seed: seat as u64,
+        seed: subscriber as u64,
         ..PublishSpec::new("lobby")
     };
-    let client = stage.seats[seat].client.clone();
-    let publisher = Publisher::start(client, &stage.oracle, spec);
-    stage.publishers.push(publisher);
+    let client = fixture.subscribers[subscriber].client.clone();
+    let publisher = Publisher::start(client, &fixture.oracle, spec);
+    fixture.publishers.push(publisher);
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn msgpack_clients_lose_nothing_when_nodes_are_killed() {
     let spec = ClusterSpec::new(3).flag("--parser", "msgpack");
-    let mut stage = Stage::open(&spec).await.unwrap();
+    let mut fixture = Fixture::open(&spec).await.unwrap();
     for node in 0..3 {
         for transports in [&["websocket"][..], &["polling"], &["polling", "websocket"]] {
-            let make = msgpack(&stage, transports);
-            let index = stage.seat(make, node, &["lobby"]).await.unwrap();
-            stage.seats[index].link.route(Route::RoundRobin);
+            let client_kind = msgpack(&fixture, transports);
+            let index = fixture
+                .subscribe(client_kind, node, &["lobby"])
+                .await
+                .unwrap();
+            fixture.subscribers[index].proxy.route(Route::RoundRobin);
             if index % 2 == 0 {
-                publish_from(&mut stage, index);
+                publish_from(&mut fixture, index);
             }
         }
     }
-    stage.wait_acked(60, LATER).await;
+    fixture.wait_acked(60, LATER).await;
     for victim in 0..3 {
-        stage.cluster.nodes[victim].kill9().unwrap();
-        stage.wait_acked(60, LATER).await;
-        stage.cluster.restart(victim).await.unwrap();
-        stage.wait_acked(30, LATER).await;
+        fixture.cluster.nodes[victim].kill9().unwrap();
+        fixture.wait_acked(60, LATER).await;
+        fixture.cluster.restart(victim).await.unwrap();
+        fixture.wait_acked(30, LATER).await;
     }
-    let resumed: u64 = stage
-        .seats
+    let resumed: u64 = fixture
+        .subscribers
         .iter()
-        .map(|seat| seat.client.state().recovered)
+        .map(|subscriber| subscriber.client.state().recovered)
         .sum();
     assert!(resumed > 0, "nobody's node was killed");
-    let report = stage.finish("msgpack, nodes killed").await;
+    let report = fixture.finish("msgpack, nodes killed").await;
     assert!(report.acknowledged > 300, "{report}");
 }
 
@@ -68,26 +71,28 @@ async fn msgpack_clients_lose_nothing_when_nodes_are_killed() {
 #[ignore = "needs Node.js packages"]
 async fn a_room_is_shared_by_nodes_of_either_parser() {
     let spec = ClusterSpec::new(3).node_flag(1, "--parser", "msgpack");
-    let mut stage = Stage::open(&spec).await.unwrap();
+    let mut fixture = Fixture::open(&spec).await.unwrap();
     for transports in [&["websocket"][..], &["polling"]] {
-        let json = stage.stock_with([("transports", json!(transports))]);
-        let json = stage.seat(json, 0, &["lobby"]).await.unwrap();
-        let make = msgpack(&stage, transports);
-        let msgpack = stage.seat(make, 1, &["lobby"]).await.unwrap();
-        publish_from(&mut stage, json);
-        publish_from(&mut stage, msgpack);
+        let json = fixture.official_with([("transports", json!(transports))]);
+        let json = fixture.subscribe(json, 0, &["lobby"]).await.unwrap();
+        let client_kind = msgpack(&fixture, transports);
+        let msgpack = fixture.subscribe(client_kind, 1, &["lobby"]).await.unwrap();
+        publish_from(&mut fixture, json);
+        publish_from(&mut fixture, msgpack);
     }
     for _ in 0..4 {
-        stage.wait_acked(60, LATER).await;
-        for seat in &stage.seats {
-            seat.client.cut().await;
+        fixture.wait_acked(60, LATER).await;
+        for subscriber in &fixture.subscribers {
+            subscriber.client.cut().await;
         }
     }
-    stage.wait_acked(60, LATER).await;
-    for seat in &stage.seats {
-        let resumed = seat.client.wait_for("resumed", LATER, |s| s.recovered > 0);
+    fixture.wait_acked(60, LATER).await;
+    for subscriber in &fixture.subscribers {
+        let resumed = subscriber
+            .client
+            .wait_for("resumed", LATER, |s| s.recovered > 0);
         resumed.await;
     }
-    let report = stage.finish("both parsers").await;
+    let report = fixture.finish("both parsers").await;
     assert!(report.acknowledged > 200, "{report}");
 }

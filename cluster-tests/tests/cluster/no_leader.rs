@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::seat::{Seat, SeatSpec};
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::subscriber::{Subscriber, SubscriberSpec};
+use roomcast_testkit::proxy::Route;
 use tokio::time::sleep;
 
 /// How long the cluster has no leader.
@@ -19,39 +19,39 @@ enum Away {
     Paused,
 }
 
-async fn take(stage: &mut Stage, away: Away) {
+async fn take(fixture: &mut Fixture, away: Away) {
     for node in [1, 2] {
         match away {
-            Away::Killed => stage.cluster.nodes[node].kill9().unwrap(),
-            Away::Paused => stage.cluster.nodes[node].pause().unwrap(),
+            Away::Killed => fixture.cluster.nodes[node].kill9().unwrap(),
+            Away::Paused => fixture.cluster.nodes[node].pause().unwrap(),
         }
     }
 }
 
-async fn give_back(stage: &mut Stage, away: Away) {
+async fn give_back(fixture: &mut Fixture, away: Away) {
     for node in [1, 2] {
         match away {
-            Away::Killed => stage.cluster.nodes[node].restart().unwrap(),
-            Away::Paused => stage.cluster.nodes[node].wake().unwrap(),
+            Away::Killed => fixture.cluster.nodes[node].restart().unwrap(),
+            Away::Paused => fixture.cluster.nodes[node].wake().unwrap(),
         }
     }
-    stage.cluster.wait_all_ready().await.unwrap();
+    fixture.cluster.wait_all_ready().await.unwrap();
 }
 
 async fn connected_clients_survive(away: Away, title: &str) {
-    let mut stage = Stage::three().await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
     for node in 0..3 {
-        let stock = stage.stock();
-        let index = stage.seat(stock, node, &["lobby"]).await.unwrap();
-        stage.seats[index].link.route(Route::RoundRobin);
+        let official = fixture.official();
+        let index = fixture.subscribe(official, node, &["lobby"]).await.unwrap();
+        fixture.subscribers[index].proxy.route(Route::RoundRobin);
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(30, Duration::from_secs(30)).await;
-    take(&mut stage, away).await;
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(30, Duration::from_secs(30)).await;
+    take(&mut fixture, away).await;
     sleep(GAP).await;
-    give_back(&mut stage, away).await;
-    stage.wait_acked(30, Duration::from_secs(40)).await;
-    stage.finish(title).await;
+    give_back(&mut fixture, away).await;
+    fixture.wait_acked(30, Duration::from_secs(40)).await;
+    fixture.finish(title).await;
 }
 
 #[tokio::test]
@@ -69,24 +69,24 @@ async fn connected_official_clients_survive_two_paused_nodes() {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn an_official_client_retries_its_connect_until_there_is_a_leader() {
-    let mut stage = Stage::three().await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(10, Duration::from_secs(30)).await;
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(10, Duration::from_secs(30)).await;
     for away in [Away::Killed, Away::Paused] {
-        take(&mut stage, away).await;
-        let spec = SeatSpec {
+        take(&mut fixture, away).await;
+        let spec = SubscriberSpec {
             name: "newcomer".to_owned(),
-            make: stage.stock(),
+            client_kind: fixture.official(),
             namespace: "/".to_owned(),
             rooms: vec!["lobby".to_owned()],
             auth: serde_json::Map::new(),
-            upstreams: stage.cluster.clients(),
+            upstreams: fixture.cluster.clients(),
             route: Route::Only(0),
             witness: None,
         };
-        let seat = Seat::start(spec, &stage.oracle).await.unwrap();
+        let subscriber = Subscriber::start(spec, &fixture.oracle).await.unwrap();
         sleep(GAP).await;
-        let state = seat.client.state();
+        let state = subscriber.client.state();
         assert_eq!(
             state.gave_up, None,
             "it gave up while nobody led: {state:?}"
@@ -95,10 +95,10 @@ async fn an_official_client_retries_its_connect_until_there_is_a_leader() {
             state.connects, 0,
             "there was no quorum to commit its session: {state:?}"
         );
-        give_back(&mut stage, away).await;
-        seat.wait_seated().await;
-        stage.seats.push(seat);
+        give_back(&mut fixture, away).await;
+        subscriber.wait_ready().await;
+        fixture.subscribers.push(subscriber);
     }
-    stage.wait_acked(30, Duration::from_secs(40)).await;
-    stage.finish("connect without a leader").await;
+    fixture.wait_acked(30, Duration::from_secs(40)).await;
+    fixture.finish("connect without a leader").await;
 }

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::mesh::Mesh;
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_cluster_tests::replicas;
-use roomcast_cluster_tests::seat::Seat;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::subscriber::Subscriber;
+use roomcast_testkit::proxy::Route;
 use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ const OF_THREE: [Shape; 7] = [
 
 /// Clients and publishers on every node, and the network between the nodes.
 struct Parted {
-    stage: Stage,
+    fixture: Fixture,
     mesh: Mesh,
     /// The group of the clients' namespace.
     group: u32,
@@ -49,53 +49,57 @@ impl Parted {
     async fn open(nodes: usize) -> Self {
         let lease = format!("{}s", LEASE.as_secs());
         let spec = ClusterSpec::new(nodes).flag("--lease", &lease);
-        let (mut stage, mesh) = Stage::meshed(&spec).await.unwrap();
-        let group = stage.group_of_namespace().await.unwrap();
-        stage.seat_everywhere(&["lobby"]).await.unwrap();
+        let (mut fixture, mesh) = Fixture::meshed(&spec).await.unwrap();
+        let group = fixture.group_of_namespace().await.unwrap();
+        fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
         // This client's requests rotate over the nodes, which may be unable to reach the owner.
-        let polling = stage.stock_over(&["polling"]);
-        let polling = stage.seat(polling, 0, &["lobby"]).await.unwrap();
-        stage.seats[polling].link.route(Route::RoundRobin);
-        Self { stage, mesh, group }
+        let polling = fixture.official_over(&["polling"]);
+        let polling = fixture.subscribe(polling, 0, &["lobby"]).await.unwrap();
+        fixture.subscribers[polling].proxy.route(Route::RoundRobin);
+        Self {
+            fixture,
+            mesh,
+            group,
+        }
     }
 
     /// Moves every client to its home node, and waits until all publishers make progress.
     async fn settle(&mut self) {
-        for (seat, home) in self.homes() {
-            seat.link.route(Route::Only(home));
-            if seat.link.upstream() != Some(home) {
-                seat.link.cut();
+        for (subscriber, home) in self.homes() {
+            subscriber.proxy.route(Route::Only(home));
+            if subscriber.proxy.upstream() != Some(home) {
+                subscriber.proxy.cut();
             }
         }
-        for publisher in self.stage.publishers.drain(..) {
+        for publisher in self.fixture.publishers.drain(..) {
             publisher.finish().await;
         }
-        for (seat, _) in self.homes() {
-            seat.wait_seated().await;
+        for (subscriber, _) in self.homes() {
+            subscriber.wait_ready().await;
         }
-        self.stage.publish_everywhere(&PublishSpec::new("lobby"));
+        self.fixture.publish_everywhere(&PublishSpec::new("lobby"));
         self.wait_published(&[]).await;
     }
 
     /// The node indexes, starting with the leader.
     async fn leader_first(&self) -> Vec<usize> {
-        let leader = self.stage.cluster.leader(self.group).await.unwrap();
-        let count = self.stage.cluster.nodes.len();
+        let leader = self.fixture.cluster.leader(self.group).await.unwrap();
+        let count = self.fixture.cluster.nodes.len();
         (leader..leader + count).map(|node| node % count).collect()
     }
 
     /// The subscribers that have a home node, each with that node.
-    fn homes(&self) -> impl Iterator<Item = (&Seat, usize)> {
-        let count = 2 * self.stage.cluster.nodes.len();
-        let seats = self.stage.seats[..count].iter().enumerate();
-        seats.map(|(index, seat)| (seat, index / 2))
+    fn homes(&self) -> impl Iterator<Item = (&Subscriber, usize)> {
+        let count = 2 * self.fixture.cluster.nodes.len();
+        let subscribers = self.fixture.subscribers[..count].iter().enumerate();
+        subscribers.map(|(index, subscriber)| (subscriber, index / 2))
     }
 
     /// Waits for new acknowledgements at every publisher, except those that started at `lost`
     /// nodes.
     async fn wait_published(&self, lost: &[usize]) {
         let acked = || {
-            let publishers = self.stage.publishers.iter();
+            let publishers = self.fixture.publishers.iter();
             publishers.map(|publisher| publisher.acked.load(Ordering::Relaxed))
         };
         let (before, began) = (Vec::from_iter(acked()), Instant::now());
@@ -116,8 +120,8 @@ impl Parted {
         let nodes = self.leader_first().await;
         let lost: Vec<usize> = lost.iter().map(|place| nodes[*place]).collect();
         let refuge = nodes.iter().copied().find(|node| !lost.contains(node));
-        for (seat, _) in self.homes() {
-            seat.link.route(Route::Only(refuge.unwrap()));
+        for (subscriber, _) in self.homes() {
+            subscriber.proxy.route(Route::Only(refuge.unwrap()));
         }
         let began = Instant::now();
         for (from, to) in cut {
@@ -128,18 +132,22 @@ impl Parted {
         if lost.is_empty() {
             sleep(LEASE.saturating_sub(published)).await;
         }
-        for (seat, _) in self.homes().filter(|(_, home)| lost.contains(home)) {
-            while seat.link.upstream() != refuge {
-                let state = seat.client.state();
-                assert!(began.elapsed() < LATER, "{} stays: {state:?}", seat.name);
+        for (subscriber, _) in self.homes().filter(|(_, home)| lost.contains(home)) {
+            while subscriber.proxy.upstream() != refuge {
+                let state = subscriber.client.state();
+                assert!(
+                    began.elapsed() < LATER,
+                    "{} stays: {state:?}",
+                    subscriber.name
+                );
                 sleep(Duration::from_millis(20)).await;
             }
-            seat.wait_seated().await;
+            subscriber.wait_ready().await;
         }
         self.wait_published(&lost).await;
         let served = began.elapsed();
         self.mesh.heal();
-        self.stage.cluster.wait_all_ready().await.unwrap();
+        self.fixture.cluster.wait_all_ready().await.unwrap();
         self.wait_published(&[]).await;
         let whole = began.elapsed() - served;
         println!(
@@ -151,8 +159,8 @@ impl Parted {
     /// Partitions and heals the network repeatedly, too fast for the cluster to settle.
     async fn flap(&mut self, (title, _, cut): Shape<'_>) {
         self.settle().await;
-        for (seat, _) in self.homes() {
-            seat.link.route(Route::RoundRobin);
+        for (subscriber, _) in self.homes() {
+            subscriber.proxy.route(Route::RoundRobin);
         }
         let began = Instant::now();
         for _ in 0..FLAPS {
@@ -164,16 +172,16 @@ impl Parted {
             self.mesh.heal();
             sleep(FLAP / 2).await;
         }
-        self.stage.cluster.wait_all_ready().await.unwrap();
+        self.fixture.cluster.wait_all_ready().await.unwrap();
         self.wait_published(&[]).await;
         let whole = began.elapsed() - FLAP * FLAPS;
         println!("{title}, {FLAPS} times: whole {whole:.1?} after that");
     }
 
     async fn finish(mut self, title: &str) {
-        self.stage.calm().await;
-        replicas::assert_equal(&self.stage.cluster, 1).await;
-        self.stage.finish(title).await;
+        self.fixture.calm().await;
+        replicas::assert_equal(&self.fixture.cluster, 1).await;
+        self.fixture.finish(title).await;
     }
 }
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::ClusterSpec;
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::payload::Body;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_testkit::proxy::Route;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -26,29 +26,32 @@ const CUT_EVERY: Duration = Duration::from_millis(1500);
 
 /// Starts `each` polling clients and `each` upgrading clients per node. Their load balancers send
 /// every connection, and therefore every request, to the next node.
-async fn polling_stage(each: usize, spec: &PublishSpec) -> Stage {
+async fn polling_fixture(each: usize, spec: &PublishSpec) -> Fixture {
     let cluster = ClusterSpec::new(3)
         .flag("--ping-interval-ms", HEARTBEAT_MS)
         .flag("--ping-timeout-ms", HEARTBEAT_MS);
-    let mut stage = Stage::open(&cluster).await.unwrap();
+    let mut fixture = Fixture::open(&cluster).await.unwrap();
     for number in 0..3 * each {
         for transports in [&["polling"][..], BOTH] {
-            let make = stage.stock_over(transports);
-            let index = stage.seat(make, number % 3, &["lobby"]).await.unwrap();
-            stage.seats[index].link.route(Route::RoundRobin);
+            let client_kind = fixture.official_over(transports);
+            let index = fixture
+                .subscribe(client_kind, number % 3, &["lobby"])
+                .await
+                .unwrap();
+            fixture.subscribers[index].proxy.route(Route::RoundRobin);
         }
     }
-    stage.publish_everywhere(spec);
-    stage.wait_acked(60, LATER).await;
-    stage
+    fixture.publish_everywhere(spec);
+    fixture.wait_acked(60, LATER).await;
+    fixture
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn any_node_takes_any_request_of_a_polling_session() {
-    let stage = polling_stage(1, &PublishSpec::new("lobby")).await;
-    stage.wait_acked(200, LATER).await;
-    stage.finish("polling").await;
+    let fixture = polling_fixture(1, &PublishSpec::new("lobby")).await;
+    fixture.wait_acked(200, LATER).await;
+    fixture.finish("polling").await;
 }
 
 /// Cuts clients repeatedly, so that some are always opening or upgrading.
@@ -70,28 +73,39 @@ async fn polling_sessions_outlive_their_owners_under_load() {
         bodies: vec![Body::Text(24), Body::Text(1_000), Body::Binary(200)],
         ..PublishSpec::new("lobby")
     };
-    let mut stage = polling_stage(2, &spec).await;
+    let mut fixture = polling_fixture(2, &spec).await;
     let is_upgrading = |name: &str| name.contains("websocket");
-    let upgrading = stage.seats.iter().filter(|seat| is_upgrading(&seat.name));
-    let clients = upgrading.map(|seat| seat.client.clone()).collect();
+    let upgrading = fixture
+        .subscribers
+        .iter()
+        .filter(|subscriber| is_upgrading(&subscriber.name));
+    let clients = upgrading
+        .map(|subscriber| subscriber.client.clone())
+        .collect();
     let mut cutting = JoinSet::new();
     cutting.spawn(keep_cutting(clients));
     for _ in 0..rounds {
         for victim in 0..3 {
-            stage.wait_acked(150, LATER).await;
-            stage.cluster.nodes[victim].kill9().unwrap();
-            stage.wait_acked(300, LATER).await;
-            stage.cluster.restart(victim).await.unwrap();
+            fixture.wait_acked(150, LATER).await;
+            fixture.cluster.nodes[victim].kill9().unwrap();
+            fixture.wait_acked(300, LATER).await;
+            fixture.cluster.restart(victim).await.unwrap();
         }
     }
     cutting.shutdown().await;
-    let resumes = |seat: &roomcast_cluster_tests::seat::Seat| seat.client.state().recovered;
+    let resumes = |subscriber: &roomcast_cluster_tests::subscriber::Subscriber| {
+        subscriber.client.state().recovered
+    };
     println!(
         "resumes: {:?}",
-        stage.seats.iter().map(resumes).collect::<Vec<_>>()
+        fixture.subscribers.iter().map(resumes).collect::<Vec<_>>()
     );
-    for seat in stage.seats.iter().filter(|seat| is_upgrading(&seat.name)) {
-        assert!(resumes(seat) > 1, "{} was not cut", seat.name);
+    for subscriber in fixture
+        .subscribers
+        .iter()
+        .filter(|subscriber| is_upgrading(&subscriber.name))
+    {
+        assert!(resumes(subscriber) > 1, "{} was not cut", subscriber.name);
     }
-    stage.finish("polling, owners killed under load").await;
+    fixture.finish("polling, owners killed under load").await;
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::wire::Wire;
+use roomcast_testkit::wire::Wire;
 use tokio::time::{Instant, sleep};
 
 const ATTEMPTS: u64 = 60;
@@ -33,7 +33,7 @@ async fn expect_nobody(cluster: &Cluster) {
 /// Sends CONNECT without waiting for the response.
 async fn half_connected(cluster: &Cluster, turn: u64) -> Wire {
     let mut wire = Wire::connect(cluster.clients()[0], "").await.unwrap();
-    assert!(wire.send("40".to_owned()).await);
+    assert!(wire.try_send("40".to_owned()).await);
     sleep(STEP * u32::try_from(turn).unwrap()).await;
     wire
 }
@@ -43,7 +43,7 @@ async fn a_transport_that_closes_during_connect_leaves_no_stale_session() {
     let cluster = Cluster::start(&ClusterSpec::new(1)).await.unwrap();
     for turn in 0..ATTEMPTS {
         let mut wire = half_connected(&cluster, turn % 30).await;
-        assert!(wire.send("1".to_owned()).await);
+        assert!(wire.try_send("1".to_owned()).await);
         // Keep the connection open briefly: the server waits for the client's end of stream.
         tokio::spawn(async move {
             sleep(Duration::from_millis(500)).await;
@@ -60,7 +60,7 @@ async fn a_socket_that_disconnects_during_connect_leaves_no_stale_session() {
     let mut wires = Vec::new();
     for turn in 0..ATTEMPTS {
         let mut wire = half_connected(&cluster, turn % 30).await;
-        assert!(wire.send("41".to_owned()).await);
+        assert!(wire.try_send("41".to_owned()).await);
         wires.push(wire);
     }
     sleep(Duration::from_secs(1)).await;

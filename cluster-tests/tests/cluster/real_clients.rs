@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_cluster_tests::client::{Client, Signal};
-use roomcast_cluster_tests::link::{Link, Route};
+use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::package::Package;
 use roomcast_cluster_tests::payload::{Body, EVENT};
 use roomcast_cluster_tests::publisher::{PublishSpec, Publisher};
-use roomcast_cluster_tests::seat::Make;
 use roomcast_cluster_tests::session::Session;
-use roomcast_cluster_tests::stage::Stage;
-use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
+use roomcast_cluster_tests::subscriber::ClientKind;
+use roomcast_testkit::proxy::{Proxy, Route};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -34,12 +34,15 @@ const UPGRADE: Transports = &["polling", "websocket"];
 /// Events per publisher in the tests that count arguments.
 const COUNTED: u64 = 60;
 
-/// Seats two clients of a package for every list of transports, and a raw client on each node.
-async fn seated(package: Package, spec: &PublishSpec) -> Stage {
-    let mut stage = Stage::three().await.unwrap();
-    let driver = StockDriver::of(package).unwrap();
+/// Adds two clients of a package for every list of transports, and a raw client on each node.
+async fn subscribed(package: Package, spec: &PublishSpec) -> Fixture {
+    let mut fixture = Fixture::three().await.unwrap();
+    let driver = ExternalDriver::of(package).unwrap();
     for node in 0..3 {
-        stage.seat(Make::Raw, node, &["lobby"]).await.unwrap();
+        fixture
+            .subscribe(ClientKind::Raw, node, &["lobby"])
+            .await
+            .unwrap();
     }
     // When a node that only forwarded a GET dies, aiohttp silently repeats the GET and the first
     // response is lost. With polling alone, this client can therefore miss an event undetected.
@@ -50,14 +53,18 @@ async fn seated(package: Package, spec: &PublishSpec) -> Stage {
     for node in 0..2 {
         for transports in lists {
             let options = [("transports".to_owned(), json!(transports))];
-            let make = Make::StockWith(Arc::clone(&driver), options.into_iter().collect());
-            let index = stage.seat(make, node, &["lobby"]).await.unwrap();
-            stage.seats[index].link.route(Route::RoundRobin);
+            let client_kind =
+                ClientKind::ExternalWith(Arc::clone(&driver), options.into_iter().collect());
+            let index = fixture
+                .subscribe(client_kind, node, &["lobby"])
+                .await
+                .unwrap();
+            fixture.subscribers[index].proxy.route(Route::RoundRobin);
         }
     }
-    stage.publish_everywhere(spec);
-    stage.wait_acked(60, LATER).await;
-    stage
+    fixture.publish_everywhere(spec);
+    fixture.wait_acked(60, LATER).await;
+    fixture
 }
 
 /// Text and binary events.
@@ -69,26 +76,26 @@ fn mixed() -> PublishSpec {
 }
 
 /// Kills each node in turn. Its clients reconnect with a recovered or a new session.
-async fn kill_round(stage: &mut Stage) {
+async fn kill_round(fixture: &mut Fixture) {
     for victim in 0..3 {
-        stage.cluster.nodes[victim].kill9().unwrap();
-        stage.wait_acked(60, LATER).await;
-        stage.cluster.restart(victim).await.unwrap();
-        for seat in &stage.seats {
-            seat.wait_seated().await;
+        fixture.cluster.nodes[victim].kill9().unwrap();
+        fixture.wait_acked(60, LATER).await;
+        fixture.cluster.restart(victim).await.unwrap();
+        for subscriber in &fixture.subscribers {
+            subscriber.wait_ready().await;
         }
-        stage.wait_acked(30, LATER).await;
+        fixture.wait_acked(30, LATER).await;
     }
-    for seat in &stage.seats {
-        let state = seat.client.state();
+    for subscriber in &fixture.subscribers {
+        let state = subscriber.client.state();
         assert!(
             state.connects > 1,
             "{} was never moved: {state:?}",
-            seat.name
+            subscriber.name
         );
         println!(
             "{}: {} connects, {} of them resumes; {:?}",
-            seat.name, state.connects, state.recovered, state.disconnects
+            subscriber.name, state.connects, state.recovered, state.disconnects
         );
     }
 }
@@ -96,17 +103,17 @@ async fn kill_round(stage: &mut Stage) {
 #[tokio::test]
 #[ignore = "needs Node.js packages and Python packages"]
 async fn the_official_client_misses_nothing_on_any_transport() {
-    let mut stage = seated(Package::SocketIoClient, &mixed()).await;
-    kill_round(&mut stage).await;
-    stage.finish("socket.io-client").await;
+    let mut fixture = subscribed(Package::SocketIoClient, &mixed()).await;
+    kill_round(&mut fixture).await;
+    fixture.finish("socket.io-client").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages and Python packages"]
 async fn python_socketio_misses_nothing_while_connected_and_reconnects_as_a_new_session() {
-    let mut stage = seated(Package::PythonSocketio, &mixed()).await;
-    kill_round(&mut stage).await;
-    stage.finish("python-socketio").await;
+    let mut fixture = subscribed(Package::PythonSocketio, &mixed()).await;
+    kill_round(&mut fixture).await;
+    fixture.finish("python-socketio").await;
 }
 
 /// Only text events, because this client drops the other arguments of an event with an attachment.
@@ -119,9 +126,9 @@ async fn rust_socketio_misses_nothing_while_connected_and_reconnects_as_a_new_se
         pace: Some(Duration::from_millis(80)),
         ..PublishSpec::new("lobby")
     };
-    let mut stage = seated(Package::RustSocketio, &spec).await;
-    kill_round(&mut stage).await;
-    stage.finish("rust_socketio").await;
+    let mut fixture = subscribed(Package::RustSocketio, &spec).await;
+    kill_round(&mut fixture).await;
+    fixture.finish("rust_socketio").await;
 }
 
 /// The arguments of the events `name` that a client received.
@@ -142,12 +149,12 @@ const PLAIN: [Plain; 3] = [Plain::Itself, Plain::Query, Plain::Auth];
 
 /// Connects a client without offsets through a load balancer, and joins `lobby`.
 async fn plain_client(
-    stage: &Stage,
-    driver: &Arc<StockDriver>,
+    fixture: &Fixture,
+    driver: &Arc<ExternalDriver>,
     transports: Transports,
     plain: Plain,
-) -> (Link, Client, Heard) {
-    let link = Link::start(stage.cluster.clients(), Route::RoundRobin)
+) -> (Proxy, Client, Heard) {
+    let proxy = Proxy::start(fixture.cluster.clients(), Route::RoundRobin)
         .await
         .unwrap();
     let mut options = Map::from_iter([("transports".to_owned(), json!(transports))]);
@@ -159,10 +166,10 @@ async fn plain_client(
     }
     let heard = Heard::default();
     let ears = Arc::clone(&heard);
-    let spec = StockSpec {
+    let spec = ExternalSpec {
         auth,
         options,
-        ..StockSpec::new(link.addr())
+        ..ExternalSpec::new(proxy.addr())
     };
     let tap = move |signal: &Signal| {
         if let Signal::Event(event) = signal {
@@ -170,25 +177,25 @@ async fn plain_client(
             ears.lock().push(json!([event.name, event.args]));
         }
     };
-    let client = Client::Stock(driver.open(spec, Arc::new(tap)).await);
+    let client = Client::External(driver.open(spec, Arc::new(tap)).await);
     client
         .wait_for("connected", BACK, |state| state.connected)
         .await;
     client.join("lobby", BACK).await.unwrap();
-    (link, client, heard)
+    (proxy, client, heard)
 }
 
 /// Runs three concurrent publishers whose arguments come from `make`. Returns the events in log
 /// order.
-async fn published(stage: &Stage, make: fn(u64) -> Vec<Value>) -> Vec<Value> {
+async fn published(fixture: &Fixture, client_kind: fn(u64) -> Vec<Value>) -> Vec<Value> {
     let publish = |node: u64| {
         let index = usize::try_from(node).unwrap();
-        let addr = stage.cluster.addrs[index].client;
+        let addr = fixture.cluster.addrs[index].client;
         async move {
             let mut writer = Session::open(addr, "", &json!({})).await.unwrap();
             let mut log = BTreeMap::<Offset, Value>::new();
             for number in 0..COUNTED {
-                let args = make(node * COUNTED + number);
+                let args = client_kind(node * COUNTED + number);
                 let sent = writer.publish(json!("lobby"), "counted", &args).await;
                 log.insert(sent.unwrap(), json!(["counted", args]));
             }
@@ -221,15 +228,15 @@ async fn assert_heard(heard: &Heard, expected: &[Value], who: &str) {
 #[tokio::test]
 #[ignore = "needs Node.js packages and Python packages"]
 async fn fixed_arity_handlers_get_no_offset_argument_without_recovery() {
-    let stage = Stage::three().await.unwrap();
-    let driver = StockDriver::of(Package::PythonSocketio).unwrap();
+    let fixture = Fixture::three().await.unwrap();
+    let driver = ExternalDriver::of(Package::PythonSocketio).unwrap();
     let mut clients = Vec::new();
     for transports in [POLLING, WEBSOCKET, UPGRADE] {
         for plain in PLAIN {
-            clients.push(plain_client(&stage, &driver, transports, plain).await);
+            clients.push(plain_client(&fixture, &driver, transports, plain).await);
         }
     }
-    let expected = published(&stage, |number| vec![json!(number), json!("text")]).await;
+    let expected = published(&fixture, |number| vec![json!(number), json!("text")]).await;
     for (_, _, heard) in &clients {
         assert_heard(heard, &expected, "python-socketio").await;
     }
@@ -240,22 +247,22 @@ async fn fixed_arity_handlers_get_no_offset_argument_without_recovery() {
 #[tokio::test]
 #[ignore = "needs Node.js packages and rust_socketio"]
 async fn rust_socketio_gets_binary_events_intact_without_recovery() {
-    let stage = Stage::three().await.unwrap();
-    let driver = StockDriver::of(Package::RustSocketio).unwrap();
+    let fixture = Fixture::three().await.unwrap();
+    let driver = ExternalDriver::of(Package::RustSocketio).unwrap();
     let mut clients = Vec::new();
     for plain in PLAIN {
-        clients.push(plain_client(&stage, &driver, WEBSOCKET, plain).await);
+        clients.push(plain_client(&fixture, &driver, WEBSOCKET, plain).await);
     }
     let binary = |number: u64| vec![json!({ "$binary": format!("{number:08}00ff7f80") })];
-    let expected = published(&stage, binary).await;
+    let expected = published(&fixture, binary).await;
     for (_, _, heard) in &clients {
         assert_heard(heard, &expected, "rust_socketio").await;
     }
 }
 
 /// Reads a room's whole history and counts the events by publisher and number.
-async fn written(stage: &Stage, room: &str) -> BTreeMap<(u64, u64), usize> {
-    let addr = stage.cluster.addrs[0].client;
+async fn written(fixture: &Fixture, room: &str) -> BTreeMap<(u64, u64), usize> {
+    let addr = fixture.cluster.addrs[0].client;
     let mut reader = Session::open(addr, "", &json!({})).await.unwrap();
     let mut counts = BTreeMap::new();
     let mut page = json!({ "limit": 500 });
@@ -282,43 +289,43 @@ async fn written(stage: &Stage, room: &str) -> BTreeMap<(u64, u64), usize> {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn publishes_that_the_official_client_retries_are_in_the_log_once() {
-    let mut stage = Stage::three().await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
     let mut links = Vec::new();
     for (seed, transports) in (1..).zip([POLLING, WEBSOCKET, UPGRADE]) {
-        let link = Link::start(stage.cluster.clients(), Route::RoundRobin)
+        let proxy = Proxy::start(fixture.cluster.clients(), Route::RoundRobin)
             .await
             .unwrap();
         let options = json!({ "transports": transports, "retries": 20, "ackTimeout": 300 });
-        let spec = StockSpec {
+        let spec = ExternalSpec {
             options: options.as_object().unwrap().clone(),
-            ..StockSpec::new(link.addr())
+            ..ExternalSpec::new(proxy.addr())
         };
-        let client = Client::Stock(stage.driver.open(spec, Arc::new(|_| ())).await);
+        let client = Client::External(fixture.driver.open(spec, Arc::new(|_| ())).await);
         let spec = PublishSpec {
             seed,
             ..PublishSpec::new("lobby")
         };
-        links.push(link);
-        stage
+        links.push(proxy);
+        fixture
             .publishers
-            .push(Publisher::start(client, &stage.oracle, spec));
+            .push(Publisher::start(client, &fixture.oracle, spec));
     }
-    stage.wait_acked(60, LATER).await;
+    fixture.wait_acked(60, LATER).await;
     for victim in 0..3 {
         // Lose an acknowledgement in flight, and then a node.
-        for link in &links {
-            link.cut();
+        for proxy in &links {
+            proxy.cut();
         }
-        stage.cluster.nodes[victim].kill9().unwrap();
-        stage.wait_acked(60, LATER).await;
-        stage.cluster.restart(victim).await.unwrap();
+        fixture.cluster.nodes[victim].kill9().unwrap();
+        fixture.wait_acked(60, LATER).await;
+        fixture.cluster.restart(victim).await.unwrap();
     }
-    stage.calm().await.assert_clean("retries");
-    let written = written(&stage, "lobby").await;
+    fixture.calm().await.assert_clean("retries");
+    let written = written(&fixture, "lobby").await;
     let twice = written.values().filter(|count| **count > 1).count();
     assert_eq!(twice, 0, "in the log more than once: {written:?}");
-    let report = stage.finish("retries").await;
+    let report = fixture.finish("retries").await;
     assert!(
         written.len() as u64 >= report.acknowledged,
         "lost from the log"

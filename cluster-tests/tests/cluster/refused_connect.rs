@@ -7,7 +7,7 @@ use std::time::Duration;
 use roomcast::{Connect, ConnectNext, Namespace, Rejection, ServeConfig, Server, from_fn};
 use roomcast_cluster_tests::backend::{NAMESPACE, REFUSE, TestBackend};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::wire::{Frame, Packet, Wire};
+use roomcast_testkit::wire::{Frame, Packet, Wire};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -192,9 +192,9 @@ async fn a_node_rejects_with_a_connect_error_but_closes_an_undecided_connect() {
         let payload = json!({ "message": "no backend is connected", "data": unavailable });
         assert_eq!((packet.kind, packet.data), ('4', payload));
         // Clients do not retry a rejection, so the node closes the transport when the wait expires.
-        wire.send("40/app,".to_owned()).await;
+        wire.try_send("40/app,".to_owned()).await;
         // Just below the default `--backend-wait`, so the configured value must be in effect.
-        let cut = wire.next(Duration::from_secs(9)).await.unwrap();
+        let cut = wire.frame(Duration::from_secs(9)).await.unwrap();
         assert!(matches!(cut, Frame::Closed { .. }), "{cut:?}");
     }
 }

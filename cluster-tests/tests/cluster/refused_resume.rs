@@ -6,9 +6,10 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::offset::Offset;
-use roomcast_cluster_tests::wire::{Packet, Wire};
+use roomcast_testkit::wait::{ensure, eventually};
+use roomcast_testkit::wire::{Packet, Wire};
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 const SOON: Duration = Duration::from_secs(30);
 /// The `auth` key that sets the client's identity in development mode.
@@ -23,7 +24,7 @@ struct Known {
 }
 
 async fn publish(wire: &mut Wire) -> Value {
-    wire.ask("publish", &[json!("lobby"), json!("said"), json!(1)], SOON)
+    wire.try_ask("publish", &[json!("lobby"), json!("said"), json!(1)], SOON)
         .await
         .unwrap()
 }
@@ -34,7 +35,7 @@ async fn session(cluster: &Cluster, node: usize, auth: &Value) -> (Wire, Known) 
     assert_eq!(connected.kind, '0', "{connected:?}");
     let [sid, pid] = ["/sid", "/pid"].map(|key| connected.text(key).unwrap().to_owned());
     assert!(
-        wire.ask("join", &[json!("lobby")], SOON).await.unwrap()["ok"]
+        wire.try_ask("join", &[json!("lobby")], SOON).await.unwrap()["ok"]
             .as_bool()
             .unwrap()
     );
@@ -186,16 +187,12 @@ async fn an_offset_of_another_log_or_an_earlier_session_replays_from_the_start()
 /// Waits until a session of the first node has ended. The list includes recoverable sessions.
 async fn wait_ended(cluster: &Cluster, old: &Known) {
     let api = cluster.addrs[0].api;
-    let ended = async {
-        loop {
-            let list = http::get(api, "/v1/sockets").await.unwrap();
-            if list.status == 200 && !list.body.contains(&old.sid) {
-                return;
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(SOON, ended).await.expect("its session ends");
+    eventually(SOON, Duration::from_millis(20), || async {
+        let list = http::get(api, "/v1/sockets").await.unwrap();
+        let has_ended = list.status == 200 && !list.body.contains(&old.sid);
+        ensure(has_ended, "the session does not end")
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -235,7 +232,7 @@ async fn a_resume_is_rejected_after_dropped_events_or_session_expiry() {
 async fn a_session_cannot_be_resumed_after_a_disconnect_packet() {
     let cluster = Cluster::start(&ClusterSpec::new(3)).await.unwrap();
     let (mut old_wire, old) = session(&cluster, 0, &json!({})).await;
-    assert!(old_wire.send("41".to_owned()).await);
+    assert!(old_wire.try_send("41".to_owned()).await);
     // The server does not acknowledge a DISCONNECT.
     wait_ended(&cluster, &old).await;
     let auth = json!({ "pid": old.pid, "offset": old.offset });
@@ -251,7 +248,7 @@ async fn a_resume_closes_the_previous_connection_of_the_session() {
     let auth = json!({ "pid": old.pid, "offset": old.offset });
     let (mut wire, answer) = resume(&cluster, 1, auth).await;
     assert_recovered(&answer, &old);
-    let closed = old_wire.next(SOON).await;
+    let closed = old_wire.frame(SOON).await;
     let fenced = format!("{closed:?}");
     assert!(fenced.contains("4003"), "the old owner saw {fenced}");
     let answer = publish(&mut wire).await;

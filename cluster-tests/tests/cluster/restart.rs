@@ -3,58 +3,61 @@
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::leaders;
-use roomcast_cluster_tests::link::Route;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_testkit::proxy::Route;
 use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(40);
 
 /// Subscribers and publishers on every node, which may reconnect to any node.
-async fn busy_stage() -> Stage {
-    let mut stage = Stage::three().await.unwrap();
-    stage.seat_everywhere(&["lobby", "hall"]).await.unwrap();
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+async fn busy_fixture() -> Fixture {
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture
+        .subscribe_everywhere(&["lobby", "hall"])
+        .await
+        .unwrap();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.publish_everywhere(&PublishSpec {
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.publish_everywhere(&PublishSpec {
         seed: 50,
         ..PublishSpec::new("hall")
     });
-    stage.wait_acked(60, LATER).await;
-    stage
+    fixture.wait_acked(60, LATER).await;
+    fixture
 }
 
-async fn goes_on(stage: Stage, title: &str) {
-    for seat in &stage.seats {
-        seat.wait_resumed(1, LATER).await;
+async fn goes_on(fixture: Fixture, title: &str) {
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, LATER).await;
     }
-    stage.wait_acked(60, LATER).await;
-    stage.finish(title).await;
+    fixture.wait_acked(60, LATER).await;
+    fixture.finish(title).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn sessions_resume_after_all_nodes_were_killed_at_once() {
-    let mut stage = busy_stage().await;
-    stage
+    let mut fixture = busy_fixture().await;
+    fixture
         .cluster
         .kill_and_restart_all(Duration::from_secs(2))
         .await
         .unwrap();
-    goes_on(stage, "all killed").await;
+    goes_on(fixture, "all killed").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn sessions_resume_after_all_nodes_were_drained() {
-    let mut stage = busy_stage().await;
-    for node in &stage.cluster.nodes {
+    let mut fixture = busy_fixture().await;
+    for node in &fixture.cluster.nodes {
         node.terminate().unwrap();
     }
-    for node in &mut stage.cluster.nodes {
+    for node in &mut fixture.cluster.nodes {
         let status = node
             .wait_exit(LATER)
             .await
@@ -63,44 +66,44 @@ async fn sessions_resume_after_all_nodes_were_drained() {
         assert!(status.success(), "drain ends with {status}");
     }
     sleep(Duration::from_secs(1)).await;
-    for node in &mut stage.cluster.nodes {
+    for node in &mut fixture.cluster.nodes {
         node.restart().unwrap();
     }
-    stage.cluster.wait_all_ready().await.unwrap();
-    goes_on(stage, "all drained").await;
+    fixture.cluster.wait_all_ready().await.unwrap();
+    goes_on(fixture, "all drained").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn a_rolling_restart_loses_no_event_and_leaves_the_leaders_balanced() {
-    let mut stage = Stage::open(&ClusterSpec::new(5)).await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+    let mut fixture = Fixture::open(&ClusterSpec::new(5)).await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    leaders::wait_spread(&stage.cluster, LATER).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    leaders::wait_spread(&fixture.cluster, LATER).await.unwrap();
     for node in 0..5 {
-        stage.cluster.nodes[node].terminate().unwrap();
-        let status = stage.cluster.nodes[node].wait_exit(LATER).await.unwrap();
+        fixture.cluster.nodes[node].terminate().unwrap();
+        let status = fixture.cluster.nodes[node].wait_exit(LATER).await.unwrap();
         assert!(status.expect("a drained node ends").success());
-        stage.cluster.restart(node).await.unwrap();
+        fixture.cluster.restart(node).await.unwrap();
     }
-    leaders::wait_spread(&stage.cluster, LATER).await.unwrap();
-    goes_on(stage, "rolling restart").await;
+    leaders::wait_spread(&fixture.cluster, LATER).await.unwrap();
+    goes_on(fixture, "rolling restart").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn sessions_of_a_single_node_resume_after_its_kill() {
-    let mut stage = Stage::open(&ClusterSpec::new(1)).await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(30, LATER).await;
-    stage
+    let mut fixture = Fixture::open(&ClusterSpec::new(1)).await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(30, LATER).await;
+    fixture
         .cluster
         .kill_and_restart_all(Duration::from_millis(500))
         .await
         .unwrap();
-    goes_on(stage, "one node killed").await;
+    goes_on(fixture, "one node killed").await;
 }

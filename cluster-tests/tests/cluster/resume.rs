@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::fixture::{Fixture, calm};
 use roomcast_cluster_tests::oracle::{Oracle, Target};
 use roomcast_cluster_tests::payload::Body;
 use roomcast_cluster_tests::publisher::{PublishSpec, Publisher};
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::seat::{Make, Seat};
-use roomcast_cluster_tests::stage::{Stage, calm};
+use roomcast_cluster_tests::subscriber::{ClientKind, Subscriber};
+use roomcast_testkit::proxy::Route;
 use tokio::time::{Instant, sleep};
 
 /// The deadline for a recovery. Unmodified clients wait up to 0.9 s between attempts.
@@ -19,77 +19,81 @@ const BACK_AFTER_KILL: Duration = Duration::from_secs(20);
 const LATER: Duration = Duration::from_secs(40);
 
 /// An unmodified client, a raw client and publishers on each node.
-async fn busy_stage(spec: PublishSpec, rooms: &[&str]) -> Stage {
-    let mut stage = Stage::three().await.unwrap();
-    stage.seat_everywhere(rooms).await.unwrap();
-    stage.publish_everywhere(&spec);
-    stage.wait_acked(30, LATER).await;
-    stage
+async fn busy_fixture(spec: PublishSpec, rooms: &[&str]) -> Fixture {
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.subscribe_everywhere(rooms).await.unwrap();
+    fixture.publish_everywhere(&spec);
+    fixture.wait_acked(30, LATER).await;
+    fixture
 }
 
-/// Breaks every seat's connection with `cut` and recovers it on the next node, `rounds` times.
-async fn go_round(stage: &Stage, rounds: u64, cut: impl AsyncFn(&Seat)) {
-    let before: Vec<u64> = stage
-        .seats
+/// Breaks every subscriber's connection with `cut` and recovers it on the next node, `rounds`
+/// times.
+async fn go_round(fixture: &Fixture, rounds: u64, cut: impl AsyncFn(&Subscriber)) {
+    let before: Vec<u64> = fixture
+        .subscribers
         .iter()
-        .map(|seat| seat.client.state().recovered)
+        .map(|subscriber| subscriber.client.state().recovered)
         .collect();
     for round in 1..=rounds {
-        for (index, seat) in (0..).zip(&stage.seats) {
-            seat.link.route(Route::Only(
+        for (index, subscriber) in (0..).zip(&fixture.subscribers) {
+            subscriber.proxy.route(Route::Only(
                 (index / 2 + usize::try_from(round).unwrap()) % 3,
             ));
-            cut(seat).await;
+            cut(subscriber).await;
         }
-        for (seat, before) in stage.seats.iter().zip(&before) {
-            seat.wait_resumed(before + round, BACK).await;
+        for (subscriber, before) in fixture.subscribers.iter().zip(&before) {
+            subscriber.wait_resumed(before + round, BACK).await;
         }
-        stage.wait_acked(20, LATER).await;
+        fixture.wait_acked(20, LATER).await;
     }
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn a_dropped_connection_resumes_on_another_node() {
-    let stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
-    go_round(&stage, 5, async |seat| seat.link.cut()).await;
-    stage.finish("dropped").await;
+    let fixture = busy_fixture(PublishSpec::new("lobby"), &["lobby"]).await;
+    go_round(&fixture, 5, async |subscriber| subscriber.proxy.cut()).await;
+    fixture.finish("dropped").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn a_transport_closed_by_the_client_resumes_on_another_node() {
-    let stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
-    go_round(&stage, 5, async |seat| seat.client.cut().await).await;
-    stage.finish("closed by the client").await;
+    let fixture = busy_fixture(PublishSpec::new("lobby"), &["lobby"]).await;
+    go_round(&fixture, 5, async |subscriber| {
+        subscriber.client.cut().await
+    })
+    .await;
+    fixture.finish("closed by the client").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn a_half_open_connection_is_taken_over_at_once() {
-    let stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
-    go_round(&stage, 3, async |seat| seat.link.half_open()).await;
+    let fixture = busy_fixture(PublishSpec::new("lobby"), &["lobby"]).await;
+    go_round(&fixture, 3, async |subscriber| subscriber.proxy.half_open()).await;
     let deadline = Instant::now() + BACK;
-    for seat in &stage.seats {
-        while seat.link.half_open_count() > 0 && Instant::now() < deadline {
+    for subscriber in &fixture.subscribers {
+        while subscriber.proxy.half_open_count() > 0 && Instant::now() < deadline {
             sleep(Duration::from_millis(20)).await;
         }
         // A ping timeout would take 45 s to close them.
         assert_eq!(
-            seat.link.half_open_count(),
+            subscriber.proxy.half_open_count(),
             0,
             "{}: the old transport is still open",
-            seat.name
+            subscriber.name
         );
     }
-    stage.finish("half open").await;
+    fixture.finish("half open").await;
 }
 
 /// Kills one node while all clients are on another, or on the same one.
 async fn kill_case(title: &str, victim_leads: bool, clients_on_victim: bool) {
-    let mut stage = Stage::three().await.unwrap();
-    let group = stage.group_of_namespace().await.unwrap();
-    let leader = stage.cluster.leader(group).await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
+    let group = fixture.group_of_namespace().await.unwrap();
+    let leader = fixture.cluster.leader(group).await.unwrap();
     let victim = if victim_leads {
         leader
     } else {
@@ -101,23 +105,26 @@ async fn kill_case(title: &str, victim_leads: bool, clients_on_victim: bool) {
         (0..3).find(|n| *n != victim && *n != leader).unwrap()
     };
     for _ in 0..2 {
-        let stock = stage.stock();
-        for make in [stock, Make::Raw] {
-            let index = stage.seat(make, gateway, &["lobby"]).await.unwrap();
-            stage.seats[index].link.route(Route::RoundRobin);
+        let official = fixture.official();
+        for client_kind in [official, ClientKind::Raw] {
+            let index = fixture
+                .subscribe(client_kind, gateway, &["lobby"])
+                .await
+                .unwrap();
+            fixture.subscribers[index].proxy.route(Route::RoundRobin);
         }
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(30, LATER).await;
-    stage.cluster.nodes[victim].kill9().unwrap();
-    for seat in &stage.seats {
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(30, LATER).await;
+    fixture.cluster.nodes[victim].kill9().unwrap();
+    for subscriber in &fixture.subscribers {
         let resumes = u64::from(clients_on_victim);
-        seat.wait_resumed(resumes, BACK_AFTER_KILL).await;
+        subscriber.wait_resumed(resumes, BACK_AFTER_KILL).await;
     }
-    stage.wait_acked(60, LATER).await;
-    stage.cluster.restart(victim).await.unwrap();
-    stage.wait_acked(30, LATER).await;
-    stage.finish(title).await;
+    fixture.wait_acked(60, LATER).await;
+    fixture.cluster.restart(victim).await.unwrap();
+    fixture.wait_acked(30, LATER).await;
+    fixture.finish(title).await;
 }
 
 #[tokio::test]
@@ -138,45 +145,50 @@ async fn a_session_outlives_its_node_when_that_node_is_the_leader() {
     kill_case("gateway and leader killed", true, true).await;
 }
 
-/// Publishes `spec` while the seats are disconnected, then lets them reconnect.
-async fn missed_while_away(stage: &Stage, spec: PublishSpec, rooms: &[&str]) {
-    for seat in &stage.seats {
-        seat.link.route(Route::Nowhere);
-        seat.link.cut();
+/// Publishes `spec` while the subscribers are disconnected, then lets them reconnect.
+async fn missed_while_away(fixture: &Fixture, spec: PublishSpec, rooms: &[&str]) {
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::Nowhere);
+        subscriber.proxy.cut();
     }
     for (node, room) in rooms.iter().enumerate() {
         let spec = PublishSpec {
             targets: vec![Target::room(room)],
             ..spec.clone()
         };
-        let publisher = Publisher::start(stage.raw(node), &stage.oracle, spec);
+        let publisher = Publisher::start(fixture.raw(node), &fixture.oracle, spec);
         while publisher.acked.load(std::sync::atomic::Ordering::Relaxed) < 30 {
             sleep(Duration::from_millis(20)).await;
         }
         publisher.finish().await;
     }
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn a_client_that_has_received_nothing_yet_resumes() {
-    let mut stage = busy_stage(PublishSpec::new("lobby"), &["lobby"]).await;
-    let stock = stage.stock();
-    for make in [stock, Make::Raw] {
-        let index = stage.seat(make, 0, &["quiet"]).await.unwrap();
-        assert_eq!(stage.oracle.received_count(stage.seats[index].number), 0);
+    let mut fixture = busy_fixture(PublishSpec::new("lobby"), &["lobby"]).await;
+    let official = fixture.official();
+    for client_kind in [official, ClientKind::Raw] {
+        let index = fixture.subscribe(client_kind, 0, &["quiet"]).await.unwrap();
+        assert_eq!(
+            fixture
+                .oracle
+                .received_count(fixture.subscribers[index].number),
+            0
+        );
     }
-    missed_while_away(&stage, PublishSpec::new("quiet"), &["quiet"]).await;
-    for seat in &stage.seats {
-        seat.wait_resumed(1, BACK).await;
+    missed_while_away(&fixture, PublishSpec::new("quiet"), &["quiet"]).await;
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, BACK).await;
     }
-    for seat in &stage.seats[6..] {
-        seat.wait_received(30, BACK).await;
+    for subscriber in &fixture.subscribers[6..] {
+        subscriber.wait_received(30, BACK).await;
     }
-    stage.finish("nothing received yet").await;
+    fixture.finish("nothing received yet").await;
 }
 
 #[tokio::test]
@@ -202,35 +214,41 @@ async fn a_session_in_several_rooms_resumes_with_all_of_them() {
         targets,
         ..PublishSpec::new("a")
     };
-    let mut stage = busy_stage(spec.clone(), &rooms).await;
-    stage.seat(Make::Raw, 1, &["b"]).await.unwrap();
-    missed_while_away(&stage, spec, &rooms).await;
-    for seat in &stage.seats {
-        seat.wait_resumed(1, BACK).await;
+    let mut fixture = busy_fixture(spec.clone(), &rooms).await;
+    fixture.subscribe(ClientKind::Raw, 1, &["b"]).await.unwrap();
+    missed_while_away(&fixture, spec, &rooms).await;
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, BACK).await;
     }
-    go_round(&stage, 3, async |seat| seat.link.cut()).await;
-    stage.finish("several rooms").await;
+    go_round(&fixture, 3, async |subscriber| subscriber.proxy.cut()).await;
+    fixture.finish("several rooms").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn two_namespaces_on_one_connection_resume_both() {
-    let mut stage = Stage::three().await.unwrap();
-    stage.namespace = "/one".to_owned();
+    let mut fixture = Fixture::three().await.unwrap();
+    fixture.namespace = "/one".to_owned();
     let other = Oracle::new();
     let mut beside = Vec::new();
     for node in 0..3 {
-        let stock = stage.stock();
-        let index = stage.seat(stock, node, &["lobby"]).await.unwrap();
+        let official = fixture.official();
+        let index = fixture.subscribe(official, node, &["lobby"]).await.unwrap();
         let rooms = vec!["lobby".to_owned()];
-        let seat = Seat::take_beside(&stage.seats[index], &stage.driver, "/two", rooms, &other);
-        beside.push(seat.await.unwrap());
+        let subscriber = Subscriber::connect_multiplexed(
+            &fixture.subscribers[index],
+            &fixture.driver,
+            "/two",
+            rooms,
+            &other,
+        );
+        beside.push(subscriber.await.unwrap());
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
     let namespace = "/two".to_owned();
     let spec = RawSpec {
         namespace,
-        ..RawSpec::new(stage.cluster.clients())
+        ..RawSpec::new(fixture.cluster.clients())
     };
     let client = roomcast_cluster_tests::client::Client::Raw(RawClient::start(
         spec,
@@ -238,20 +256,20 @@ async fn two_namespaces_on_one_connection_resume_both() {
     ));
     let publisher = Publisher::start(client, &other, PublishSpec::new("lobby"));
     for round in 1..=4 {
-        stage.wait_acked(20, LATER).await;
-        for (index, seat) in stage.seats.iter().enumerate() {
-            seat.link.route(Route::Only((index + round) % 3));
-            seat.link.cut();
+        fixture.wait_acked(20, LATER).await;
+        for (index, subscriber) in fixture.subscribers.iter().enumerate() {
+            subscriber.proxy.route(Route::Only((index + round) % 3));
+            subscriber.proxy.cut();
         }
-        for seat in stage.seats.iter().chain(&beside) {
-            seat.wait_resumed(round as u64, BACK).await;
+        for subscriber in fixture.subscribers.iter().chain(&beside) {
+            subscriber.wait_resumed(round as u64, BACK).await;
         }
     }
     publisher.finish().await;
     calm(&other)
         .await
         .assert_clean("two namespaces, the second");
-    stage.finish("two namespaces, the first").await;
+    fixture.finish("two namespaces, the first").await;
 }
 
 #[tokio::test]
@@ -267,13 +285,13 @@ async fn missed_binary_events_are_replayed_intact() {
         bodies,
         ..PublishSpec::new("lobby")
     };
-    let stage = busy_stage(spec.clone(), &["lobby"]).await;
-    missed_while_away(&stage, spec, &["lobby"]).await;
-    for seat in &stage.seats {
-        seat.wait_resumed(1, BACK).await;
+    let fixture = busy_fixture(spec.clone(), &["lobby"]).await;
+    missed_while_away(&fixture, spec, &["lobby"]).await;
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, BACK).await;
     }
-    go_round(&stage, 2, async |seat| seat.link.cut()).await;
-    stage.finish("binary").await;
+    go_round(&fixture, 2, async |subscriber| subscriber.proxy.cut()).await;
+    fixture.finish("binary").await;
 }
 
 #[tokio::test]
@@ -283,40 +301,40 @@ async fn a_client_that_was_away_for_seconds_gets_everything_it_missed() {
         pace: Some(Duration::from_millis(4)),
         ..PublishSpec::new("lobby")
     };
-    let stage = busy_stage(spec, &["lobby"]).await;
-    let before: Vec<usize> = stage
-        .seats
+    let fixture = busy_fixture(spec, &["lobby"]).await;
+    let before: Vec<usize> = fixture
+        .subscribers
         .iter()
-        .map(|seat| stage.oracle.received_count(seat.number))
+        .map(|subscriber| fixture.oracle.received_count(subscriber.number))
         .collect();
-    for seat in &stage.seats {
-        seat.link.route(Route::Nowhere);
-        seat.link.cut();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::Nowhere);
+        subscriber.proxy.cut();
     }
     sleep(Duration::from_secs(4)).await;
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
-    for (seat, before) in stage.seats.iter().zip(before) {
-        seat.wait_resumed(1, BACK).await;
-        seat.wait_received(before + 200, BACK).await;
+    for (subscriber, before) in fixture.subscribers.iter().zip(before) {
+        subscriber.wait_resumed(1, BACK).await;
+        subscriber.wait_received(before + 200, BACK).await;
     }
-    stage.finish("away for seconds").await;
+    fixture.finish("away for seconds").await;
 }
 
 /// The cuts come faster than clients can recover.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn disconnects_during_recovery_lose_no_event() {
-    let stage = busy_stage(PublishSpec::new("lobby"), &["lobby", "hall"]).await;
+    let fixture = busy_fixture(PublishSpec::new("lobby"), &["lobby", "hall"]).await;
     for round in 0..8 {
-        for (index, seat) in stage.seats.iter().enumerate() {
-            seat.link.route(Route::Only((index / 2 + round) % 3));
-            seat.link.cut();
+        for (index, subscriber) in fixture.subscribers.iter().enumerate() {
+            subscriber.proxy.route(Route::Only((index / 2 + round) % 3));
+            subscriber.proxy.cut();
         }
-        stage.wait_acked(20, LATER).await;
+        fixture.wait_acked(20, LATER).await;
     }
-    stage.finish("cuts amid reconnecting").await;
+    fixture.finish("cuts amid reconnecting").await;
 }
 
 /// Each cut interrupts the replay that follows the previous cut.
@@ -329,44 +347,44 @@ async fn an_interrupted_replay_continues_from_the_last_offset() {
         pace: Some(Duration::from_millis(8)),
         ..PublishSpec::new("lobby")
     };
-    let stage = busy_stage(spec, &["lobby"]).await;
+    let fixture = busy_fixture(spec, &["lobby"]).await;
     for round in 0..8 {
-        for (index, seat) in stage.seats.iter().enumerate() {
-            seat.link.route(Route::Only((index + round) % 3));
-            seat.link.cut();
+        for (index, subscriber) in fixture.subscribers.iter().enumerate() {
+            subscriber.proxy.route(Route::Only((index + round) % 3));
+            subscriber.proxy.cut();
         }
         sleep(Duration::from_millis(350)).await;
     }
-    for seat in &stage.seats {
-        seat.wait_resumed(1, BACK).await;
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, BACK).await;
     }
-    stage.finish("cut again and again").await;
+    fixture.finish("cut again and again").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn sessions_of_a_paused_node_resume_elsewhere_and_survive_its_return() {
-    let mut stage = Stage::three().await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
     for _ in 0..2 {
-        let stock = stage.stock();
-        for make in [stock, Make::Raw] {
-            stage.seat(make, 2, &["lobby"]).await.unwrap();
+        let official = fixture.official();
+        for client_kind in [official, ClientKind::Raw] {
+            fixture.subscribe(client_kind, 2, &["lobby"]).await.unwrap();
         }
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(30, LATER).await;
-    stage.cluster.nodes[2].pause().unwrap();
-    for seat in &stage.seats {
-        seat.link.route(Route::Only(0));
-        seat.link.half_open();
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(30, LATER).await;
+    fixture.cluster.nodes[2].pause().unwrap();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::Only(0));
+        subscriber.proxy.half_open();
     }
-    for seat in &stage.seats {
-        seat.wait_resumed(1, BACK_AFTER_KILL).await;
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, BACK_AFTER_KILL).await;
     }
-    stage.wait_acked(30, LATER).await;
+    fixture.wait_acked(30, LATER).await;
     sleep(Duration::from_secs(7)).await;
-    stage.cluster.nodes[2].wake().unwrap();
-    stage.cluster.wait_all_ready().await.unwrap();
-    go_round(&stage, 2, async |seat| seat.link.cut()).await;
-    stage.finish("paused gateway").await;
+    fixture.cluster.nodes[2].wake().unwrap();
+    fixture.cluster.wait_all_ready().await.unwrap();
+    go_round(&fixture, 2, async |subscriber| subscriber.proxy.cut()).await;
+    fixture.finish("paused gateway").await;
 }

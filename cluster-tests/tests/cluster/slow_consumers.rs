@@ -11,7 +11,8 @@ use roomcast_cluster_tests::client::{Client, Signal};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http::metric;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::wire::{Frame, Packet, Wire};
+use roomcast_testkit::wait::{ensure, eventually};
+use roomcast_testkit::wire::{Frame, Packet, Wire};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -60,7 +61,7 @@ async fn slow(cluster: &Cluster) -> Wire {
     let mut wire = Wire::connect_narrow(addr, "").await.unwrap();
     wire.connect_namespace("/", &json!({})).await.unwrap();
     for (id, room) in ["lobby", "side"].into_iter().enumerate() {
-        wire.send(format!("42{id}[\"join\",\"{room}\"]")).await;
+        wire.try_send(format!("42{id}[\"join\",\"{room}\"]")).await;
         let answer = wire.packet(SOON).await.unwrap();
         assert_eq!((answer.kind, answer.id), ('3', Some(id as u64)));
     }
@@ -107,16 +108,13 @@ impl Publisher {
 
     /// Waits until a room has `count` members.
     async fn wait_members(&self, room: &str, count: usize) {
-        let deadline = Instant::now() + SOON;
-        loop {
+        eventually(SOON, Duration::from_millis(20), || async {
             let args = vec![json!(room), json!({ "limit": 0 })];
             let members = self.client.ask("members", args, SOON).await.unwrap().0;
-            if members["count"] == json!(count) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{members} instead of {count}");
-            sleep(Duration::from_millis(20)).await;
-        }
+            let error = format!("{members} instead of {count}");
+            ensure(members["count"] == json!(count), error)
+        })
+        .await;
     }
 
     /// Publishes until `slow` sockets are catching up, and returns the published numbers.
@@ -146,7 +144,7 @@ impl Streams {
 
 async fn say(wires: &mut [Wire], packet: &str) {
     for wire in wires {
-        assert!(wire.send(packet.to_owned()).await);
+        assert!(wire.try_send(packet.to_owned()).await);
     }
 }
 
@@ -166,16 +164,15 @@ async fn closed(cluster: &Cluster) -> usize {
 
 /// Waits until no socket is catching up.
 async fn wait_live(cluster: &Cluster) {
-    let deadline = Instant::now() + SOON;
-    while catching_up(cluster).await > 0 {
-        assert!(Instant::now() < deadline, "some never turn live");
-        sleep(Duration::from_millis(20)).await;
-    }
+    eventually(SOON, Duration::from_millis(20), || async {
+        ensure(catching_up(cluster).await == 0, "sockets still catch up")
+    })
+    .await;
 }
 
 /// Reads a slow client's next packet, as an event number or an acknowledgement name.
 async fn told(wire: &mut Wire) -> Result<String, Frame> {
-    match wire.next(SOON).await.unwrap() {
+    match wire.frame(SOON).await.unwrap() {
         Frame::Text(text) => {
             let packet = Packet::parse(&text).unwrap();
             Ok(match packet.id {

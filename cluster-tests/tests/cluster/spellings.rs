@@ -6,7 +6,7 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::session::Session;
-use roomcast_cluster_tests::wire::Frame;
+use roomcast_testkit::wire::Frame;
 use serde_json::{Value, json};
 
 const SOON: Duration = Duration::from_secs(20);
@@ -150,7 +150,7 @@ struct Scene {
 async fn read_until(session: &mut Session, end: &str) -> String {
     let mut read = String::new();
     while !read.contains(end) {
-        match session.wire.next(SOON).await.unwrap() {
+        match session.wire.frame(SOON).await.unwrap() {
             Frame::Text(text) => read.extend(["\n", &text]),
             other => panic!("{other:?}"),
         }
@@ -160,7 +160,7 @@ async fn read_until(session: &mut Session, end: &str) -> String {
 
 /// Returns the acknowledgement, after the events that precede it.
 async fn emit(session: &mut Session, event: &str) -> String {
-    session.wire.send(format!("420{event}")).await;
+    session.wire.try_send(format!("420{event}")).await;
     read_until(session, "30[").await
 }
 
@@ -267,7 +267,7 @@ async fn data_and_status_keep_every_digit() {
     scene
         .ada
         .wire
-        .send(format!(r#"42["status",{NUMBERS}]"#))
+        .try_send(format!(r#"42["status",{NUMBERS}]"#))
         .await;
     let diff = read_until(&mut scene.ada, r#""status""#).await;
     assert!(diff.contains(&format!(r#""status":{NUMBERS}"#)), "{diff}");

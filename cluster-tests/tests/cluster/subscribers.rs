@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast_cluster_tests::client::{Client, Signal};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
-use roomcast_cluster_tests::wire::{Packet, Wire};
+use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
+use roomcast_testkit::wire::{Packet, Wire};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -39,7 +39,7 @@ async fn publish(cluster: &Cluster, node: usize, numbers: std::ops::RangeInclusi
     for number in numbers {
         for room in ["lobby", "other"] {
             let args = [json!(room), json!("said"), json!(number)];
-            let answer = wire.ask("publish", &args, SOON).await.unwrap();
+            let answer = wire.try_ask("publish", &args, SOON).await.unwrap();
             assert_eq!(answer["ok"], json!(true), "{answer}");
         }
     }
@@ -62,11 +62,14 @@ async fn a_subscriber_that_resumes_by_name_gets_all_unacknowledged_events() {
     let mail = json!({ "subscriber": "mail", "ack": "manual" });
     let (mut wire, first) = connect(&cluster, 0, &mail).await;
     assert_eq!(first.text("/resume/reason"), Some("unknown"), "{first:?}");
-    let joined = wire.ask("join", &[json!("lobby")], SOON).await.unwrap();
+    let joined = wire.try_ask("join", &[json!("lobby")], SOON).await.unwrap();
     assert_eq!(joined["ok"], json!(true), "{joined}");
     publish(&cluster, 1, 1..=4).await;
     let offsets = read(&mut wire, 1..=4).await;
-    let answer = wire.ask("ack", &[json!(offsets[1])], SOON).await.unwrap();
+    let answer = wire
+        .try_ask("ack", &[json!(offsets[1])], SOON)
+        .await
+        .unwrap();
     assert_eq!(answer["ok"], json!(true), "{answer}");
     drop(wire);
 
@@ -100,7 +103,7 @@ async fn a_subscriber_that_resumes_by_name_gets_all_unacknowledged_events() {
     // Every node drops the events that the subscriber acknowledges.
     let some = cluster.wait_metric(SPARED, |nodes| nodes[0] >= 30.0);
     some.await.unwrap();
-    let answer = wire.ask("ack", &[json!(last[0])], SOON).await.unwrap();
+    let answer = wire.try_ask("ack", &[json!(last[0])], SOON).await.unwrap();
     assert_eq!(answer["ok"], json!(true), "{answer}");
     let none = cluster.wait_metric(SPARED, |nodes| nodes[1] == 0.0);
     none.await.unwrap();
@@ -119,7 +122,7 @@ async fn any_node_reports_that_a_subscriber_has_exceeded_a_limit() {
         let cluster = Cluster::start(&small().flag(flag, value)).await.unwrap();
         let auth = json!({ "subscriber": "mail" });
         let (mut wire, first) = connect(&cluster, 0, &auth).await;
-        wire.ask("join", &[json!("lobby")], SOON).await.unwrap();
+        wire.try_ask("join", &[json!("lobby")], SOON).await.unwrap();
         drop(wire);
         publish(&cluster, 1, 1..=count).await;
         // The limit uses log time, not the test's clock.
@@ -138,8 +141,11 @@ async fn any_node_reports_that_a_subscriber_has_exceeded_a_limit() {
 }
 
 /// Opens an unmodified client as a named subscriber, and records the numbers that it receives.
-async fn stock(cluster: &Cluster, node: usize) -> (Arc<StockDriver>, Client, Arc<Mutex<Vec<u64>>>) {
-    let driver = StockDriver::start().unwrap();
+async fn official(
+    cluster: &Cluster,
+    node: usize,
+) -> (Arc<ExternalDriver>, Client, Arc<Mutex<Vec<u64>>>) {
+    let driver = ExternalDriver::start().unwrap();
     let heard = Arc::<Mutex<Vec<u64>>>::default();
     let numbers = Arc::clone(&heard);
     let tap = move |signal: &Signal| {
@@ -149,9 +155,9 @@ async fn stock(cluster: &Cluster, node: usize) -> (Arc<StockDriver>, Client, Arc
             numbers.lock().push(event.args[0].as_u64().unwrap());
         }
     };
-    let mut spec = StockSpec::new(cluster.addrs[node].client);
+    let mut spec = ExternalSpec::new(cluster.addrs[node].client);
     spec.auth.insert("subscriber".to_owned(), json!("stock"));
-    let client = Client::Stock(driver.open(spec, Arc::new(tap)).await);
+    let client = Client::External(driver.open(spec, Arc::new(tap)).await);
     client.wait_for("connected", SOON, |s| s.connected).await;
     (driver, client, heard)
 }
@@ -160,7 +166,7 @@ async fn stock(cluster: &Cluster, node: usize) -> (Arc<StockDriver>, Client, Arc
 #[ignore = "needs Node.js packages"]
 async fn an_official_client_in_a_new_process_resumes_by_subscriber_name() {
     let cluster = Cluster::start(&small()).await.unwrap();
-    let (driver, client, heard) = stock(&cluster, 0).await;
+    let (driver, client, heard) = official(&cluster, 0).await;
     client.join("lobby", SOON).await.unwrap();
     publish(&cluster, 1, 1..=3).await;
     // The PONG after these events advances the subscriber's cursor.
@@ -175,7 +181,7 @@ async fn an_official_client_in_a_new_process_resumes_by_subscriber_name() {
     sleep(LONG_AWAY).await;
     publish(&cluster, 0, 21..=30).await;
 
-    let (_driver, client, heard) = stock(&cluster, 2).await;
+    let (_driver, client, heard) = official(&cluster, 2).await;
     let deadline = Instant::now() + SOON;
     while heard.lock().last() != Some(&30) {
         assert!(Instant::now() < deadline, "{:?}", heard.lock());

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use roomcast_cluster_tests::authority::Authority;
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::stage::Stage;
-use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
+use roomcast_testkit::proxy::Route;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,10 +37,10 @@ fn with_certificate(spec: ClusterSpec, port: &str, directory: &Path) -> ClusterS
 }
 
 /// Opens an unmodified client that trusts this authority.
-async fn open(driver: &Arc<StockDriver>, cluster: &Cluster, node: usize, ca: &str) -> Client {
-    let mut spec = StockSpec::new(cluster.addrs[node].client);
+async fn open(driver: &Arc<ExternalDriver>, cluster: &Cluster, node: usize, ca: &str) -> Client {
+    let mut spec = ExternalSpec::new(cluster.addrs[node].client);
     spec.options.insert("ca".to_owned(), json!(ca));
-    Client::Stock(driver.open(spec, Arc::new(|_| {})).await)
+    Client::External(driver.open(spec, Arc::new(|_| {})).await)
 }
 
 async fn connected(client: &Client) {
@@ -71,7 +71,7 @@ async fn official_clients_and_nodes_use_tls_and_untrusted_connections_fail() {
     let ca = nodes.path().join("ca.crt").display().to_string();
     let spec = spec.flag("--peer-tls-ca-file", &ca);
     let cluster = Cluster::start(&spec).await.unwrap();
-    let driver = StockDriver::start().unwrap();
+    let driver = ExternalDriver::start().unwrap();
     let mut clients = Vec::new();
     for node in 0..3 {
         let client = open(&driver, &cluster, node, &old.pem).await;
@@ -202,24 +202,24 @@ async fn a_running_cluster_changes_to_tls_and_loses_nothing() {
         files.write(node, certificates.path(), None);
         spec = spec.node_flag(node, "--config", files.path(node).to_str().unwrap());
     }
-    let mut stage = Stage::open(&spec).await.unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+    let mut fixture = Fixture::open(&spec).await.unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(30, SOON).await;
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(30, SOON).await;
     for rule in ["optional", "required"] {
         for node in 0..3 {
             files.write(node, certificates.path(), Some(rule));
-            stage.cluster.nodes[node].terminate().unwrap();
-            let status = stage.cluster.nodes[node].wait_exit(SOON).await.unwrap();
+            fixture.cluster.nodes[node].terminate().unwrap();
+            let status = fixture.cluster.nodes[node].wait_exit(SOON).await.unwrap();
             assert!(status.expect("a drained node ends").success());
-            stage.cluster.restart(node).await.unwrap();
-            stage.wait_acked(30, SOON).await;
+            fixture.cluster.restart(node).await.unwrap();
+            fixture.wait_acked(30, SOON).await;
         }
     }
-    let said = answer(stage.cluster.addrs[1].peer, b"PRI * HTTP/2.0\r\n\r\n").await;
+    let said = answer(fixture.cluster.addrs[1].peer, b"PRI * HTTP/2.0\r\n\r\n").await;
     assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
-    stage.finish("a change to TLS").await;
+    fixture.finish("a change to TLS").await;
 }

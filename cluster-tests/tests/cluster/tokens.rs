@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use ring::hmac;
 use roomcast_cluster_tests::client::{Client, Signal, Tap};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::link::{Link, Route};
-use roomcast_cluster_tests::stock::{StockDriver, StockSpec};
+use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
 use roomcast_proto::engineio::base64;
+use roomcast_testkit::proxy::{Proxy, Route};
+use roomcast_testkit::wait::until;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -35,7 +36,7 @@ const SHORT_LIFE_S: i64 = 7;
 
 struct Production {
     cluster: Cluster,
-    driver: Arc<StockDriver>,
+    driver: Arc<ExternalDriver>,
     dir: tempfile::TempDir,
 }
 
@@ -57,7 +58,7 @@ impl Production {
             .flag("--jwt-recheck", "0s");
         let cluster = Cluster::start(&spec).await.unwrap();
         cluster.wait_all_ready().await.unwrap();
-        let driver = StockDriver::start().unwrap();
+        let driver = ExternalDriver::start().unwrap();
         Self {
             cluster,
             driver,
@@ -71,9 +72,9 @@ impl Production {
     }
 
     async fn open_at(&self, addr: SocketAddr, auth: Value) -> (Client, Arc<Mutex<Vec<Value>>>) {
-        let spec = StockSpec {
+        let spec = ExternalSpec {
             auth: auth.as_object().unwrap().clone(),
-            ..StockSpec::new(addr)
+            ..ExternalSpec::new(addr)
         };
         let events = Arc::new(Mutex::new(Vec::new()));
         let tap: Tap = {
@@ -86,7 +87,7 @@ impl Production {
             })
         };
         let socket = self.driver.open(spec, tap).await;
-        (Client::Stock(socket), events)
+        (Client::External(socket), events)
     }
 }
 
@@ -122,16 +123,6 @@ async fn connected(client: &Client) {
 async fn ask(client: &Client, event: &str, args: Value) -> Value {
     let args = args.as_array().unwrap().clone();
     client.call(event, args, SOON).await.unwrap()
-}
-
-async fn until(what: &str, is: impl Fn() -> bool) {
-    let wait = async {
-        while !is() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let waited = tokio::time::timeout(SOON, wait).await;
-    assert!(waited.is_ok(), "never: {what}");
 }
 
 #[tokio::test]
@@ -220,8 +211,8 @@ async fn a_resumed_client_gets_no_events_from_rooms_that_it_may_no_longer_join()
     let production = Production::start().await;
     let tokens = json!({ "$each": [fresh("ada", "red"), fresh("ada", "blue")] });
     let nodes = production.cluster.clients();
-    let link = Link::start(nodes, Route::Only(0)).await.unwrap();
-    let (ada, seen) = production.open_at(link.addr(), tokens).await;
+    let proxy = Proxy::start(nodes, Route::Only(0)).await.unwrap();
+    let (ada, seen) = production.open_at(proxy.addr(), tokens).await;
     let (bob, _) = production.open(1, fresh("bob", "red")).await;
     for client in [&ada, &bob] {
         connected(client).await;
@@ -229,13 +220,13 @@ async fn a_resumed_client_gets_no_events_from_rooms_that_it_may_no_longer_join()
         assert_eq!(ask(client, "join", json!(["lobby"])).await["ok"], true);
     }
     // The client stays disconnected for both events, however long they take.
-    link.route(Route::Nowhere);
+    proxy.route(Route::Nowhere);
     ada.cut().await;
     ada.wait_for("away", SOON, |state| !state.connected).await;
     for (room, line) in [("team:red", "secret"), ("lobby", "open")] {
         ask(&bob, "publish", json!([room, "line", line])).await;
     }
-    link.route(Route::Only(0));
+    proxy.route(Route::Only(0));
     ada.wait_for("back", SOON, |state| state.recovered > 0)
         .await;
     ask(&bob, "publish", json!(["team:red", "line", "later"])).await;

@@ -7,8 +7,8 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::session::Session;
 use roomcast_proto::api::{self, api_client::ApiClient};
+use roomcast_testkit::wait::eventually;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 use tonic::Code;
 use tonic::transport::Channel;
 
@@ -16,21 +16,13 @@ use crate::backup::{restore, roomcast};
 use crate::tokens::{SECRET, sign};
 
 const SOON: Duration = Duration::from_secs(20);
+/// The deadline of a retried call. Without a leader, each attempt can take seconds.
+const LATER: Duration = Duration::from_secs(300);
+const POLL: Duration = Duration::from_millis(100);
 const GATEWAY: usize = 3;
 /// No rule of the policy mentions these rooms.
 const ROOM: &str = "dm:1";
 const REVOKED_ROOM: &str = "dm:2";
-
-/// Repeats a step that can fail during an election, or before a node has applied an entry.
-async fn eventually<T, E: std::fmt::Debug>(mut step: impl AsyncFnMut() -> Result<T, E>) -> T {
-    for _ in 0..200 {
-        if let Ok(value) = step().await {
-            return value;
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
-    step().await.unwrap()
-}
 
 async fn grpc(cluster: &Cluster, node: usize) -> ApiClient<Channel> {
     let url = format!("http://{}", cluster.addrs[node].api);
@@ -44,8 +36,11 @@ fn login(name: &str, data: &str) -> Value {
 async fn connect(cluster: &Cluster, node: usize, name: &str, mut auth: Value) -> Session {
     auth["token"] = login(name, "first");
     auth["meta"] = json!(true);
-    let open = async || Session::open(cluster.addrs[node].client, "", &auth).await;
-    let mut session = eventually(open).await;
+    let open = || async {
+        let opened = Session::open(cluster.addrs[node].client, "", &auth).await;
+        opened.map_err(|error| format!("{error:?}"))
+    };
+    let mut session = eventually(LATER, POLL, open).await;
     session.wait_events(1, SOON).await.unwrap();
     assert_eq!(session.events.remove(0)[0], "roomcast:session");
     session
@@ -178,12 +173,12 @@ async fn check_revocation(moderator: &mut ApiClient<Channel>, bob: &mut Session)
             .map(api::lift_revocation_request::Whose::Token),
     };
     // The call succeeds once, and a repetition finds no revocation.
-    eventually(
-        async || match moderator.lift_revocation(lift.clone()).await {
+    eventually(LATER, POLL, || async {
+        match moderator.clone().lift_revocation(lift.clone()).await {
             Err(status) if status.code() == Code::NotFound => Ok(()),
-            other => Err(other),
-        },
-    )
+            other => Err(format!("{other:?}")),
+        }
+    })
     .await;
     assert_eq!(join(bob, "bob", REVOKED_ROOM).await, "ok");
 }

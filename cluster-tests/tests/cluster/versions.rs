@@ -5,26 +5,26 @@ use std::time::Duration;
 
 use roomcast::state::FEATURE_LEVEL;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::link::Route;
 use roomcast_cluster_tests::process::{oldest_released_binary, released_binary, roomcast_binary};
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::seat::Make;
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::subscriber::ClientKind;
+use roomcast_testkit::proxy::Route;
 
 const LATER: Duration = Duration::from_secs(40);
 const OLD_GATEWAY: usize = 3;
 const NEW_GATEWAY: usize = 4;
 
 /// Restarts a node with another binary, and waits for further publishes.
-async fn update(stage: &mut Stage, node: usize, binary: &Path) {
-    let process = &mut stage.cluster.nodes[node];
+async fn update(fixture: &mut Fixture, node: usize, binary: &Path) {
+    let process = &mut fixture.cluster.nodes[node];
     process.terminate().unwrap();
     let status = process.wait_exit(LATER).await.unwrap();
     assert!(status.expect("a drained node ends").success());
     process.set_binary(binary.to_owned());
-    stage.cluster.restart(node).await.unwrap();
-    stage.wait_acked(30, LATER).await;
+    fixture.cluster.restart(node).await.unwrap();
+    fixture.wait_acked(30, LATER).await;
 }
 
 /// Waits until every group of every member is at a feature level.
@@ -37,73 +37,75 @@ async fn wait_level(cluster: &Cluster, level: u32) {
 }
 
 /// Starts three members and some gateways with a released binary, and clients on each of them.
-async fn released_stage(old: &Path, gateways: usize) -> Stage {
+async fn released_fixture(old: &Path, gateways: usize) -> Fixture {
     let released = ClusterSpec {
         binary: Some(old.to_owned()),
         ..ClusterSpec::new(3).gateways(gateways)
     };
     let mut cluster = Cluster::prepare(&ClusterSpec::new(3).gateways(2 * gateways)).unwrap();
     cluster.run(&released).await.unwrap();
-    let mut stage = Stage::on(cluster).unwrap();
-    stage.seat_everywhere(&["lobby"]).await.unwrap();
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+    let mut fixture = Fixture::on(cluster).unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    stage.wait_acked(60, LATER).await;
-    stage
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    fixture.wait_acked(60, LATER).await;
+    fixture
 }
 
-async fn add_new_gateway(stage: &mut Stage) {
+async fn add_new_gateway(fixture: &mut Fixture) {
     let updated = ClusterSpec::new(3).gateways(2);
-    stage.cluster.join(&updated).await.unwrap();
-    let seat = stage.seat(Make::Raw, NEW_GATEWAY, &["lobby"]).await;
-    seat.unwrap();
-    stage.wait_acked(30, LATER).await;
+    fixture.cluster.join(&updated).await.unwrap();
+    let subscriber = fixture
+        .subscribe(ClientKind::Raw, NEW_GATEWAY, &["lobby"])
+        .await;
+    subscriber.unwrap();
+    fixture.wait_acked(30, LATER).await;
 }
 
 /// Updates the members. One of them returns to the old version in between.
-async fn update_members(stage: &mut Stage, old: PathBuf) {
+async fn update_members(fixture: &mut Fixture, old: PathBuf) {
     let new = roomcast_binary().unwrap();
     for (node, binary) in [(0, &new), (1, &new), (1, &old), (2, &new), (1, &new)] {
-        update(stage, node, binary).await;
+        update(fixture, node, binary).await;
     }
 }
 
 /// Updates the released gateway, which has held the feature level back.
-async fn finish_update(mut stage: Stage) {
-    update(&mut stage, OLD_GATEWAY, &roomcast_binary().unwrap()).await;
-    wait_level(&stage.cluster, FEATURE_LEVEL).await;
+async fn finish_update(mut fixture: Fixture) {
+    update(&mut fixture, OLD_GATEWAY, &roomcast_binary().unwrap()).await;
+    wait_level(&fixture.cluster, FEATURE_LEVEL).await;
     for gateway in [OLD_GATEWAY, NEW_GATEWAY] {
-        stage.cluster.wait_thin(gateway).await.unwrap();
+        fixture.cluster.wait_thin(gateway).await.unwrap();
     }
-    stage.wait_acked(30, LATER).await;
-    stage.finish("rolling update").await;
+    fixture.wait_acked(30, LATER).await;
+    fixture.finish("rolling update").await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages and an earlier release"]
 async fn a_rolling_update_from_the_last_release_is_lossless_and_reversible() {
     let old = released_binary().unwrap();
-    let mut stage = released_stage(&old, 1).await;
+    let mut fixture = released_fixture(&old, 1).await;
     // Thin gateways of both versions follow members of both versions.
-    add_new_gateway(&mut stage).await;
+    add_new_gateway(&mut fixture).await;
     for gateway in [OLD_GATEWAY, NEW_GATEWAY] {
-        stage.cluster.wait_thin(gateway).await.unwrap();
+        fixture.cluster.wait_thin(gateway).await.unwrap();
     }
-    update_members(&mut stage, old).await;
-    finish_update(stage).await;
+    update_members(&mut fixture, old).await;
+    finish_update(fixture).await;
 }
 
 #[tokio::test]
 #[ignore = "needs Node.js packages and an earlier release"]
 async fn a_rolling_update_from_the_oldest_release_is_lossless_and_reversible() {
     let old = oldest_released_binary().unwrap();
-    let mut stage = released_stage(&old, 1).await;
-    update_members(&mut stage, old).await;
+    let mut fixture = released_fixture(&old, 1).await;
+    update_members(&mut fixture, old).await;
     // The new gateway becomes thin after the released gateway is updated.
-    add_new_gateway(&mut stage).await;
-    finish_update(stage).await;
+    add_new_gateway(&mut fixture).await;
+    finish_update(fixture).await;
 }
 
 /// The examples of the upgrade guide do the same with the newest release.
@@ -114,24 +116,24 @@ async fn the_oldest_released_version_can_return_until_the_feature_level_is_raise
         oldest_released_binary().unwrap(),
         roomcast_binary().unwrap(),
     );
-    let mut stage = released_stage(&old, 0).await;
+    let mut fixture = released_fixture(&old, 0).await;
     for node in 0..3 {
-        let args = stage.cluster.nodes[node].args_mut();
+        let args = fixture.cluster.nodes[node].args_mut();
         args.push("--feature-level-max=4".to_owned());
-        update(&mut stage, node, &new).await;
+        update(&mut fixture, node, &new).await;
     }
     for node in 0..3 {
-        let built = http::post(stage.cluster.addrs[node].api, "/v1/snapshot", "{}").await;
+        let built = http::post(fixture.cluster.addrs[node].api, "/v1/snapshot", "{}").await;
         assert_eq!(built.unwrap().status, 200);
-        stage.cluster.nodes[node].args_mut().pop();
-        update(&mut stage, node, &old).await;
+        fixture.cluster.nodes[node].args_mut().pop();
+        update(&mut fixture, node, &old).await;
     }
     for node in 0..3 {
-        update(&mut stage, node, &new).await;
+        update(&mut fixture, node, &new).await;
     }
-    wait_level(&stage.cluster, FEATURE_LEVEL).await;
+    wait_level(&fixture.cluster, FEATURE_LEVEL).await;
 
-    let process = &mut stage.cluster.nodes[2];
+    let process = &mut fixture.cluster.nodes[2];
     process.kill9().unwrap();
     process.set_binary(old);
     process.restart().unwrap();
@@ -141,7 +143,7 @@ async fn the_oldest_released_version_can_return_until_the_feature_level_is_raise
     let reasons = ["needs feature level", "snapshot has format version"];
     assert!(reasons.iter().any(|it| output.contains(it)), "{output}");
     process.set_binary(new);
-    stage.cluster.restart(2).await.unwrap();
-    stage.wait_acked(30, LATER).await;
-    stage.finish("rollback").await;
+    fixture.cluster.restart(2).await.unwrap();
+    fixture.wait_acked(30, LATER).await;
+    fixture.finish("rollback").await;
 }

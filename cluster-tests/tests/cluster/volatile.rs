@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use roomcast_cluster_tests::client::{Client, Signal, Tap};
-use roomcast_cluster_tests::link::Route;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::payload::{Body, EVENT};
 use roomcast_cluster_tests::publisher::{PublishSpec, Publisher};
-use roomcast_cluster_tests::seat::{Make, Seat};
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::subscriber::{ClientKind, Subscriber};
+use roomcast_testkit::proxy::Route;
 use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -104,15 +104,15 @@ impl Drop for Rain {
     }
 }
 
-/// Publishes the events that the seats miss, as fast as possible.
-async fn publish_missed(stage: &Stage) {
+/// Publishes the events that the subscribers miss, as fast as possible.
+async fn publish_missed(fixture: &Fixture) {
     let spec = PublishSpec {
         pace: None,
         in_flight: 100,
         bodies: vec![Body::Text(40)],
         ..PublishSpec::new("lobby")
     };
-    let start = |node| Publisher::start(stage.raw(node), &stage.oracle, spec.clone());
+    let start = |node| Publisher::start(fixture.raw(node), &fixture.oracle, spec.clone());
     let publishers: Vec<Publisher> = (0..3).map(start).collect();
     let acked = || -> usize {
         let count = |publisher: &Publisher| publisher.acked.load(Ordering::Relaxed);
@@ -126,40 +126,44 @@ async fn publish_missed(stage: &Stage) {
     }
 }
 
-/// Waits until a seat has recovered `count` times. A cut between two requests of a polling client
-/// has no effect, so it is repeated.
-async fn wait_resumed(seat: &Seat, count: u64) {
+/// Waits until a subscriber has recovered `count` times. A cut between two requests of a polling
+/// client has no effect, so it is repeated.
+async fn wait_resumed(subscriber: &Subscriber, count: u64) {
     let deadline = Instant::now() + LATER;
     let mut cut = Instant::now();
-    while seat.client.state().recovered < count {
-        assert!(Instant::now() < deadline, "{} does not resume", seat.name);
+    while subscriber.client.state().recovered < count {
+        assert!(
+            Instant::now() < deadline,
+            "{} does not resume",
+            subscriber.name
+        );
         if count > 1 && cut.elapsed() > UNNOTICED {
             cut = Instant::now();
-            seat.link.cut();
+            subscriber.proxy.cut();
         }
         sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// Cuts a seat at random times after each recovery, both during its replay and when it is live.
-/// Returns the number of cuts that interrupted a partial replay.
-async fn cut_at_random(stage: &Stage, index: usize, owed: usize, mut rng: StdRng) -> usize {
-    let seat = &stage.seats[index];
+/// Cuts a subscriber at random times after each recovery, both during its replay and when it is
+/// live. Returns the number of cuts that interrupted a partial replay.
+async fn cut_at_random(fixture: &Fixture, index: usize, owed: usize, mut rng: StdRng) -> usize {
+    let subscriber = &fixture.subscribers[index];
     let mut amid = 0;
     for cut in 1..=CUTS {
-        wait_resumed(seat, cut as u64).await;
-        let before = stage.oracle.received_count(seat.number);
+        wait_resumed(subscriber, cut as u64).await;
+        let before = fixture.oracle.received_count(subscriber.number);
         sleep(Duration::from_millis(rng.random_range(1..60))).await;
         // On a slow machine the replay starts later, so the last cuts wait for it.
-        let nothing_came = || stage.oracle.received_count(seat.number) == before;
+        let nothing_came = || fixture.oracle.received_count(subscriber.number) == before;
         let deadline = Instant::now() + UNNOTICED;
         while cut > CUTS / 2 && amid == 0 && nothing_came() && Instant::now() < deadline {
             sleep(Duration::from_millis(1)).await;
         }
-        let received = stage.oracle.received_count(seat.number);
+        let received = fixture.oracle.received_count(subscriber.number);
         amid += usize::from(before < received && received < owed);
-        seat.link.route(Route::Only((index + cut) % 3));
-        seat.link.cut();
+        subscriber.proxy.route(Route::Only((index + cut) % 3));
+        subscriber.proxy.cut();
     }
     amid
 }
@@ -170,36 +174,41 @@ async fn volatile_events_never_touch_a_replay_that_is_cut_at_random() {
     let seed = rand::random();
     println!("seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut stage = Stage::three().await.unwrap();
+    let mut fixture = Fixture::three().await.unwrap();
     let (away, goal) = (Arc::new(AtomicBool::new(false)), Arc::default());
     let mut all_seen = Vec::new();
-    let makes = [stage.stock(), Make::Raw, stage.stock_over(&["polling"])];
-    for (node, make) in makes.into_iter().enumerate() {
+    let client_kinds = [
+        fixture.official(),
+        ClientKind::Raw,
+        fixture.official_over(&["polling"]),
+    ];
+    for (node, client_kind) in client_kinds.into_iter().enumerate() {
         let seen = Witnessed::default();
         let tap = witness(&seen, &away, &goal);
-        stage
-            .seat_seen(make, node, &["lobby"], Some(tap))
+        fixture
+            .subscribe_with_tap(client_kind, node, &["lobby"], Some(tap))
             .await
             .unwrap();
         all_seen.push(seen);
     }
-    for seat in &stage.seats {
-        seat.link.route(Route::Nowhere);
-        seat.link.cut();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::Nowhere);
+        subscriber.proxy.cut();
     }
-    publish_missed(&stage).await;
-    // No seat received an event before it disconnected, so each must receive all written events.
-    let owed = stage.oracle.acked_count();
+    publish_missed(&fixture).await;
+    // No subscriber received an event before it disconnected, so each must receive all written
+    // events.
+    let owed = fixture.oracle.acked_count();
     goal.store(owed as u64, Ordering::Relaxed);
     away.store(true, Ordering::Relaxed);
-    let _rain = Rain::start(stage.raw(1));
-    stage.publish_everywhere(&PublishSpec::new("lobby"));
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+    let _rain = Rain::start(fixture.raw(1));
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
     let cuts = (0..3).map(|index| {
         let rng = StdRng::seed_from_u64(rng.random());
-        cut_at_random(&stage, index, owed, rng)
+        cut_at_random(&fixture, index, owed, rng)
     });
     let cuts: Vec<usize> = join_all(cuts.collect::<Vec<_>>()).await;
     // With polling, one payload may hold all missed events.
@@ -207,20 +216,24 @@ async fn volatile_events_never_touch_a_replay_that_is_cut_at_random() {
         cuts.iter().any(|amid| *amid > 0),
         "nobody was cut amid a replay"
     );
-    for (seat, seen) in stage.seats.iter().zip(&all_seen) {
-        seat.wait_received(owed, LATER).await;
+    for (subscriber, seen) in fixture.subscribers.iter().zip(&all_seen) {
+        subscriber.wait_received(owed, LATER).await;
         let dry = || seen.lock().volatile < 100;
         for _ in 0..3_000 {
             if dry() {
                 sleep(Duration::from_millis(20)).await;
             }
         }
-        let (seen, state) = (seen.lock(), seat.client.state());
-        println!("{}: {seen:?}, {} resumes", seat.name, state.recovered);
+        let (seen, state) = (seen.lock(), subscriber.client.state());
+        println!("{}: {seen:?}, {} resumes", subscriber.name, state.recovered);
         let wrong = (seen.early, seen.overtaken, seen.unplaced);
-        assert_eq!(wrong, (0, 0, 0), "{}, seed {seed}", seat.name);
+        assert_eq!(wrong, (0, 0, 0), "{}, seed {seed}", subscriber.name);
         // The number depends on the load: with polling, most volatile events find no pending GET.
-        assert!(seen.volatile > 0, "{}: no volatile event came", seat.name);
+        assert!(
+            seen.volatile > 0,
+            "{}: no volatile event came",
+            subscriber.name
+        );
     }
-    stage.finish(&format!("volatile, seed {seed}")).await;
+    fixture.finish(&format!("volatile, seed {seed}")).await;
 }

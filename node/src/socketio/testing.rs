@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
 use roomcast_cluster::Cluster;
 use roomcast_cluster::compat::Start;
 use roomcast_engine::WebSocketConnection;
@@ -13,13 +12,10 @@ use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
 use roomcast_engine::{OutboxLimits, SessionHandle, Sid};
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::Timings;
+use roomcast_testkit::wait::until_within;
+pub(crate) use roomcast_testkit::wire::Wire;
 use roomcast_types::ids::Entropy;
 use tempfile::TempDir;
-use tokio::io::DuplexStream;
-use tokio::time::{sleep, timeout};
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::{Clients, Door, Namespaces};
 
@@ -98,12 +94,7 @@ impl Node {
 
     /// Waits until the condition holds.
     pub(crate) async fn until(&self, what: &str, is: impl Fn(&Self) -> bool) {
-        let wait = async {
-            while !is(self) {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        assert!(timeout(LIMIT, wait).await.is_ok(), "no {what}");
+        until_within(LIMIT, what, || is(self)).await;
     }
 
     /// Returns the number of connected sessions in the replicated state.
@@ -141,10 +132,7 @@ impl Node {
                 .open_websocket(connection.into(), handshake.into())
                 .await
         });
-        let stream = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
-        let mut wire = Wire(stream);
-        assert!(wire.next().await.starts_with("0{"), "OPEN comes first");
-        wire
+        Wire::in_memory(client).await.unwrap()
     }
 
     /// Opens a connection, connects to `/` and reads the CONNECT response.
@@ -167,93 +155,6 @@ pub(crate) fn handshake() -> Handshake {
     let remote = ([127, 0, 0, 1], 1).into();
     let query = vec![("roomcast".to_owned(), "1".to_owned())];
     Handshake::new(query, &http::HeaderMap::new(), remote)
-}
-
-/// A client's connection.
-pub(crate) struct Wire(WebSocketStream<DuplexStream>);
-
-impl Wire {
-    /// Sends a text message, including its Engine.IO packet type.
-    pub(crate) async fn send(&mut self, text: &str) {
-        self.0.send(Message::text(text)).await.unwrap();
-    }
-
-    /// Like `send`, for a connection that may be closed.
-    pub(crate) async fn try_send(
-        &mut self,
-        text: &str,
-    ) -> Result<(), tokio_tungstenite::tungstenite::Error> {
-        self.0.send(Message::text(text)).await
-    }
-
-    /// Whether the server reads this text. If it `should`, the full timeout applies.
-    pub(crate) async fn is_taken(&mut self, text: &str, should: bool) -> bool {
-        let short = Duration::from_millis(500);
-        let patience = if should { LIMIT } else { short };
-        timeout(patience, self.send(text)).await.is_ok()
-    }
-
-    /// Sends a binary message.
-    pub(crate) async fn send_binary(&mut self, bytes: &'static [u8]) {
-        self.send_bytes(Bytes::from_static(bytes)).await;
-    }
-
-    /// Like `send_binary`, for bytes that are not static.
-    pub(crate) async fn send_bytes(&mut self, bytes: Bytes) {
-        self.0.send(Message::binary(bytes)).await.unwrap();
-    }
-
-    pub(crate) async fn message(&mut self) -> Message {
-        let next = timeout(LIMIT, self.0.next()).await.expect("nothing comes");
-        next.expect("the connection ended").unwrap()
-    }
-
-    /// Returns the next text message.
-    pub(crate) async fn next(&mut self) -> String {
-        match self.message().await {
-            Message::Text(text) => text.to_string(),
-            other => panic!("not a text: {other:?}"),
-        }
-    }
-
-    /// Returns the next text message that is not a PING, and responds to PINGs.
-    pub(crate) async fn next_but_pings(&mut self) -> String {
-        loop {
-            let text = self.next().await;
-            if text != "2" {
-                return text;
-            }
-            self.send("3").await;
-        }
-    }
-
-    /// Returns the next message, which must be binary.
-    pub(crate) async fn next_binary(&mut self) -> Bytes {
-        match self.message().await {
-            Message::Binary(bytes) => bytes,
-            other => panic!("not binary: {other:?}"),
-        }
-    }
-
-    /// Sends an event and returns the argument of its acknowledgement.
-    pub(crate) async fn ask(&mut self, event: &str) -> serde_json::Value {
-        self.send(&format!("421{event}")).await;
-        let answer = self.next().await;
-        let array = answer
-            .strip_prefix("431")
-            .unwrap_or_else(|| panic!("{answer}"));
-        let mut array: Vec<serde_json::Value> = serde_json::from_str(array).unwrap();
-        array.remove(0)
-    }
-
-    /// Returns the code and reason with which the server closes the connection.
-    pub(crate) async fn closed(&mut self) -> (u16, String) {
-        loop {
-            if let Message::Close(Some(close)) = self.message().await {
-                return (close.code.into(), close.reason.to_string());
-            }
-        }
-    }
 }
 
 /// A session whose outbox takes `frames_max` frames and is never written.

@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 use roomcast::config::Sources;
 use roomcast::{Io, Namespace, OperationError, Reply, ServeConfig, Server, Socket};
 use roomcast_client::Notice;
+use roomcast_testkit::wait::until_within;
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::node::{LIMIT, Person, named};
 
@@ -83,16 +84,8 @@ impl Cluster {
 
     /// Waits until a condition holds on every node's replica.
     async fn until(&self, what: &str, is: impl Fn(&Io) -> bool) {
-        let looking = async {
-            while !self
-                .servers
-                .iter()
-                .all(|server| is(&server.io().of("/app")))
-            {
-                sleep(Duration::from_millis(5)).await;
-            }
-        };
-        assert!(timeout(LIMIT, looking).await.is_ok(), "not so: {what}");
+        let holds = || self.servers.iter().all(|it| is(&it.io().of("/app")));
+        until_within(LIMIT, what, holds).await;
     }
 
     async fn end(self) {

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use roomcast_proto::api::Hello;
 
+use crate::mock::MockBackend;
 use crate::node::Node;
-use crate::program::Program;
 
 #[tokio::test]
 async fn a_full_window_delays_new_calls_and_then_rejects_them() {
     let node = Node::start().await;
     let hello = Hello {
         window: 1,
-        ..Program::hello(&["/a"])
+        ..MockBackend::hello(&["/a"])
     };
-    let mut program = Program::dial(node.server.api_addr(), hello).await;
+    let mut program = MockBackend::dial(node.server.api_addr(), hello).await;
     assert_eq!(program.welcome.window, 1);
     let (mut one, _) = node.joined(&mut program).await;
     let (mut other, _) = node.joined(&mut program).await;
@@ -23,16 +23,16 @@ async fn a_full_window_delays_new_calls_and_then_rejects_them() {
     other.send(r#"42/a,2["e"]"#).await;
     program.is_silent().await;
     program.answer(call, "[1]").await;
-    assert_eq!(one.text().await, "43/a,1[1]");
+    assert_eq!(one.next_but_pings().await, "43/a,1[1]");
     let (held, _) = program.event().await;
     one.send(r#"42/a,3["e"]"#).await;
-    let refused = one.text().await;
+    let refused = one.next_but_pings().await;
     assert!(
         refused.starts_with("43/a,3[") && refused.contains("overloaded"),
         "{refused}"
     );
     program.answer(held, "[2]").await;
-    assert_eq!(other.text().await, "43/a,2[2]");
+    assert_eq!(other.next_but_pings().await, "43/a,2[2]");
     node.end().await;
 }
 
@@ -46,7 +46,7 @@ async fn a_slow_call_times_out_and_the_next_call_proceeds() {
     let (mut client, _) = node.joined(&mut program).await;
     client.send(r#"42/a,1["slow"]"#).await;
     let (slow, _) = program.event().await;
-    let refused = client.text().await;
+    let refused = client.next_but_pings().await;
     assert!(
         refused.starts_with("43/a,1[") && refused.contains(r#""timeout""#),
         "{refused}"
@@ -55,19 +55,20 @@ async fn a_slow_call_times_out_and_the_next_call_proceeds() {
     client.send(r#"42/a,2["next"]"#).await;
     let (next, _) = program.event().await;
     program.answer(next, "[2]").await;
-    assert_eq!(client.text().await, "43/a,2[2]");
+    assert_eq!(client.next_but_pings().await, "43/a,2[2]");
     // If no backend decides about a connect, the client is made to reconnect.
     let mut client = node.client().await;
     client.send("40/a,").await;
     program.admit().await;
-    assert_eq!(client.next().await, None);
+    assert_eq!(client.next_or_end().await, None);
     node.end().await;
 }
 
 #[tokio::test]
 async fn a_hello_that_is_wrong_ends_the_stream_with_its_reason() {
     let node = Node::start().await;
-    let refused = Program::try_dial(node.server.api_addr(), Program::hello(&["chat"])).await;
+    let refused =
+        MockBackend::try_dial(node.server.api_addr(), MockBackend::hello(&["chat"])).await;
     let status = refused.err().expect("no slash");
     assert_eq!(status.code(), tonic::Code::InvalidArgument);
     assert!(status.message().contains("slash"), "{status}");

@@ -3,11 +3,11 @@
 use roomcast::{Connect, ConnectNext, Namespace, Rejection, from_fn};
 use roomcast_proto::api::operation::{Ask, What};
 use roomcast_proto::api::{Operation, done, from_backend, result, to_backend};
+use roomcast_testkit::wire::{QUERY, Wire};
 use serde_json::json;
 
+use crate::mock::{MockBackend, emit, event, join};
 use crate::node::Node;
-use crate::program::{Program, emit, event, join};
-use crate::wire::Wire;
 
 #[tokio::test]
 async fn an_ack_is_sent_after_the_operations_of_its_call() {
@@ -53,10 +53,10 @@ async fn an_ack_is_sent_after_the_operations_of_its_call() {
         r#"["said",3"#,
         r#"42/chat,["you""#,
     ] {
-        let text = client.text().await;
+        let text = client.next_but_pings().await;
         assert!(text.contains(expected), "{text}");
     }
-    assert_eq!(client.text().await, r#"43/chat,7["well"]"#);
+    assert_eq!(client.next_but_pings().await, r#"43/chat,7["well"]"#);
     for number in 1..=3 {
         let result = program.result().await;
         assert_eq!(result.number, number);
@@ -78,7 +78,8 @@ async fn custom_headers_reach_the_backend() {
         ("forwarded", "for=192.0.2.1"),
         ("x-forwarded-user", "Céline"),
     ];
-    let mut client = Wire::open_with(node.server.client_addr(), &added).await;
+    let (address, target) = (node.server.client_addr(), format!("/socket.io/?{QUERY}"));
+    let mut client = Wire::connect_as(address, &target, &added).await.unwrap();
     client.send("40/chat,").await;
     let (call, admit) = program.admit().await;
     program.accept(call, "ann").await;
@@ -116,9 +117,9 @@ async fn two_events_of_one_socket_never_overlap() {
     program
         .done(second, Some(done::Outcome::Error(error)))
         .await;
-    assert_eq!(client.text().await, "43/a,1[1]");
+    assert_eq!(client.next_but_pings().await, "43/a,1[1]");
     let refused = r#"43/a,2[{"error":{"code":"no_money","message":"none left"},"ok":false}]"#;
-    assert_eq!(client.text().await, refused);
+    assert_eq!(client.next_but_pings().await, refused);
     node.end().await;
 }
 
@@ -131,11 +132,11 @@ async fn a_backend_rejection_has_the_same_format_as_a_middleware_rejection() {
     let mut program = node.program(&["/own", "/theirs"]).await;
     let mut client = node.client().await;
     client.send("40/own,").await;
-    let own = client.text().await;
+    let own = client.next_but_pings().await;
     client.send("40/theirs,").await;
     let (call, _) = program.admit().await;
     program.reject(call, "go away", r#"{"why":[1]}"#).await;
-    let theirs = client.text().await;
+    let theirs = client.next_but_pings().await;
     assert_eq!(theirs, own.replace("/own", "/theirs"));
     assert!(theirs.starts_with("44/theirs,{"), "{theirs}");
     // The connection still works.
@@ -161,14 +162,14 @@ async fn results_of_ack_requests_and_server_operations_carry_their_numbers() {
     program.operate(call, 41, ask).await;
     // A pending acknowledgement does not block later operations.
     program.operate(call, 42, emit(None, "behind", "")).await;
-    let question = client.text().await;
+    let question = client.next_but_pings().await;
     let number = question
         .strip_prefix("42/a,")
         .unwrap()
         .split('[')
         .next()
         .unwrap();
-    assert!(client.text().await.contains("behind"));
+    assert!(client.next_but_pings().await.contains("behind"));
     assert_eq!(program.result().await.number, 42);
     client.send(&format!(r#"43/a,{number}["fine"]"#)).await;
     let result = program.result().await;
@@ -190,7 +191,12 @@ async fn results_of_ack_requests_and_server_operations_carry_their_numbers() {
         what: Some(emit(Some(&id), "note", "[1]")),
     };
     program.say(from_backend::Message::Operation(server)).await;
-    assert!(client.text().await.starts_with(r#"42/a,["note",1"#));
+    assert!(
+        client
+            .next_but_pings()
+            .await
+            .starts_with(r#"42/a,["note",1"#)
+    );
     assert_eq!(program.result().await.number, 43);
     // The call has ended, and an empty operation is rejected.
     program.operate(call, 44, join("late")).await;
@@ -208,9 +214,9 @@ async fn results_of_ack_requests_and_server_operations_carry_their_numbers() {
 #[tokio::test]
 async fn a_disconnect_is_reported_after_the_events_of_its_socket() {
     let node = Node::start().await;
-    let mut hello = Program::hello(&["/a"]);
+    let mut hello = MockBackend::hello(&["/a"]);
     hello.namespaces[0].disconnects = true;
-    let mut program = Program::dial(node.server.api_addr(), hello).await;
+    let mut program = MockBackend::dial(node.server.api_addr(), hello).await;
     let (mut client, id) = node.joined(&mut program).await;
     client.send(r#"42/a,["last"]"#).await;
     client.send("41/a,").await;
@@ -232,31 +238,31 @@ async fn a_disconnect_is_reported_after_the_events_of_its_socket() {
 #[tokio::test]
 async fn members_follow_the_presence_of_their_rooms_where_their_backend_allows_it() {
     let node = Node::start().await;
-    let mut hello = Program::hello(&["/chat"]);
+    let mut hello = MockBackend::hello(&["/chat"]);
     hello.namespaces[0].presence = true;
-    let mut program = Program::dial(node.server.api_addr(), hello).await;
+    let mut program = MockBackend::dial(node.server.api_addr(), hello).await;
     let mut client = node.client().await;
     client.send("40/chat,").await;
     program.welcome("ann").await;
     client.connected("/chat").await;
     client.send(r#"42/chat,1["presence","tea"]"#).await;
-    let refused = client.text().await;
+    let refused = client.next_but_pings().await;
     assert!(refused.contains("forbidden"), "{refused}");
     client.send(r#"42/chat,2["enter"]"#).await;
     let (call, _) = program.event().await;
     program.operate(call, 0, join("tea")).await;
     program.answer(call, "[]").await;
-    assert_eq!(client.text().await, "43/chat,2[]");
+    assert_eq!(client.next_but_pings().await, "43/chat,2[]");
     // The second join does not request its outcome.
     client.send(r#"42/chat,["enter"]"#).await;
     client.send(r#"42/chat,4["presence","milk"]"#).await;
     let (call, _) = program.event().await;
     program.operate(call, 0, join("milk")).await;
     program.done(call, None).await;
-    let told = client.text().await;
+    let told = client.next_but_pings().await;
     assert!(told.contains(r#""ok":true"#), "{told}");
     client.send(r#"42/chat,3["presence","tea"]"#).await;
-    let told = client.text().await;
+    let told = client.next_but_pings().await;
     assert!(
         told.contains(r#""ok":true"#) && told.contains("ann"),
         "{told}"

@@ -7,16 +7,15 @@
     reason = "tests and their helpers fail by panicking"
 )]
 
-mod acknowledging;
+mod backend_events;
 mod bounds;
 mod bursts;
 mod calls;
-mod handing_over;
-mod later;
-mod leaving;
+mod disconnects;
+mod handover;
+mod late_acks;
+mod mock;
 mod node;
 mod policies;
-mod program;
-mod telling;
+mod subscriber_acks;
 mod webhooks;
-mod wire;

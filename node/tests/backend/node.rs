@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use roomcast::config::{Mode, NamespacePattern, Policy};
 use roomcast::{Namespace, ServeConfig, Server};
+use roomcast_testkit::wire::Wire;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::program::Program;
-use crate::wire::Wire;
+use crate::mock::MockBackend;
 
 /// The timeout for every wait. It is far longer than any step takes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
@@ -72,17 +72,17 @@ impl Node {
     }
 
     /// Connects a backend that serves these namespaces and admits their clients.
-    pub(crate) async fn program(&self, namespaces: &[&str]) -> Program {
-        Program::dial(self.server.api_addr(), Program::hello(namespaces)).await
+    pub(crate) async fn program(&self, namespaces: &[&str]) -> MockBackend {
+        MockBackend::dial(self.server.api_addr(), MockBackend::hello(namespaces)).await
     }
 
     /// Opens a client connection.
     pub(crate) async fn client(&self) -> Wire {
-        Wire::open(self.server.client_addr()).await
+        Wire::connect(self.server.client_addr(), "").await.unwrap()
     }
 
     /// Connects a client to `/a`, which the backend admits as `ann`. Returns it with its socket ID.
-    pub(crate) async fn joined(&self, program: &mut Program) -> (Wire, String) {
+    pub(crate) async fn joined(&self, program: &mut MockBackend) -> (Wire, String) {
         let mut client = self.client().await;
         client.send("40/a,").await;
         let id = program.welcome("ann").await;

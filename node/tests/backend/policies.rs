@@ -5,8 +5,8 @@ use std::time::Duration;
 use roomcast::config::{ApiTokens, Mode, Policy};
 use roomcast_proto::api::{Hello, Registration};
 
+use crate::mock::MockBackend;
 use crate::node::Node;
-use crate::program::Program;
 
 const POLICIES: [(&str, Policy); 4] = [
     ("/other", Policy::Wait),
@@ -20,9 +20,9 @@ async fn the_fallback_applies_while_no_backend_is_connected() {
     let node = Node::with_policies(Mode::Production, &POLICIES, Duration::from_millis(300)).await;
     let mut client = node.client().await;
     client.send("40/nobody,").await;
-    assert!(client.text().await.contains("Invalid namespace"));
+    assert!(client.next_but_pings().await.contains("Invalid namespace"));
     client.send("40/refuse,").await;
-    let refused = client.text().await;
+    let refused = client.next_but_pings().await;
     assert!(
         refused.starts_with("44/refuse,") && refused.contains("unavailable"),
         "{refused}"
@@ -30,9 +30,14 @@ async fn the_fallback_applies_while_no_backend_is_connected() {
     client.send("40/lab-1,").await;
     client.connected("/lab-1").await;
     client.send(r#"42/lab-1,1["join","r"]"#).await;
-    assert!(client.text().await.starts_with(r#"43/lab-1,1[{"ok":true"#));
+    assert!(
+        client
+            .next_but_pings()
+            .await
+            .starts_with(r#"43/lab-1,1[{"ok":true"#)
+    );
     client.send("40/wait,").await;
-    assert_eq!(client.next().await, None, "it comes again");
+    assert_eq!(client.next_or_end().await, None, "it comes again");
     node.end().await;
 }
 
@@ -57,7 +62,7 @@ async fn waiting_clients_are_served_when_a_backend_connects() {
     program.done(call, None).await;
     let (call, _) = program.event().await;
     program.answer(call, "[1]").await;
-    assert_eq!(client.text().await, "43/wait,1[1]");
+    assert_eq!(client.next_but_pings().await, "43/wait,1[1]");
     node.end().await;
 }
 
@@ -69,12 +74,17 @@ async fn a_join_with_a_starting_point_is_repeated_by_a_reconnect_if_no_backend_c
     client.send(r#"40/wait,{"meta":true}"#).await;
     program.welcome("ann").await;
     client.connected("/wait").await;
-    assert!(client.text().await.contains("roomcast:session"));
+    assert!(client.next_but_pings().await.contains("roomcast:session"));
     drop(program);
     client.send(r#"42/wait,1["join","r"]"#).await;
-    assert!(client.text().await.starts_with(r#"43/wait,1[{"ok":false"#));
+    assert!(
+        client
+            .next_but_pings()
+            .await
+            .starts_with(r#"43/wait,1[{"ok":false"#)
+    );
     client.send(r#"42/wait,2["join","r",{"after":null}]"#).await;
-    assert_eq!(client.next().await, None);
+    assert_eq!(client.next_or_end().await, None);
     node.end().await;
 }
 
@@ -92,15 +102,15 @@ async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen(
     let mut client = node.client().await;
     client.send("40/chat,").await;
     client.is_silent().await;
-    let (api, hello) = (node.server.api_addr(), Program::hello(&["/chat"]));
-    let program = Program::try_dial_with(api, hello, Some(token)).await;
+    let (api, hello) = (node.server.api_addr(), MockBackend::hello(&["/chat"]));
+    let program = MockBackend::try_dial_with(api, hello, Some(token)).await;
     program.expect("it is welcome").welcome("ann").await;
     client.connected("/chat").await;
     node.end().await;
 }
 
 /// A client of `/club` waits for the admitting backend, although another backend serves `/club`.
-async fn lets_in_by_decision_alone(node: Node, mut barkeeper: Program) {
+async fn lets_in_by_decision_alone(node: Node, mut barkeeper: MockBackend) {
     let mut client = node.client().await;
     client.send("40/club,").await;
     client.is_silent().await;
@@ -108,7 +118,10 @@ async fn lets_in_by_decision_alone(node: Node, mut barkeeper: Program) {
     let mut admitting = node.program(&["/club"]).await;
     let (call, _) = admitting.admit().await;
     admitting.reject(call, "full", "").await;
-    assert_eq!(client.text().await, r#"44/club,{"message":"full"}"#);
+    assert_eq!(
+        client.next_but_pings().await,
+        r#"44/club,{"message":"full"}"#
+    );
     node.end().await;
 }
 
@@ -125,7 +138,7 @@ async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
         window: 0,
         ..Hello::default()
     };
-    let barkeeper = Program::dial(node.server.api_addr(), hello).await;
+    let barkeeper = MockBackend::dial(node.server.api_addr(), hello).await;
     drop(admitting);
     lets_in_by_decision_alone(node, barkeeper).await;
 }
@@ -134,9 +147,9 @@ async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
 async fn a_guarded_namespace_admits_no_client_before_its_admitting_backend_connects() {
     let policies = [("/club", Policy::Builtin)];
     let node = Node::with_policies(Mode::Development, &policies, Duration::from_secs(20)).await;
-    let mut hello = Program::hello(&["/club"]);
+    let mut hello = MockBackend::hello(&["/club"]);
     (hello.namespaces[0].admits, hello.namespaces[0].guarded) = (false, true);
-    let barkeeper = Program::dial(node.server.api_addr(), hello).await;
+    let barkeeper = MockBackend::dial(node.server.api_addr(), hello).await;
     lets_in_by_decision_alone(node, barkeeper).await;
 }
 
@@ -149,9 +162,9 @@ async fn in_production_the_built_in_handler_ignores_self_declared_identities() {
         .await;
     client.connected("/lab-1").await;
     client.send(r#"42/lab-1,1["join","r"]"#).await;
-    client.text().await;
+    client.next_but_pings().await;
     client.send(r#"42/lab-1,2["members","r"]"#).await;
-    let members = client.text().await;
+    let members = client.next_but_pings().await;
     assert!(members.contains("\"members\":[{"), "{members}");
     assert!(
         !members.contains("root") && !members.contains("admin"),
@@ -174,7 +187,7 @@ async fn events_without_a_backend_go_to_the_built_in_handler_or_are_unknown() {
         window: 0,
         ..Hello::default()
     };
-    let mut program = Program::dial(node.server.api_addr(), hello).await;
+    let mut program = MockBackend::dial(node.server.api_addr(), hello).await;
     let mut client = node.client().await;
     for (namespace, expected) in [("/lab-1", r#"{"ok":true"#), ("/other", "unknown_event")] {
         client.send(&format!("40{namespace},")).await;
@@ -184,12 +197,12 @@ async fn events_without_a_backend_go_to_the_built_in_handler_or_are_unknown() {
         client
             .send(&format!(r#"42{namespace},1["join","r"]"#))
             .await;
-        let answer = client.text().await;
+        let answer = client.next_but_pings().await;
         assert!(answer.contains(expected), "{answer}");
         client.send(&format!(r#"42{namespace},2["mine"]"#)).await;
         let (call, _) = program.event().await;
         program.answer(call, "[]").await;
-        assert_eq!(client.text().await, format!("43{namespace},2[]"));
+        assert_eq!(client.next_but_pings().await, format!("43{namespace},2[]"));
     }
     node.end().await;
 }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
+use roomcast_testkit::wait::until_blocking;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -118,14 +119,6 @@ fn runs(pid: Pid) -> bool {
     roomcast_platform::os::is_running(pid.as_raw().cast_unsigned())
 }
 
-pub(super) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < until, "not so: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 fn three_nodes(dev: &Dev) -> [Pid; 3] {
     [1, 2, 3].map(|id| {
         let pid = dev.pid(&format!("node {id}    http://127.0.0.1:{}/", dev.port + id));
@@ -141,7 +134,7 @@ fn nodes_end_when_their_parent_is_killed() {
     let pids = three_nodes(&dev);
     dev.process.kill().unwrap();
     dev.process.wait().unwrap();
-    eventually("the nodes have ended", || {
+    until_blocking("the nodes have ended", || {
         pids.iter().all(|pid| !runs(*pid))
     });
 }

@@ -8,9 +8,10 @@ use std::process::{Child, Command};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roomcast_testkit::wait::until_blocking;
 
 use super::command_line::{roomcast, stderr};
-use super::dev::{eventually, free_base};
+use super::dev::free_base;
 
 /// A running node, killed when dropped.
 pub(super) struct Node {
@@ -38,7 +39,7 @@ impl Node {
             .spawn()
             .unwrap();
         let mut node = Self { process, port, log };
-        eventually("the node is ready", || {
+        until_blocking("the node is ready", || {
             assert!(node.process.try_wait().unwrap().is_none(), "{}", node.log());
             node.serves("/readyz")
         });
@@ -104,7 +105,7 @@ fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
     );
     let pid = Pid::from_raw(node.process.id().try_into().unwrap());
     kill(pid, Signal::SIGHUP).unwrap();
-    eventually("the configuration is reloaded", || {
+    until_blocking("the configuration is reloaded", || {
         node.log()
             .contains("SIGHUP: configuration reloaded needs_restart=false")
     });

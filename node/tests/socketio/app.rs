@@ -1,5 +1,5 @@
-//! The application under test: it hands out its sockets, does what events ask, and notes what
-//! happened.
+//! The application under test. It exposes its sockets, executes the commands in events, and records
+//! its callbacks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
-//! Clients of every library, each with the handshake that it sends: who gets offsets, and what else
-//! some of them need. `docs/guides/clients.md` has the table.
+//! Tests each client library's handshake: which clients get offsets, and which workarounds they
+//! need. `docs/guides/clients.md` has the table.
 
+use roomcast_testkit::wire::QUERY;
 use serde_json::{Value, json};
 
-use crate::cluster::{Node, Options, one_node};
+use crate::cluster::{Node, Options, one_node, open_wire};
 use crate::polling::request;
-use crate::wire::Wire;
 
 /// Those whose clients resume, and whose handlers do not mind offsets.
 const WITH_OFFSETS: [&str; 6] = [
@@ -35,11 +35,11 @@ async fn polled(node: &Node, query: &str, headers: &str) -> Vec<String> {
 
 /// The same over a WebSocket.
 async fn spoken(node: &Node, query: &str, headers: &str) -> Vec<String> {
-    let mut wire = Wire::of(node.port.local_addr(), query, headers).await;
+    let mut wire = open_wire(node.port.local_addr(), query, headers).await;
     let mut packets = Vec::new();
     for packet in ["40", r#"42["back","name",1]"#] {
         wire.send(packet).await;
-        packets.push(wire.text().await);
+        packets.push(wire.next().await);
     }
     packets
 }
@@ -89,13 +89,13 @@ async fn a_client_that_had_offsets_keeps_them() {
     let address = node.port.local_addr();
     let headers = "User-Agent: Mozilla/5.0\r\nOrigin: https://a.example\r\n";
     let query = "EIO=4&transport=websocket";
-    let mut wire = Wire::of(address, query, headers).await;
-    let connect = wire.join("40", "40").await;
+    let mut wire = open_wire(address, query, headers).await;
+    let connect = wire.exchange("40", "40").await;
     let pid = connect["pid"].as_str().unwrap();
     drop(wire);
-    let mut wire = Wire::of(address, query, headers).await;
+    let mut wire = open_wire(address, query, headers).await;
     let returns = format!(r#"40{{"pid":"{pid}","offset":null}}"#);
-    assert_eq!(wire.join(&returns, "40").await["pid"], pid);
+    assert_eq!(wire.exchange(&returns, "40").await["pid"], pid);
     node.die().await;
 }
 
@@ -104,12 +104,12 @@ async fn a_client_that_had_offsets_keeps_them() {
 async fn a_client_with_a_pid_resumes_regardless_of_its_detected_library() {
     let node = one_node(Options::default()).await;
     let address = node.port.local_addr();
-    let mut wire = Wire::open(address, "").await;
-    let first = wire.join("40", "40").await;
+    let mut wire = open_wire(address, QUERY, "").await;
+    let first = wire.exchange("40", "40").await;
     drop(wire);
-    let mut wire = Wire::of(address, "transport=websocket&EIO=4", "").await;
+    let mut wire = open_wire(address, "transport=websocket&EIO=4", "").await;
     let returns = format!(r#"40{{"pid":{}}}"#, first["pid"]);
-    let connect = wire.join(&returns, "40").await;
+    let connect = wire.exchange(&returns, "40").await;
     assert_eq!(
         (&connect["pid"], &connect["sid"]),
         (&first["pid"], &first["sid"])
@@ -124,16 +124,16 @@ async fn our_client_of_the_first_release_resumes_and_rust_socketio_is_left_alone
     let node = one_node(Options::default()).await;
     let address = node.port.local_addr();
     let query = "EIO=4&transport=websocket";
-    let mut wire = Wire::of(address, query, "").await;
-    let first = wire.join("40", "40").await;
+    let mut wire = open_wire(address, query, "").await;
+    let first = wire.exchange("40", "40").await;
     drop(wire);
-    let mut wire = Wire::of(address, query, "").await;
+    let mut wire = open_wire(address, query, "").await;
     let returns = format!(r#"40{{"pid":{}}}"#, first["pid"]);
-    assert_eq!(wire.join(&returns, "40").await["sid"], first["sid"]);
+    assert_eq!(wire.exchange(&returns, "40").await["sid"], first["sid"]);
 
-    let mut wire = Wire::of(address, query, "").await;
+    let mut wire = open_wire(address, query, "").await;
     wire.send("3").await;
-    let connect = wire.join("40", "40").await;
+    let connect = wire.exchange("40", "40").await;
     assert!(connect.get("pid").is_none(), "{connect}");
     node.die().await;
 }

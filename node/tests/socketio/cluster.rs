@@ -1,5 +1,6 @@
 //! Nodes in this process, with the application under test.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,13 +12,13 @@ use roomcast::server::{ClientPort, ClientPortParts, HttpSettings, Readiness, lis
 use roomcast::shutdown::Tasks;
 use roomcast::socketio::{Clients, Door, Socket};
 use roomcast::state::Settings;
+use roomcast_testkit::wire::{QUERY, Wire};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 use crate::app::App;
-use crate::wire::Wire;
 
 /// Longest wait for anything; far more than any of it takes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
@@ -96,13 +97,13 @@ impl Node {
     /// A client with a socket of this name, and the CONNECT packet's payload.
     pub(crate) async fn connect(&self, auth: &str) -> (Wire, Value) {
         let mut wire = self.wire().await;
-        let payload = wire.join(&format!("40{auth}"), "40").await;
+        let payload = wire.exchange(&format!("40{auth}"), "40").await;
         (wire, payload)
     }
 
     /// A connection that has joined nothing.
     pub(crate) async fn wire(&self) -> Wire {
-        Wire::open(self.port.local_addr(), "").await
+        open_wire(self.port.local_addr(), QUERY, "").await
     }
 
     /// Everything that the application has noted, when it is so much.
@@ -185,4 +186,13 @@ async fn nodes(count: usize, options: Options) -> Vec<Node> {
 /// Ends consensus, so that nothing writes into the directories that go.
 pub(crate) async fn end(nodes: Vec<Node>) {
     join_all(nodes.iter().map(Node::die)).await;
+}
+
+/// Opens a WebSocket with the whole `query`, and with one header for each line of `headers`.
+pub(crate) async fn open_wire(address: SocketAddr, query: &str, headers: &str) -> Wire {
+    let headers = Vec::from_iter(headers.lines().map(|line| line.split_once(": ").unwrap()));
+    let target = format!("/socket.io/?{query}");
+    let mut wire = Wire::connect_as(address, &target, &headers).await.unwrap();
+    wire.read_timeout = LIMIT;
+    wire
 }

@@ -1,4 +1,4 @@
-//! The classes of emit on three nodes: who gets what, in which order, and who has answered.
+//! Tests each class of emit on three nodes: its recipients, its order and its acknowledgements.
 
 use std::time::Duration;
 
@@ -135,7 +135,7 @@ async fn the_list_of_missing_acks_is_exact_after_a_node_has_died() {
         .timeout(wait)
         .emit_with_ack_raw(numbered("q", 1), Vec::new());
     let answering = async {
-        let number = wires[1].question().await;
+        let number = wires[1].ack_id().await;
         wires[1].send(&format!(r#"43{number}["here"]"#)).await;
     };
     let (answers, ()) = tokio::join!(asking, answering);
@@ -160,7 +160,7 @@ async fn emit_with_ack_returns_a_binary_ack_or_times_out() {
         .timeout(wait)
         .emit_with_ack_raw(numbered("q", 1), Vec::new());
     let answering = async {
-        let number = ann.question().await;
+        let number = ann.ack_id().await;
         let holder = r#"{"_placeholder":true,"num":0}"#;
         ann.send(&format!("461-{number}[{holder},7]")).await;
         ann.send_binary(b"\x00\xff").await;

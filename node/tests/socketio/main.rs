@@ -1,6 +1,5 @@
-//! Socket.IO as clients see it, in literal bytes: packets, namespaces, recovery, goodbyes, and the
-//! classes of emit on three nodes. (Socket.IO v5; where it is silent, what the reference was
-//! measured to do.)
+//! Tests Socket.IO v5 in literal bytes: packets, namespaces, recovery, disconnects and emits. Where
+//! the specification is silent, the tests expect the behaviour of the Node.js server.
 
 // `allow-unwrap-in-tests` knows test functions only, not what they share.
 #![allow(clippy::unwrap_used)]
@@ -9,12 +8,11 @@ mod app;
 mod clients;
 mod cluster;
 mod conformance;
+mod disconnects;
 mod emits;
-mod goodbyes;
 mod handler;
 mod namespaces;
 mod packets;
 mod polling;
 mod recovery;
 mod subscribers;
-mod wire;

@@ -1,4 +1,4 @@
-//! The grammar of packets: what is taken, and what closes the connection.
+//! Tests which packets are accepted, and which close the connection.
 
 use crate::cluster::{Options, one_node};
 use crate::polling::request;
@@ -10,8 +10,8 @@ const VIOLATION: (u16, &str) = (1002, "protocol violation");
 async fn every_valid_form_of_an_event_is_accepted() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
-    wire.join("40", "40").await;
-    wire.join("40/custom,", "40/custom,").await;
+    wire.exchange("40", "40").await;
+    wire.exchange("40/custom,", "40/custom,").await;
     for (sent, answer) in [
         (r#"420["e"]"#, "430[]"),
         (
@@ -26,14 +26,14 @@ async fn every_valid_form_of_an_event_is_accepted() {
         (r#"421["é\u0000"]"#, "431[]"),
     ] {
         wire.send(sent).await;
-        assert_eq!(wire.text().await, answer, "{sent}");
+        assert_eq!(wire.next().await, answer, "{sent}");
     }
     // No answer is due for an event without a number, nor for an answer that nobody asked for.
     for sent in [r#"42["e"]"#, "430[]", "43/custom,9007199254740991[]"] {
         wire.send(sent).await;
     }
     wire.send(r#"423["after"]"#).await;
-    assert_eq!(wire.text().await, "433[]");
+    assert_eq!(wire.next().await, "433[]");
     node.die().await;
 }
 
@@ -41,7 +41,7 @@ async fn every_valid_form_of_an_event_is_accepted() {
 async fn attachments_are_put_back_in_both_directions() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
-    wire.join("40/off,", "40/off,").await;
+    wire.exchange("40/off,", "40/off,").await;
     let (zero, one) = (
         r#"{"_placeholder":true,"num":0}"#,
         r#"{"_placeholder":true,"num":1}"#,
@@ -59,9 +59,9 @@ async fn attachments_are_put_back_in_both_directions() {
         wire.send(&sent).await;
         wire.send_binary(b"\x01\x02").await;
         wire.send_binary(b"").await;
-        assert_eq!(wire.text().await, answer);
-        assert_eq!(wire.binary().await[..], b"\x01\x02"[..]);
-        assert_eq!(wire.binary().await[..], b""[..]);
+        assert_eq!(wire.next().await, answer);
+        assert_eq!(wire.next_binary().await[..], b"\x01\x02"[..]);
+        assert_eq!(wire.next_binary().await[..], b""[..]);
     }
     node.die().await;
 }
@@ -108,7 +108,7 @@ async fn a_malformed_packet_closes_the_connection() {
     let node = one_node(Options::default()).await;
     for bad in MALFORMED {
         let mut wire = node.wire().await;
-        wire.join("40", "40").await;
+        wire.exchange("40", "40").await;
         wire.send(bad).await;
         let (code, word) = wire.closed().await;
         assert_eq!((code, word.as_str()), VIOLATION, "{bad}");
@@ -139,18 +139,18 @@ async fn text_between_attachments_and_binary_without_an_event_close_the_connecti
     let event = r#"451-["e",{"_placeholder":true,"num":0}]"#;
     for amid in [r#"42["e"]"#, "41", event] {
         let mut wire = node.wire().await;
-        wire.join("40", "40").await;
+        wire.exchange("40", "40").await;
         wire.send(event).await;
         wire.send(amid).await;
         let (code, word) = wire.closed().await;
         assert_eq!((code, word.as_str()), VIOLATION, "{amid}");
     }
     let mut wire = node.wire().await;
-    wire.join("40", "40").await;
+    wire.exchange("40", "40").await;
     wire.send_binary(b"\x01").await;
     assert_eq!(wire.closed().await.0, VIOLATION.0);
     let mut wire = node.wire().await;
-    wire.join("40", "40").await;
+    wire.exchange("40", "40").await;
     wire.send(r#"451-["e",{"_placeholder":true,"num":5}]"#)
         .await;
     wire.send_binary(b"\x01").await;

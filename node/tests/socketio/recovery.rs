@@ -1,14 +1,14 @@
-//! Who gets a `pid` and offsets: a matter of the namespace and of the client.
-//! (docs/reference/client-detection.md, "Offsets".)
+//! Tests how the namespace and the client determine whether a socket gets a `pid` and offsets
+//! (docs/reference/client-detection.md, "Offsets").
 
 use std::time::Duration;
 
 use roomcast::socketio::Socket;
+use roomcast_testkit::wire::QUERY;
 use serde_json::{Value, json};
 
-use crate::cluster::{Options, one_node};
+use crate::cluster::{Options, one_node, open_wire};
 use crate::emits::{numbered, room};
-use crate::wire::Wire;
 
 /// Namespace, `auth`, query, and whether the client gets recovery.
 const COMBINATIONS: [(&str, &str, &str, bool); 18] = [
@@ -37,9 +37,11 @@ async fn a_pid_and_offsets_come_together_or_not_at_all() {
     let node = one_node(Options::default()).await;
     for (namespace, auth, query, granted) in COMBINATIONS {
         let case = format!("{namespace} {auth} {query}");
-        let mut wire = Wire::open(node.port.local_addr(), query).await;
+        let mut wire = open_wire(node.port.local_addr(), &format!("{QUERY}{query}"), "").await;
         let answer = format!("40{namespace},");
-        let connect = wire.join(&format!("40{namespace},{auth}"), &answer).await;
+        let connect = wire
+            .exchange(&format!("40{namespace},{auth}"), &answer)
+            .await;
         let keys: Vec<_> = connect.as_object().unwrap().keys().collect();
         let expected = if granted {
             vec!["pid", "sid"]
@@ -49,7 +51,7 @@ async fn a_pid_and_offsets_come_together_or_not_at_all() {
         assert_eq!(keys, expected, "{case}");
         wire.send(&format!(r#"42{namespace},["back","name",1]"#))
             .await;
-        let event = wire.text().await;
+        let event = wire.next().await;
         let array = event.strip_prefix(&format!("42{namespace},")).unwrap();
         let array: Vec<Value> = serde_json::from_str(array).unwrap();
         let has_offset = array.get(2).is_some_and(Value::is_string);
@@ -67,19 +69,19 @@ async fn an_opt_in_session_resumes_only_if_the_client_opts_in_again() {
     let node = one_node(Options::default()).await;
     let mut wire = node.wire().await;
     let first = wire
-        .join(r#"40/optin,{"recovery":true}"#, "40/optin,")
+        .exchange(r#"40/optin,{"recovery":true}"#, "40/optin,")
         .await;
     let (id, pid) = (&first["sid"], first["pid"].as_str().unwrap());
     drop(wire);
     // It asks for nothing: a new session, and no resume was tried.
     let mut wire = node.wire().await;
     let unsaid = format!(r#"40/optin,{{"pid":"{pid}"}}"#);
-    let connect = wire.join(&unsaid, "40/optin,").await;
+    let connect = wire.exchange(&unsaid, "40/optin,").await;
     assert_ne!(&connect["sid"], id);
     assert!(connect.get("resume").is_none() && connect.get("pid").is_none());
     let mut wire = node.wire().await;
     let asked = format!(r#"40/optin,{{"pid":"{pid}","recovery":true}}"#);
-    let connect = wire.join(&asked, "40/optin,").await;
+    let connect = wire.exchange(&asked, "40/optin,").await;
     assert_eq!((&connect["sid"], &connect["pid"]), (id, &first["pid"]));
     assert_eq!(connect["resume"]["ok"], true);
     node.die().await;

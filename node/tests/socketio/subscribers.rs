@@ -1,14 +1,14 @@
-//! Durable subscribers: known by name, kept until acknowledged, ended by their limits or on
-//! purpose. (docs/internals/design.md, "Durable subscribers".)
+//! Tests durable subscribers: their names, the retention of unacknowledged events, and their end
+//! (docs/internals/design.md, "Durable subscribers").
 
 #![allow(clippy::disallowed_methods, reason = "this is an application")]
 
 use roomcast::state::Settings;
+use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
 
 use crate::cluster::{Node, Options, one_node};
 use crate::emits::{numbered, room};
-use crate::wire::Wire;
 
 const MAIL: &str = r#"{"name":"ann","subscriber":"mail"}"#;
 
@@ -90,8 +90,8 @@ async fn a_subscriber_resumes_by_name_and_gets_its_missed_events() {
     let (mut newer, exact) = node.connect(&auth).await;
     assert_eq!(exact["resume"], json!({ "ok": true, "from": third }));
     expect(&mut newer, 4..=4).await;
-    assert!(wire.text().await.contains("taken_over"));
-    assert!(wire.text().await.starts_with("41"));
+    assert!(wire.next().await.contains("taken_over"));
+    assert!(wire.next().await.starts_with("41"));
     // The name is within the identity.
     let eve = r#"{"name":"eve","subscriber":"mail"}"#;
     let (_wire, other) = node.connect(eve).await;
@@ -221,24 +221,25 @@ async fn an_invalid_subscriber_is_rejected_with_the_reason() {
         ),
     ] {
         let refused = wire
-            .join(&format!("40{namespace}{auth}"), &format!("44{namespace}"))
+            .exchange(&format!("40{namespace}{auth}"), &format!("44{namespace}"))
             .await;
         assert_eq!(refused["message"], message, "{auth}");
     }
     // In a namespace where recovery is opt-in, the name asks for it.
     let opted = wire
-        .join(r#"40/optin,{"subscriber":"a"}"#, "40/optin,")
+        .exchange(r#"40/optin,{"subscriber":"a"}"#, "40/optin,")
         .await;
     assert!(opted["pid"].is_string());
-    wire.join(r#"40{"subscriber":"a"}"#, "40").await;
+    wire.exchange(r#"40{"subscriber":"a"}"#, "40").await;
     let mut wire = node.wire().await;
-    let full = wire.join(r#"40{"subscriber":"b"}"#, "44").await;
+    let full = wire.exchange(r#"40{"subscriber":"b"}"#, "44").await;
     assert_eq!(
         full["message"],
         "too many subscribers: subscribers_max is 1"
     );
     assert_eq!(full["data"]["code"], "subscribers_full");
     // Members that go with it mean nothing without it.
-    wire.join(r#"40{"ack":{"x":1},"end":"soon"}"#, "40").await;
+    wire.exchange(r#"40{"ack":{"x":1},"end":"soon"}"#, "40")
+        .await;
     node.die().await;
 }

@@ -45,7 +45,7 @@ const LIMITS: [(&str, &str); 8] = [
 
 /// What a flooding client does.
 #[derive(Debug, Clone, Copy)]
-enum Way {
+enum FloodKind {
     /// Connects and disconnects.
     Connects,
     /// Sends unknown events.
@@ -58,12 +58,12 @@ enum Way {
     Joins,
 }
 
-const WAYS: [Way; 5] = [
-    Way::Connects,
-    Way::Events,
-    Way::Bytes,
-    Way::Publishes,
-    Way::Joins,
+const WAYS: [FloodKind; 5] = [
+    FloodKind::Connects,
+    FloodKind::Events,
+    FloodKind::Bytes,
+    FloodKind::Publishes,
+    FloodKind::Joins,
 ];
 
 /// How long publishes took, in microseconds.
@@ -191,13 +191,13 @@ fn flood(nodes: Vec<SocketAddr>, sent: Arc<AtomicU64>) -> tokio::runtime::Runtim
 }
 
 /// One connection's part of the flood.
-async fn once(way: Way, node: SocketAddr, number: usize, sent: &AtomicU64) -> io::Result<()> {
+async fn once(way: FloodKind, node: SocketAddr, number: usize, sent: &AtomicU64) -> io::Result<()> {
     let mut socket = LeanSocket::connect_from(FLOOD_FROM, node).await?;
     sent.fetch_add(1, Ordering::Relaxed);
-    if matches!(way, Way::Connects) {
+    if matches!(way, FloodKind::Connects) {
         return Ok(());
     }
-    if matches!(way, Way::Publishes) {
+    if matches!(way, FloodKind::Publishes) {
         socket.join("flood").await?;
     }
     let (mut read, mut write) = socket.into_stream().into_split();
@@ -210,11 +210,11 @@ async fn once(way: Way, node: SocketAddr, number: usize, sent: &AtomicU64) -> io
     let writing = async {
         for id in 0_u64.. {
             let text = match way {
-                Way::Connects => return Ok(()),
-                Way::Events => format!(r#"42{id}["nothing"]"#),
-                Way::Bytes => format!(r#"42{id}["nothing","{large}"]"#),
-                Way::Publishes => format!(r#"42{id}["publish","flood","m",{id}]"#),
-                Way::Joins => format!(r#"42{id}["join","{number}-{id}"]"#),
+                FloodKind::Connects => return Ok(()),
+                FloodKind::Events => format!(r#"42{id}["nothing"]"#),
+                FloodKind::Bytes => format!(r#"42{id}["nothing","{large}"]"#),
+                FloodKind::Publishes => format!(r#"42{id}["publish","flood","m",{id}]"#),
+                FloodKind::Joins => format!(r#"42{id}["join","{number}-{id}"]"#),
             };
             let mut frame = Vec::with_capacity(text.len() + 14);
             put_frame(&mut frame, text.as_bytes());

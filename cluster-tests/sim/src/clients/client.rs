@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use roomcast_cluster_tests::payload;
-use roomcast_cluster_tests::wire::Packet;
+use roomcast_testkit::wire::Packet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::link::{Link, Transport};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::payload::EVENT;
-use roomcast_cluster_tests::wire::{self, Packet};
+use roomcast_testkit::wire::{self, Packet};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 

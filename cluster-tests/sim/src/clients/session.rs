@@ -8,8 +8,8 @@ use std::time::Duration;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::oracle::{EventId, Outcome, Target};
 use roomcast_cluster_tests::payload::{self, Body, EVENT};
-use roomcast_cluster_tests::seat::is_passing;
-use roomcast_cluster_tests::wire::{self, Packet};
+use roomcast_cluster_tests::subscriber::is_temporary;
+use roomcast_testkit::wire::{self, Packet};
 use serde_json::{Value, json};
 
 use super::book::Book;
@@ -446,7 +446,7 @@ impl Session {
     }
 
     fn rejected(&mut self, call: Call, code: &str) {
-        if !is_passing(code) {
+        if !is_temporary(code) {
             fail(
                 "protocol",
                 format!("{call:?} of {} was rejected as {code}", self.seat.name),

@@ -4,12 +4,12 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::report::LifecycleReport;
-use super::{Attempts, Fate, Message, Register, Session, Told, Wishes};
+use super::{Attempts, Content, Message, Record, RoomRequests, Session, SessionEvent};
 use crate::offset::Offset;
 
 /// What the stream consumer knows about a session.
 #[derive(Debug, Default)]
-struct Life {
+struct SessionHistory {
     connected: bool,
     is_away: bool,
     /// The offset at which the session ended.
@@ -28,7 +28,7 @@ enum Fault {
     Reordered,
 }
 
-pub(super) fn audit(register: &Register) -> LifecycleReport {
+pub(super) fn audit(register: &Record) -> LifecycleReport {
     let mut report = LifecycleReport {
         streams: register.streams,
         sessions: register.sessions.len() as u64,
@@ -70,7 +70,7 @@ fn check_positions(messages: &[Message], report: &mut LifecycleReport) {
             report.example(|| format!("told {:?} after {:?}", pair[1], pair[0]));
         }
     }
-    for gap in messages.iter().filter(|told| told.told == Told::Gap) {
+    for gap in messages.iter().filter(|told| told.told == Content::Gap) {
         report.gaps += 1;
         report.example(|| format!("a gap up to {}", gap.offset));
     }
@@ -80,22 +80,22 @@ fn follows(before: &Message, message: &Message) -> bool {
     message.offset.epoch == before.offset.epoch
         && match message.offset.cmp(&before.offset) {
             Ordering::Less => false,
-            Ordering::Equal => !before.last || message.told == Told::Mark,
+            Ordering::Equal => !before.last || message.told == Content::Mark,
             Ordering::Greater => before.last,
         }
 }
 
 /// Reconstructs each session from the stream.
-fn live(messages: &[Message], report: &mut LifecycleReport) -> HashMap<String, Life> {
-    let mut lives: HashMap<String, Life> = HashMap::new();
+fn live(messages: &[Message], report: &mut LifecycleReport) -> HashMap<String, SessionHistory> {
+    let mut lives: HashMap<String, SessionHistory> = HashMap::new();
     for message in messages {
-        let Told::Fate(id, fate) = &message.told else {
+        let Content::Session(id, fate) = &message.told else {
             continue;
         };
         count(fate, report);
         let life = lives.entry(id.clone()).or_default();
         let left = match fate {
-            Fate::Disconnected | Fate::Expired => std::mem::take(&mut life.rooms),
+            SessionEvent::Disconnected | SessionEvent::Expired => std::mem::take(&mut life.rooms),
             _ => BTreeSet::new(),
         };
         if !left.is_empty() {
@@ -118,49 +118,51 @@ fn live(messages: &[Message], report: &mut LifecycleReport) -> HashMap<String, L
     lives
 }
 
-fn count(fate: &Fate, report: &mut LifecycleReport) {
+fn count(fate: &SessionEvent, report: &mut LifecycleReport) {
     match fate {
-        Fate::Connected => report.connects += 1,
-        Fate::Joined(_) => report.joins += 1,
-        Fate::Left(_) => report.leaves += 1,
-        Fate::Away => report.aways += 1,
-        Fate::Back => report.backs += 1,
-        Fate::Disconnected => report.disconnects += 1,
-        Fate::Expired => report.expiries += 1,
-        Fate::Updated => {}
+        SessionEvent::Connected => report.connects += 1,
+        SessionEvent::Joined(_) => report.joins += 1,
+        SessionEvent::Left(_) => report.leaves += 1,
+        SessionEvent::Away => report.aways += 1,
+        SessionEvent::Back => report.backs += 1,
+        SessionEvent::Disconnected => report.disconnects += 1,
+        SessionEvent::Expired => report.expiries += 1,
+        SessionEvent::Updated => {}
     }
 }
 
-impl Life {
-    fn step(&mut self, offset: Offset, fate: &Fate) -> Result<(), Fault> {
+impl SessionHistory {
+    fn step(&mut self, offset: Offset, fate: &SessionEvent) -> Result<(), Fault> {
         let lives = self.connected && self.ended.is_none();
         let fresh = |is_new: bool| if is_new { Ok(()) } else { Err(Fault::Doubled) };
         match fate {
-            Fate::Connected if self.connected => Err(Fault::Doubled),
-            Fate::Disconnected | Fate::Expired if self.ended.is_some() => Err(Fault::Doubled),
-            Fate::Connected => {
+            SessionEvent::Connected if self.connected => Err(Fault::Doubled),
+            SessionEvent::Disconnected | SessionEvent::Expired if self.ended.is_some() => {
+                Err(Fault::Doubled)
+            }
+            SessionEvent::Connected => {
                 self.connected = true;
                 Ok(())
             }
             _ if !lives => Err(Fault::Reordered),
-            Fate::Joined(room) => {
+            SessionEvent::Joined(room) => {
                 fresh(self.rooms.insert(room.clone()))?;
                 self.change(offset, room, true);
                 Ok(())
             }
-            Fate::Left(room) => {
+            SessionEvent::Left(room) => {
                 fresh(self.rooms.remove(room))?;
                 self.change(offset, room, false);
                 Ok(())
             }
-            Fate::Away => fresh(!std::mem::replace(&mut self.is_away, true)),
-            Fate::Back => fresh(std::mem::replace(&mut self.is_away, false)),
-            Fate::Disconnected | Fate::Expired => {
+            SessionEvent::Away => fresh(!std::mem::replace(&mut self.is_away, true)),
+            SessionEvent::Back => fresh(std::mem::replace(&mut self.is_away, false)),
+            SessionEvent::Disconnected | SessionEvent::Expired => {
                 self.ended = Some(offset);
-                let is_due = self.is_away || *fate == Fate::Disconnected;
+                let is_due = self.is_away || *fate == SessionEvent::Disconnected;
                 is_due.then_some(()).ok_or(Fault::Reordered)
             }
-            Fate::Updated => Ok(()),
+            SessionEvent::Updated => Ok(()),
         }
     }
 
@@ -178,7 +180,7 @@ impl Life {
 }
 
 /// Checks that a session has started, and that it has ended if `is_over` or is connected otherwise.
-fn check_end(name: &str, life: &Life, is_over: bool, report: &mut LifecycleReport) {
+fn check_end(name: &str, life: &SessionHistory, is_over: bool, report: &mut LifecycleReport) {
     if !life.connected {
         lose(report, 1, || {
             format!("the beginning of {name} was not told")
@@ -196,8 +198,8 @@ fn check_end(name: &str, life: &Life, is_over: bool, report: &mut LifecycleRepor
 
 /// Checks that acknowledged joins and leaves took effect at their offsets. The only other changes
 /// allowed are unacknowledged ones, at most once each.
-fn check_rooms(name: &str, session: &Session, life: &Life, report: &mut LifecycleReport) {
-    for (room, Wishes { joins, leaves }) in &session.rooms {
+fn check_rooms(name: &str, session: &Session, life: &SessionHistory, report: &mut LifecycleReport) {
+    for (room, RoomRequests { joins, leaves }) in &session.rooms {
         for at in joins.answered.iter().filter(|at| !life.is_in(room, **at)) {
             lose(report, 1, || format!("{name} joined {room:?} at {at}"));
         }
@@ -205,7 +207,7 @@ fn check_rooms(name: &str, session: &Session, life: &Life, report: &mut Lifecycl
             lose(report, 1, || format!("{name} left {room:?} at {at}"));
         }
     }
-    let nothing = Wishes::default();
+    let nothing = RoomRequests::default();
     for (room, changes) in &life.changes {
         let wishes = session.rooms.get(room).unwrap_or(&nothing);
         let told = |joins: bool| {
@@ -242,11 +244,11 @@ fn unexplained(
 /// Checks sessions that no client knows. Their number may not exceed the unanswered CONNECTs. They
 /// must be in no room, and must have ended because no client can recover them.
 fn check_unclaimed(
-    register: &Register,
-    lives: &HashMap<String, Life>,
+    register: &Record,
+    lives: &HashMap<String, SessionHistory>,
     report: &mut LifecycleReport,
 ) {
-    let is_unclaimed = |(id, _): &(&String, &Life)| !register.sessions.contains_key(*id);
+    let is_unclaimed = |(id, _): &(&String, &SessionHistory)| !register.sessions.contains_key(*id);
     for (id, life) in lives.iter().filter(is_unclaimed) {
         report.unclaimed += 1;
         if report.unclaimed > register.unanswered as u64 {

@@ -30,7 +30,7 @@ pub enum Change {
 
 /// A lifecycle event of a session, as the stream reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fate {
+pub enum SessionEvent {
     /// The session is new.
     Connected,
     /// The session joined this room.
@@ -51,9 +51,9 @@ pub enum Fate {
 
 /// The content of a stream message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Told {
+pub enum Content {
     /// A lifecycle event, with the socket id.
-    Fate(String, Fate),
+    Session(String, SessionEvent),
     /// Everything up to this offset has been reported.
     Mark,
     /// Some events between the previous message and this one are no longer retained.
@@ -66,7 +66,7 @@ struct Message {
     offset: Offset,
     /// Whether this is the last message with this offset.
     last: bool,
-    told: Told,
+    told: Content,
 }
 
 /// Attempts at one change of one room.
@@ -86,12 +86,12 @@ impl Attempts {
 
 /// A client's requests for one room.
 #[derive(Debug, Default)]
-struct Wishes {
+struct RoomRequests {
     joins: Attempts,
     leaves: Attempts,
 }
 
-impl Wishes {
+impl RoomRequests {
     fn attempts(&mut self, change: Change) -> &mut Attempts {
         match change {
             Change::Join => &mut self.joins,
@@ -104,7 +104,7 @@ impl Wishes {
 struct Session {
     /// The client that owns the session.
     client: usize,
-    rooms: BTreeMap<String, Wishes>,
+    rooms: BTreeMap<String, RoomRequests>,
 }
 
 #[derive(Debug)]
@@ -117,7 +117,7 @@ struct Client {
 }
 
 #[derive(Debug, Default)]
-struct Register {
+struct Record {
     clients: Vec<Client>,
     /// The sessions by socket id.
     sessions: HashMap<String, Session>,
@@ -128,9 +128,9 @@ struct Register {
     streams: u64,
 }
 
-impl Register {
+impl Record {
     /// The requests for a room in one session of a client. Sessions are numbered from 1.
-    fn wishes(&mut self, client: usize, session: usize, room: &str) -> Option<&mut Wishes> {
+    fn wishes(&mut self, client: usize, session: usize, room: &str) -> Option<&mut RoomRequests> {
         let id = self.clients[client].sessions.get(session.checked_sub(1)?)?;
         let rooms = &mut self.sessions.get_mut(id)?.rooms;
         Some(rooms.entry(room.to_owned()).or_default())
@@ -139,7 +139,7 @@ impl Register {
 
 /// A handle to the record of a run; clones share it.
 #[derive(Debug, Clone, Default)]
-pub struct Lifecycle(Arc<Mutex<Register>>);
+pub struct Lifecycle(Arc<Mutex<Record>>);
 
 impl Lifecycle {
     /// An empty record.
@@ -227,16 +227,16 @@ impl Lifecycle {
     }
 
     /// Records a stream message. If `last` is set, the consumer resumes after `offset`.
-    pub fn told(&self, offset: Offset, last: bool, told: Told) {
+    pub fn told(&self, offset: Offset, last: bool, told: Content) {
         self.0.lock().messages.push(Message { offset, last, told });
     }
 
     /// All stream messages in order, except marks.
     #[must_use]
-    pub fn story(&self) -> Vec<(Offset, Told)> {
+    pub fn story(&self) -> Vec<(Offset, Content)> {
         let register = self.0.lock();
         let told = register.messages.iter().map(|m| (m.offset, m.told.clone()));
-        told.filter(|(_, told)| *told != Told::Mark).collect()
+        told.filter(|(_, told)| *told != Content::Mark).collect()
     }
 
     /// Checks the record so far. Messages still in flight count as lost.

@@ -10,33 +10,33 @@ const fn at(index: u64) -> Offset {
     }
 }
 
-fn joined(room: &str) -> Fate {
-    Fate::Joined(room.to_owned())
+fn joined(room: &str) -> SessionEvent {
+    SessionEvent::Joined(room.to_owned())
 }
 
-fn left(room: &str) -> Fate {
-    Fate::Left(room.to_owned())
+fn left(room: &str) -> SessionEvent {
+    SessionEvent::Left(room.to_owned())
 }
 
 /// A correct stream. Ann joins and leaves `r`, joins `s`, is disconnected for a while, and then
 /// leaves permanently. Bob stays in `r`.
 fn story() -> Vec<Message> {
     [
-        (10, "ann", Fate::Connected),
-        (11, "bob", Fate::Connected),
+        (10, "ann", SessionEvent::Connected),
+        (11, "bob", SessionEvent::Connected),
         (12, "ann", joined("r")),
         (13, "bob", joined("r")),
         (14, "ann", left("r")),
         (15, "ann", joined("s")),
-        (16, "ann", Fate::Away),
-        (17, "ann", Fate::Back),
+        (16, "ann", SessionEvent::Away),
+        (17, "ann", SessionEvent::Back),
         (18, "ann", left("s")),
-        (18, "ann", Fate::Disconnected),
+        (18, "ann", SessionEvent::Disconnected),
     ]
     .map(|(index, id, fate)| Message {
         offset: at(index),
         last: fate != left("s"),
-        told: Told::Fate(id.to_owned(), fate),
+        told: Content::Session(id.to_owned(), fate),
     })
     .to_vec()
 }
@@ -81,11 +81,11 @@ fn faults(change: impl FnOnce(&mut Vec<Message>)) -> Vec<(&'static str, u64)> {
     faults_of(&lifecycle)
 }
 
-fn message(index: u64, id: &str, fate: Fate) -> Message {
+fn message(index: u64, id: &str, fate: SessionEvent) -> Message {
     Message {
         offset: at(index),
         last: true,
-        told: Told::Fate(id.to_owned(), fate),
+        told: Content::Session(id.to_owned(), fate),
     }
 }
 
@@ -107,8 +107,10 @@ fn each_missing_record_is_detected() {
         let kinds: Vec<_> = found.iter().map(|(kind, _)| *kind).collect();
         // Without this message, later messages may be invalid too.
         match &story()[missing].told {
-            Told::Fate(_, Fate::Away) => assert_eq!(found, [("doubled", 1)]),
-            Told::Fate(_, Fate::Back) => assert_eq!(found, [], "it went while it was away"),
+            Content::Session(_, SessionEvent::Away) => assert_eq!(found, [("doubled", 1)]),
+            Content::Session(_, SessionEvent::Back) => {
+                assert_eq!(found, [], "it went while it was away")
+            }
             _ => assert!(kinds.contains(&"lost"), "without {missing}: {found:?}"),
         }
     }
@@ -148,7 +150,7 @@ fn an_offset_repeated_after_its_last_message_is_detected() {
     assert_eq!(faults(|story| story[4].last = false), [("out of order", 1)]);
     let found = faults(|story| {
         let mark = Message {
-            told: Told::Mark,
+            told: Content::Mark,
             ..story[4].clone()
         };
         story.insert(4, mark);
@@ -160,7 +162,7 @@ fn an_offset_repeated_after_its_last_message_is_detected() {
 fn a_mark_at_the_resume_offset_of_a_consumer_is_valid() {
     let found = faults(|story| {
         let mark = Message {
-            told: Told::Mark,
+            told: Content::Mark,
             ..story[4].clone()
         };
         story.insert(5, mark);
@@ -185,9 +187,9 @@ fn records_before_the_connect_or_after_the_session_end_are_detected() {
         story[0].offset = at(9);
     });
     assert!(found.contains(&("out of order", 1)) || found.contains(&("out of order", 2)));
-    let found = faults(|story| story.push(message(19, "ann", Fate::Away)));
+    let found = faults(|story| story.push(message(19, "ann", SessionEvent::Away)));
     assert_eq!(found, [("out of order", 1)]);
-    let found = faults(|story| story[9] = message(18, "ann", Fate::Expired));
+    let found = faults(|story| story[9] = message(18, "ann", SessionEvent::Expired));
     assert_eq!(found, [("out of order", 1)], "it was not away");
 }
 
@@ -202,10 +204,10 @@ fn a_record_without_a_matching_operation_is_detected() {
             last: false,
             ..message(19, "bob", left("r"))
         });
-        story.push(message(19, "bob", Fate::Disconnected));
+        story.push(message(19, "bob", SessionEvent::Disconnected));
     });
     assert_eq!(found, [("phantom", 1)], "bob is there");
-    let found = faults(|story| story.push(message(19, "bob", Fate::Away)));
+    let found = faults(|story| story.push(message(19, "bob", SessionEvent::Away)));
     assert_eq!(found, [("lost", 1)], "bob is there, and not away");
 }
 
@@ -228,12 +230,15 @@ fn an_unacknowledged_operation_explains_at_most_one_record() {
 fn an_unknown_session_needs_an_unacknowledged_connect_and_must_end() {
     let lifecycle = done();
     tell(&lifecycle, story());
-    tell(&lifecycle, vec![message(19, "cid", Fate::Connected)]);
+    tell(
+        &lifecycle,
+        vec![message(19, "cid", SessionEvent::Connected)],
+    );
     assert_eq!(faults_of(&lifecycle), [("lost", 1), ("phantom", 1)]);
     lifecycle.unanswered(1);
     assert_eq!(faults_of(&lifecycle), [("lost", 1)]);
-    tell(&lifecycle, vec![message(20, "cid", Fate::Away)]);
-    tell(&lifecycle, vec![message(21, "cid", Fate::Expired)]);
+    tell(&lifecycle, vec![message(20, "cid", SessionEvent::Away)]);
+    tell(&lifecycle, vec![message(21, "cid", SessionEvent::Expired)]);
     assert_eq!(faults_of(&lifecycle), []);
     assert_eq!(lifecycle.audit().unclaimed, 1);
 }
@@ -243,13 +248,16 @@ fn a_replaced_session_must_have_an_end_record() {
     let lifecycle = done();
     tell(&lifecycle, story());
     lifecycle.connected(1, "bob again");
-    tell(&lifecycle, vec![message(19, "bob again", Fate::Connected)]);
+    tell(
+        &lifecycle,
+        vec![message(19, "bob again", SessionEvent::Connected)],
+    );
     assert_eq!(faults_of(&lifecycle), [("lost", 1)]);
     let mut end = message(20, "bob", left("r"));
     end.last = false;
     tell(
         &lifecycle,
-        vec![end, message(20, "bob", Fate::Disconnected)],
+        vec![end, message(20, "bob", SessionEvent::Disconnected)],
     );
     assert_eq!(faults_of(&lifecycle), []);
 }
@@ -260,7 +268,7 @@ fn a_gap_is_detected() {
         story.push(Message {
             offset: at(30),
             last: true,
-            told: Told::Gap,
+            told: Content::Gap,
         });
     });
     assert_eq!(found, [("gaps", 1)]);

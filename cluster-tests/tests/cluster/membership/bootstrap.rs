@@ -10,7 +10,7 @@ use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::operator::{Discovery, stop};
 use tokio::time::{Instant, sleep};
 
-use super::{LATER, POLL, Site, eventually, spec, wait_not_ready};
+use super::{LATER, POLL, Site, spec, wait_not_ready, wait_observed};
 
 /// Far longer than a lone voter needs to elect itself.
 const OBSERVED: Duration = Duration::from_secs(3);
@@ -50,7 +50,7 @@ impl Site {
 
 async fn wait_listening(cluster: &Cluster, index: usize) {
     let health = || http::get(cluster.addrs[index].client, "/healthz");
-    eventually("the node listens", health, Result::is_ok).await;
+    wait_observed("the node listens", health, Result::is_ok).await;
 }
 
 async fn old_copy_of_the_first_disk(discovery: Discovery) {

@@ -3,7 +3,7 @@
 
 use roomcast_cluster_tests::operator::{Discovery, added_id, command, stop};
 
-use super::{Site, eventually, wait_not_ready};
+use super::{Site, wait_not_ready, wait_observed};
 
 impl Site {
     /// Runs a command once, which must succeed; returns its output.
@@ -62,7 +62,7 @@ async fn commands_that_need_the_leader_work_at_every_node_and_at_a_gateway() {
         let transfer = ["transfer-leader", "--group", "0", "--to", &to.to_string()];
         site.run(index, &transfer).await;
         let leader = || site.first_leader(index);
-        eventually("the leader moves", leader, |leader| *leader == Some(to)).await;
+        wait_observed("the leader moves", leader, |leader| *leader == Some(to)).await;
         let id = added_id(&site.run(index, &["add-node", &unused]).await).unwrap();
         site.run(index, &["remove-node", &id.to_string()]).await;
         site.wait_all_vote().await;

@@ -18,7 +18,7 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::ledger::Ledger;
 use roomcast_cluster_tests::operator::{Discovery, Operator, command};
-use tokio::time::{Instant, sleep};
+use roomcast_testkit::wait::{ensure, eventually};
 
 const LATER: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
@@ -38,26 +38,22 @@ fn spec() -> ClusterSpec {
 }
 
 /// Repeats an observation until it satisfies a condition.
-async fn eventually<T: Debug, F: Future<Output = T>>(
+async fn wait_observed<T: Debug, F: Future<Output = T>>(
     what: &str,
     observe: impl Fn() -> F,
     holds: impl Fn(&T) -> bool,
 ) {
-    let deadline = Instant::now() + LATER;
-    loop {
+    eventually(LATER, POLL, || async {
         let observed = observe().await;
-        if holds(&observed) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{what}: {observed:?}");
-        sleep(POLL).await;
-    }
+        ensure(holds(&observed), format!("{what}: {observed:?}"))
+    })
+    .await;
 }
 
 /// Waits until `/readyz` responds with 503 and a reason that contains a text.
 async fn wait_not_ready(cluster: &Cluster, index: usize, text: &str) {
     let readiness = || http::get(cluster.addrs[index].client, "/readyz");
-    eventually(&format!("not ready because of {text:?}"), readiness, |response| {
+    wait_observed(&format!("not ready because of {text:?}"), readiness, |response| {
         matches!(response, Ok(response) if response.status == 503 && response.body.contains(text))
     })
     .await;
@@ -117,7 +113,7 @@ impl Site {
         for to in [other.unwrap(), index] {
             let id = self.operator.id(to);
             let leader = || self.transfer_first_group(to);
-            eventually("the leader moves", leader, |leader| *leader == Some(id)).await;
+            wait_observed("the leader moves", leader, |leader| *leader == Some(id)).await;
         }
     }
 
@@ -163,7 +159,7 @@ impl Site {
         for index in members.iter().filter(|index| self.cluster.is_up(**index)) {
             let known = || self.known_members(*index);
             let what = format!("index {index} knows {expected:?}");
-            eventually(&what, known, |known| *known == expected).await;
+            wait_observed(&what, known, |known| *known == expected).await;
         }
     }
 

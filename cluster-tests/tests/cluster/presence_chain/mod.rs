@@ -12,7 +12,7 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http::{self, metric};
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::session::Session;
-use roomcast_cluster_tests::wire::Wire;
+use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
 use watcher::{ROOM, Watcher};
 

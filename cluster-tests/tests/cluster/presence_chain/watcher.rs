@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::wire::{Packet, Wire, WireError, event};
+use roomcast_testkit::wire::{Packet, Wire, WireError, event};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -86,7 +86,7 @@ impl Watcher {
         self.asked += 1;
         let args = [json!(room), options.clone()];
         let (text, _) = event("/", Some(self.asked), "presence", &args);
-        assert!(self.wire.send(text).await);
+        assert!(self.wire.try_send(text).await);
         loop {
             let packet = self.wire.packet(SOON).await.unwrap();
             if packet.id == Some(self.asked) && packet.kind == '3' {

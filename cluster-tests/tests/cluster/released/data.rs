@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Role};
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::payload::{BINARY, hex};
 use roomcast_cluster_tests::process::{oldest_released_binary, roomcast_binary};
 use roomcast_cluster_tests::session::Session;
-use roomcast_cluster_tests::wire::Packet;
+use roomcast_testkit::wire::{BINARY, Packet, hex};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! A TCP proxy that cuts each connection at a random byte, in either direction.
+//! Configures a proxy to cut each connection at a random byte, in either direction.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,9 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use roomcast_testkit::proxy::{Proxy, Route, Verdict};
 
 #[derive(Default)]
 pub(super) struct Faults {
@@ -20,75 +18,46 @@ pub(super) struct Faults {
     pub(super) count: usize,
 }
 
+impl Faults {
+    /// Deducts a chunk from the bytes that its direction may still carry.
+    fn inspect(&mut self, chunk: &[u8], budget: &mut usize) -> Verdict {
+        if self.blocks_websocket && String::from_utf8_lossy(chunk).contains("transport=websocket") {
+            self.count += 1;
+            return Verdict::CutAfter(0);
+        }
+        if self.is_cutting {
+            if chunk.len() >= *budget {
+                self.count += 1;
+                return Verdict::CutAfter(*budget);
+            }
+            *budget -= chunk.len();
+        }
+        Verdict::Forward
+    }
+}
+
 pub(super) struct Cutter {
     pub(super) addr: SocketAddr,
     pub(super) faults: Arc<Mutex<Faults>>,
-    _task: JoinSet<()>,
+    _proxy: Proxy,
 }
 
 impl Cutter {
     /// Each connection goes to a random upstream.
     pub(super) async fn start(upstreams: Vec<SocketAddr>, seed: u64) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let addr = listener.local_addr().unwrap();
+        let proxy = Proxy::start(upstreams, Route::Random(seed)).await.unwrap();
         let faults = Arc::<Mutex<Faults>>::default();
-        let (shared, mut task) = (faults.clone(), JoinSet::new());
-        task.spawn(async move {
-            let (mut rng, mut connections) = (StdRng::seed_from_u64(seed), JoinSet::new());
-            while let Ok((client, _)) = listener.accept().await {
-                let upstream = upstreams[rng.random_range(0..upstreams.len())];
-                // From within the handshake to beyond the largest replay.
-                let budgets = [(); 2].map(|()| rng.random_range(7.5..14.0_f64).exp2() as usize);
-                connections.spawn(carry(client, upstream, budgets, shared.clone()));
-            }
+        let (shared, mut rng) = (faults.clone(), StdRng::seed_from_u64(seed));
+        proxy.filter(move || {
+            // From within the handshake to beyond the largest replay.
+            let mut budget = rng.random_range(7.5..14.0_f64).exp2() as usize;
+            let faults = shared.clone();
+            Box::new(move |chunk| faults.lock().inspect(chunk, &mut budget))
         });
         Self {
-            addr,
+            addr: proxy.addr(),
             faults,
-            _task: task,
+            _proxy: proxy,
         }
     }
-}
-
-async fn carry(
-    mut client: TcpStream,
-    upstream: SocketAddr,
-    budgets: [usize; 2],
-    faults: Arc<Mutex<Faults>>,
-) -> std::io::Result<()> {
-    let mut server = TcpStream::connect(upstream).await?;
-    client.set_nodelay(true)?;
-    server.set_nodelay(true)?;
-    let (client, server) = (client.split(), server.split());
-    tokio::select! {
-        ended = copy(client.0, server.1, budgets[0], &faults) => ended,
-        ended = copy(server.0, client.1, budgets[1], &faults) => ended,
-    }
-}
-
-async fn copy(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-    mut budget: usize,
-    faults: &Mutex<Faults>,
-) -> std::io::Result<()> {
-    let mut buffer = [0; 4096];
-    while budget > 0 {
-        let mut length = from.read(&mut buffer).await?;
-        if length == 0 {
-            return Ok(());
-        }
-        if faults.lock().blocks_websocket
-            && String::from_utf8_lossy(&buffer[..length]).contains("transport=websocket")
-        {
-            break;
-        }
-        if faults.lock().is_cutting {
-            length = length.min(budget);
-            budget -= length;
-        }
-        to.write_all(&buffer[..length]).await?;
-    }
-    faults.lock().count += 1;
-    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Tests the Rust client against real nodes and against npm `socket.io`, on every transport.
 //!
 //! - `support`: servers, clients and an in-memory offset store.
-//! - `cutter`: a proxy that cuts connections at random bytes.
+//! - `cutter`: makes a proxy cut connections at random bytes.
 //! - `protocol`: events, acknowledgements, limits and upgrades.
 //! - `cuts`: the seeded search for lost and duplicated events.
 //! - `features`: the parts that need Roomcast.

@@ -9,23 +9,19 @@ use roomcast_client::{
     SubscriptionError, Transport, Transports,
 };
 use roomcast_cluster_tests::cluster::ClusterSpec;
+use roomcast_testkit::wait::until_within;
 use serde_json::json;
 
 use super::cutter::Cutter;
 use super::support::*;
-
-async fn until(condition: impl Fn() -> bool) {
-    while !condition() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 async fn settled(client: &Client, transports: Transports) {
     let expected = match transports {
         Transports::Polling => Transport::Polling,
         _ => Transport::WebSocket,
     };
-    soon(until(|| client.transport() == Some(expected))).await;
+    let is_settled = || client.transport() == Some(expected);
+    until_within(LIMIT, "the final transport", is_settled).await;
 }
 
 async fn exchange(addr: SocketAddr, transports: Transports) {
@@ -79,7 +75,8 @@ async fn exchange_on_every_transport(upstreams: Vec<SocketAddr>) {
     proxy.faults.lock().blocks_websocket = true;
     let client = client(proxy.addr, Transports::Upgrade);
     let (socket, mut events) = ready(client.subscribe("/").rooms(["r"])).await;
-    soon(until(|| proxy.faults.lock().count == 1)).await;
+    let is_blocked = || proxy.faults.lock().count == 1;
+    until_within(LIMIT, "a blocked upgrade", is_blocked).await;
     say(&socket, "r", "still polling").await;
     assert_eq!(message(&mut events).await.args, ["still polling"]);
     assert_eq!(client.transport(), Some(Transport::Polling));

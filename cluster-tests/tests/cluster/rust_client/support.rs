@@ -17,6 +17,8 @@ use roomcast_cluster_tests::prerequisite::installed;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
+/// The deadline of every wait.
+pub(super) const LIMIT: Duration = Duration::from_secs(90);
 pub(super) const TRANSPORTS: [Transports; 3] = [
     Transports::WebSocket,
     Transports::Polling,
@@ -26,7 +28,7 @@ pub(super) const TRANSPORTS: [Transports; 3] = [
 #[track_caller]
 pub(super) fn soon<F: Future>(future: F) -> impl Future<Output = F::Output> {
     let caller = std::panic::Location::caller();
-    let limited = tokio::time::timeout(Duration::from_secs(90), future);
+    let limited = tokio::time::timeout(LIMIT, future);
     async move {
         limited
             .await

@@ -1,8 +1,8 @@
 //! Tests the fan-out without consensus, from effects to frames.
 
-mod asked;
+mod ack_requests;
 mod costs;
-mod lives;
+mod incarnations;
 
 use std::collections::BTreeMap;
 use std::time::Instant;

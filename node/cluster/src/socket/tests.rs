@@ -1,7 +1,7 @@
 //! Tests a socket's acknowledgements, delivery modes and moves.
 
 mod channels;
-mod meeting;
+mod replay_to_live;
 mod slow;
 
 use std::sync::Arc;

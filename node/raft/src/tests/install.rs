@@ -82,7 +82,7 @@ async fn disturb(cluster: &Cluster, links: &Links, rounds: usize) {
 async fn snapshots_installed_under_load_end_no_group() {
     let rounds = std::env::var("ROOMCAST_INSTALL_ROUNDS");
     let rounds = rounds.map_or(ROUNDS, |rounds| rounds.parse().unwrap());
-    let (mut cluster, links, mut tasks) = linked().await;
+    let (mut cluster, links) = linked().await;
     let stop = AtomicBool::new(false);
     let writers = join_all((0..WRITERS).map(|writer| write(&cluster, writer, &stop)));
     let disturbed = async {
@@ -110,7 +110,6 @@ async fn snapshots_installed_under_load_end_no_group() {
     .await;
     cluster.assert_equal(0);
     cluster.kill_all().await;
-    tasks.shutdown().await;
 }
 
 /// An entry of the leader that the test plays.

@@ -1,10 +1,10 @@
 //! Tests of a whole cluster in one process, over real sockets and disks.
 
 mod backfill;
+mod bootstrap;
 mod cluster;
 mod contacts;
 mod disks;
-mod founding;
 pub(crate) mod fuzz;
 mod gateways;
 mod install;
@@ -29,6 +29,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use roomcast_proto::peer as pb;
+use roomcast_testkit::wait::until;
 use roomcast_types::ids::{GroupId, NodeId};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -450,14 +451,5 @@ impl Cluster {
         for state in states {
             assert!(*state.commands.lock() == first, "two nodes differ");
         }
-    }
-}
-
-/// Waits for a condition, up to `LIMIT`.
-pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

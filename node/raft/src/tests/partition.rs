@@ -11,7 +11,7 @@ use crate::ProposeError;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
-    let (mut cluster, links, mut tasks) = linked().await;
+    let (mut cluster, links) = linked().await;
     cluster.propose(0, "before").await;
     cluster.applied(0, 1).await;
 
@@ -65,5 +65,4 @@ async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
     );
     cluster.assert_equal(0);
     cluster.kill_all().await;
-    tasks.shutdown().await;
 }

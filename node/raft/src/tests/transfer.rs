@@ -1,8 +1,8 @@
 //! Snapshots over links that break.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use roomcast_testkit::proxy::{Filter, Verdict};
 use tokio::time::Instant;
 
 use super::link::linked;
@@ -35,15 +35,27 @@ pub(super) async fn left_behind(
     behind
 }
 
+/// Closes a connection before it carries more than `limit` bytes.
+fn byte_limit(limit: usize) -> Filter {
+    let mut carried = 0;
+    Box::new(move |chunk| {
+        carried += chunk.len();
+        match carried > limit {
+            true => Verdict::CutAfter(0),
+            false => Verdict::Forward,
+        }
+    })
+}
+
 /// No connection carries a third of the snapshot, so the transfer must resume. A newer snapshot
 /// must neither restart it nor purge the log after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_transfer_resumes_across_broken_connections() {
-    let (mut cluster, links, mut tasks) = linked().await;
+    let (mut cluster, links) = linked().await;
     let behind = left_behind(&mut cluster, 60, 100_000).await;
     for ((_, to), link) in &links.0 {
         if *to == behind {
-            link.fuse.store(2_000_000, Ordering::Relaxed);
+            link.filter(|| byte_limit(2_000_000));
         }
     }
     let leader = cluster.leader(0).await;
@@ -68,7 +80,6 @@ async fn a_snapshot_transfer_resumes_across_broken_connections() {
     // Chunks that were in flight when a connection broke are sent again.
     assert!((6_000_000..12_000_000).contains(&sent), "{sent} bytes sent");
     cluster.kill_all().await;
-    tasks.shutdown().await;
 }
 
 /// A slow transfer has no overall timeout as long as it makes progress.

@@ -120,7 +120,7 @@ async fn each_token_is_announced_once_before_it_expires() {
         }
     }
     for wire in [&mut resuming, &mut plain] {
-        assert!(wire.message().await.is_close());
+        assert!(wire.message().await.unwrap().is_close());
     }
     guarded.end().await;
 }

@@ -262,7 +262,7 @@ async fn unread_connect_errors_fill_the_outbox_and_close_the_connection() {
     let node = Script::new().node().await;
     let mut wire = node.client().await;
     for i in 0..limits::OUTBOX_FRAMES_MAX + 200 {
-        if wire.try_send(&format!("40/unknown{i}")).await.is_err() {
+        if wire.write(format!("40/unknown{i}")).await.is_err() {
             break;
         }
     }

@@ -120,7 +120,7 @@ async fn values_without_a_json_equivalent_arrive_unchanged() {
         b"\x81\xa1a\x92\xc4\x01!\xd7\0\xff\xff\xff\xff\xff\xff\xff\xff",
     ] {
         let head = b"\x83\xa4type\x02\xa3nsp\xa1/\xa4data\x92\xa4emit";
-        wire.send_bytes([&head[..], value].concat().into()).await;
+        wire.send_binary(&[&head[..], value].concat()).await;
         let event = wire.next_binary().await;
         let offset = b"\x83\xa4type\x02\xa3nsp\xa1/\xa4data\x93\xa4emit";
         let expected = [&offset[..], value].concat();
@@ -150,7 +150,7 @@ async fn acks_and_disconnects_work_in_msgpack() {
         &question[head.len()..data],
         b"\xa4data\x92\xa2ok\xc4\x01!\xa3nsp\xa1/",
     ];
-    wire.send_bytes(answer.concat().into()).await;
+    wire.send_binary(&answer.concat()).await;
     assert_eq!(
         wire.next_binary().await,
         b"\x84\xa4type\x03\xa3nsp\xa1/\xa2id\x01\xa4data\x92\xa2ok\xc4\x01!"[..]
@@ -201,7 +201,7 @@ async fn an_oversized_msgpack_event_is_rejected_and_the_connection_stays_open() 
         id: Some(5),
         attachments: &[],
     });
-    wire.send_bytes(event.binary[0].clone()).await;
+    wire.send_binary(&event.binary[0]).await;
     let refused = wire.next_binary().await;
     let head = b"\x84\xa4type\x03\xa3nsp\xa1/\xa2id\x05\xa4data\x91\x82\xa2ok\xc2\xa5error";
     assert_eq!(refused[..head.len()], head[..]);

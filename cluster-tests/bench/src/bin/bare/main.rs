@@ -7,9 +7,9 @@
 //! `bare ADDRESS` handles `join` and `publish`, and acknowledges any other event that asks for it.
 //! Frames must be as the load generator writes them: unfragmented, and masked with the zero key.
 //!
-//! `bare ADDRESS NODE FILE LEADER` runs one of three nodes that store events: see [`kept`].
+//! `bare ADDRESS NODE FILE LEADER` runs one of three nodes that store events: see [`durable`].
 
-mod kept;
+mod durable;
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -17,7 +17,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use kept::Node;
+use durable::Node;
 use roomcast_cluster_tests::load::socket::{frame_at, put_server_frame};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;

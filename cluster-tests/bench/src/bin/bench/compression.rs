@@ -6,21 +6,24 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::peers::{SOCKET_IO, SOCKET_IO_COMPRESSED};
-use roomcast_cluster_tests::load::room::ROOM;
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::contest::Server;
-use crate::sheet::Sheet;
+use crate::comparison::Comparison;
+use crate::load::peers::{SOCKET_IO, SOCKET_IO_COMPRESSED};
+use crate::load::room::ROOM;
+use crate::servers::Server;
 use crate::{Settings, WARM_UP, spec_of};
 
 /// Records per event, which make about 4 KB of JSON.
 const RECORDS: usize = 40;
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) async fn compression(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
+pub(crate) async fn compression(
+    settings: &Settings,
+    comparison: &mut Comparison,
+) -> io::Result<()> {
     // In a room of one, no other recipient shares the cost of compressing.
     for count in [settings.sockets, 1] {
         for (name, threshold) in [("Roomcast", "off"), ("Roomcast, compressed", "1KiB")] {
@@ -28,7 +31,7 @@ pub(crate) async fn compression(settings: &Settings, sheet: &mut Sheet) -> io::R
             let cluster = Cluster::start(&spec).await?;
             let mut server = Server::of(&cluster);
             server.name = name.to_owned();
-            measure(&server, count, settings.period, sheet).await?;
+            measure(&server, count, settings.period, comparison).await?;
         }
         if settings.is_beside(SOCKET_IO.name) {
             for peer in [SOCKET_IO, SOCKET_IO_COMPRESSED] {
@@ -37,7 +40,7 @@ pub(crate) async fn compression(settings: &Settings, sheet: &mut Sheet) -> io::R
                     &Server::of_peer(&peer, &running),
                     count,
                     settings.period,
-                    sheet,
+                    comparison,
                 )
                 .await?;
             }
@@ -50,10 +53,10 @@ async fn measure(
     server: &Server,
     count: usize,
     period: Duration,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     let mut room = Room {
-        publisher: server.speaker(0).await?,
+        publisher: server.publisher(0).await?,
         members: Vec::new(),
         random: StdRng::seed_from_u64(1),
     };
@@ -74,7 +77,7 @@ async fn measure(
         ("server MB", meter.resident() as f64 / 1e6),
     ];
     let title = format!("4 KB of JSON to a room of {count}, one publish in flight");
-    sheet.add(&title, &server.name, &figures, meter.doubts());
+    comparison.add(&title, &server.name, &figures, meter.doubts());
     Ok(())
 }
 

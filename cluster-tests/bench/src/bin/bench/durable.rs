@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::room::Tally;
+use roomcast_cluster_tests::fixture::group_of;
 use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::speaker::{Pace, Speaker, Spoken};
+use roomcast_cluster_tests::load::tally::Tally;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::stage::group_of;
 
+use crate::load::paced::{Pace, PacedPublisher, Published};
 use crate::{Meter, Settings, Table, WARM_UP};
 
 /// Measures durable publishes per second through one WebSocket, at the leader and at a follower.
@@ -32,16 +32,16 @@ pub(crate) async fn durable(
     for (node, place) in places {
         for outstanding in [1, 64] {
             let socket = LeanSocket::connect(cluster.addrs[node].client).await?;
-            let mut speaker = Speaker::to_room(socket, "nobody");
-            let (spoken, each) = publish(settings, cluster, &mut speaker, outstanding).await?;
+            let mut publisher = PacedPublisher::to_room(socket, "nobody");
+            let (published, each) = publish(settings, cluster, &mut publisher, outstanding).await?;
             let row = |what: &str| {
                 format!("durable publishes {place}, {outstanding} outstanding: {what}")
             };
-            let rate = spoken.acked as f64 / spoken.elapsed.as_secs_f64();
+            let rate = published.acked as f64 / published.elapsed.as_secs_f64();
             table.add(&row("acknowledged/s"), nodes, rate);
             table.add(&row("server CPU µs each"), nodes, each);
-            if spoken.refused > 0 {
-                table.add(&row("REFUSED"), nodes, spoken.refused as f64);
+            if published.refused > 0 {
+                table.add(&row("REFUSED"), nodes, published.refused as f64);
             }
         }
     }
@@ -53,13 +53,13 @@ pub(crate) async fn durable(
 pub(crate) async fn publish(
     settings: &Settings,
     cluster: &Cluster,
-    speaker: &mut Speaker,
+    publisher: &mut PacedPublisher,
     outstanding: u64,
-) -> io::Result<(Spoken, f64)> {
+) -> io::Result<(Published, f64)> {
     let (tally, pace) = (Tally::new(0, 0), Pace::Outstanding(outstanding));
-    speaker.speak(pace, &tally, WARM_UP).await?;
+    publisher.publish_for(pace, &tally, WARM_UP).await?;
     let meter = Meter::start(cluster);
-    let spoken = speaker.speak(pace, &tally, settings.period).await?;
-    let each = meter.server() * 1e6 / spoken.acked as f64;
-    Ok((spoken, each))
+    let published = publisher.publish_for(pace, &tally, settings.period).await?;
+    let each = meter.server() * 1e6 / published.acked as f64;
+    Ok((published, each))
 }

@@ -2,22 +2,21 @@
 
 use std::io;
 
-use roomcast_cluster_tests::load::publishers::{Asker, measure};
-use roomcast_cluster_tests::load::room::{Way, connect};
-
-use crate::contest::Server;
-use crate::sheet::Sheet;
+use crate::comparison::Comparison;
+use crate::load::publishers::{Requester, measure};
+use crate::load::room::{ConnectMode, connect};
+use crate::servers::Server;
 use crate::{Settings, WARM_UP};
 
 /// Sends requests over one socket, then over many. Each socket waits for its acknowledgement.
 pub(crate) async fn echo(
     settings: &Settings,
     server: &Server,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     for count in [1, 64] {
-        let sockets = connect(&server.clients, Way::WebSocket, count, "askers").await?;
-        let askers = sockets.into_iter().map(Asker::new).collect();
+        let sockets = connect(&server.clients, ConnectMode::WebSocket, count, "askers").await?;
+        let askers = sockets.into_iter().map(Requester::new).collect();
         let meter = server.meter();
         let rate = measure(askers, WARM_UP, settings.period).await?;
         let figures = [
@@ -30,7 +29,7 @@ pub(crate) async fn echo(
             ("p99 ms", rate.p99_ms),
         ];
         let title = format!("{count} socket(s) that ask and wait");
-        sheet.add(&title, &server.name, &figures, meter.doubts());
+        comparison.add(&title, &server.name, &figures, meter.doubts());
     }
     Ok(())
 }

@@ -5,11 +5,12 @@ use std::io;
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
 use roomcast_cluster_tests::load::procfs::thread_times;
-use roomcast_cluster_tests::load::room::{ROOM, Tally, Way, connect};
+use roomcast_cluster_tests::load::tally::Tally;
 
-use crate::contest::Server;
-use crate::heard::Talk;
-use crate::sheet::Sheet;
+use crate::comparison::Comparison;
+use crate::delivery::DeliveryRun;
+use crate::load::room::{ConnectMode, ROOM, connect};
+use crate::servers::Server;
 use crate::{Settings, Table, spec_of};
 
 /// Events in flight at saturation.
@@ -22,29 +23,35 @@ const WORKERS: usize = 8;
 pub(crate) async fn fan_out(
     settings: &Settings,
     server: &Server,
-    way: Way,
-    sheet: &mut Sheet,
+    mode: ConnectMode,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     let count = settings.sockets;
-    let sockets = connect(&server.clients, way, count, ROOM).await?;
+    let sockets = connect(&server.clients, mode, count, ROOM).await?;
     let tally = Tally::new(count, IN_FLIGHT);
-    let mut talk = Talk::begin(server, vec![ROOM.to_owned()], sockets, tally).await?;
-    let by = match way {
-        Way::WebSocket | Way::Narrow => "",
-        Way::WithMeta => " with metadata",
-        Way::Polling => " by polling and upgrade elsewhere",
+    let mut run = DeliveryRun::begin(server, vec![ROOM.to_owned()], sockets, tally).await?;
+    let by = match mode {
+        ConnectMode::WebSocket | ConnectMode::Narrow => "",
+        ConnectMode::WithMeta => " with metadata",
+        ConnectMode::Polling => " by polling and upgrade elsewhere",
     };
     let title = format!("{count} sockets{by} in a room");
     let period = settings.period;
-    talk.hear_both(PACED_PER_SECOND, IN_FLIGHT, period, &title, sheet)
+    run.measure_both(PACED_PER_SECOND, IN_FLIGHT, period, &title, comparison)
         .await
 }
 
 /// Measures the fan-out with metadata that includes the sender. `fan_out` is its baseline.
-pub(crate) async fn meta(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
+pub(crate) async fn meta(settings: &Settings, comparison: &mut Comparison) -> io::Result<()> {
     for count in [1, 3] {
         let cluster = Cluster::start(&spec_of(count)).await?;
-        fan_out(settings, &Server::of(&cluster), Way::WithMeta, sheet).await?;
+        fan_out(
+            settings,
+            &Server::of(&cluster),
+            ConnectMode::WithMeta,
+            comparison,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -53,10 +60,16 @@ pub(crate) async fn meta(settings: &Settings, sheet: &mut Sheet) -> io::Result<(
 pub(crate) async fn upgrade(
     settings: &Settings,
     table: &mut Table,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     let cluster = Cluster::start(&spec_of(3)).await?;
-    fan_out(settings, &Server::of(&cluster), Way::Polling, sheet).await?;
+    fan_out(
+        settings,
+        &Server::of(&cluster),
+        ConnectMode::Polling,
+        comparison,
+    )
+    .await?;
     for result in ["moved", "carried"] {
         let label = format!("result=\"{result}\"");
         let mut total = 0.0;
@@ -75,7 +88,13 @@ pub(crate) async fn threads(settings: &Settings, table: &mut Table) -> io::Resul
     spec.env = vec![("TOKIO_WORKER_THREADS".to_owned(), WORKERS.to_string())];
     let cluster = Cluster::start(&spec).await?;
     let server = Server::of(&cluster);
-    fan_out(settings, &server, Way::WebSocket, &mut Sheet::default()).await?;
+    fan_out(
+        settings,
+        &server,
+        ConnectMode::WebSocket,
+        &mut Comparison::default(),
+    )
+    .await?;
     let times = cluster.nodes[0].pid().map_or_else(Vec::new, thread_times);
     let all = times.iter().sum();
     for (rank, time) in (1..=WORKERS).zip(times) {

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::loss::NAMESPACES;
+use crate::gateway_loss::NAMESPACES;
 use crate::{Meter, Settings, Table, spec_of};
 
 const MEMBERS: usize = 3;

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::Cluster;
+use roomcast_cluster_tests::fixture::group_of;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::room::{ROOM, Tally, Way, connect, listen};
 use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::speaker::{Pace, Speaker};
+use roomcast_cluster_tests::load::tally::Tally;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::stage::group_of;
 
+use crate::load::paced::{Pace, PacedPublisher};
+use crate::load::room::{ConnectMode, ROOM, connect, listen};
 use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
 const MEMBERS: usize = 3;
@@ -34,12 +35,12 @@ pub(crate) async fn gateways(settings: &Settings, table: &mut Table) -> io::Resu
         let group = group_of(&cluster, &Client::Raw(probe)).await?;
         let leader = cluster.leader(group).await?;
         let clients = cluster.clients().split_off(MEMBERS);
-        let sockets = connect(&clients, Way::WebSocket, SOCKETS, ROOM).await?;
+        let sockets = connect(&clients, ConnectMode::WebSocket, SOCKETS, ROOM).await?;
         let tally = Tally::new(SOCKETS, 0);
         let listeners = listen(sockets, &tally);
-        let mut speaker = Speaker::new(LeanSocket::connect(clients[0]).await?);
+        let mut publisher = PacedPublisher::new(LeanSocket::connect(clients[0]).await?);
         let pace = Pace::PerSecond(PER_SECOND);
-        speaker.speak(pace, &tally, WARM_UP).await?;
+        publisher.publish_for(pace, &tally, WARM_UP).await?;
 
         let mut before = Vec::new();
         for node in 0..MEMBERS {
@@ -49,8 +50,8 @@ pub(crate) async fn gateways(settings: &Settings, table: &mut Table) -> io::Resu
         let meters: Vec<_> = meters
             .map(|node| Meter::of(Vec::from_iter(node.pid())))
             .collect();
-        let spoken = speaker.speak(pace, &tally, settings.period).await?;
-        let seconds = spoken.elapsed.as_secs_f64();
+        let published = publisher.publish_for(pace, &tally, settings.period).await?;
+        let seconds = published.elapsed.as_secs_f64();
         let cpu: Vec<f64> = meters
             .iter()
             .map(|meter| meter.server() * 1e3 / seconds)

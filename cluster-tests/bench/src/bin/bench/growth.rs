@@ -4,14 +4,15 @@ use std::io;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::room::{ROOM, Tally, Way, connect};
-use roomcast_cluster_tests::load::speaker::{Pace, Speaker};
+use roomcast_cluster_tests::load::tally::Tally;
 
-use crate::contest::Server;
+use crate::comparison::Comparison;
+use crate::delivery::DeliveryRun;
 use crate::durable::publish;
-use crate::heard::Talk;
+use crate::load::paced::{Pace, PacedPublisher};
+use crate::load::room::{ConnectMode, ROOM, connect};
 use crate::log::back_after_kill;
-use crate::sheet::Sheet;
+use crate::servers::Server;
 use crate::{REST, Settings, Table, spec_of};
 
 /// Some machines allow only 20,000 open files per process, and the benchmark is one process.
@@ -27,24 +28,24 @@ const OUTSTANDING: u64 = 512;
 pub(crate) async fn growth(
     settings: &Settings,
     table: &mut Table,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     for count in SOCKETS {
         let cluster = Cluster::start(&spec_of(1)).await?;
         let server = Server::of(&cluster);
-        let sockets = connect(&server.clients, Way::WebSocket, count, ROOM).await?;
+        let sockets = connect(&server.clients, ConnectMode::WebSocket, count, ROOM).await?;
         let tally = Tally::new(count, IN_FLIGHT);
-        let mut talk = Talk::begin(&server, vec![ROOM.to_owned()], sockets, tally).await?;
+        let mut run = DeliveryRun::begin(&server, vec![ROOM.to_owned()], sockets, tally).await?;
         let title = format!("{count} sockets in a room, {IN_FLIGHT} publishes in flight");
-        talk.hear(Pace::Places, settings.period, &title, sheet)
+        run.measure(Pace::Places, settings.period, &title, comparison)
             .await?;
     }
     for count in ROOMS {
         let cluster = Cluster::start(&spec_of(1)).await?;
         let rooms = (0..count).map(|room| format!("room-{room}")).collect();
         let server = Server::of(&cluster);
-        let mut speaker = Speaker::to_rooms(server.speaker(0).await?, rooms);
-        let (_, each) = publish(settings, &cluster, &mut speaker, OUTSTANDING).await?;
+        let mut publisher = PacedPublisher::to_rooms(server.publisher(0).await?, rooms);
+        let (_, each) = publish(settings, &cluster, &mut publisher, OUTSTANDING).await?;
         table.add(&format!("CPU µs a publish, over {count} room(s)"), 1, each);
     }
     for count in EVENTS {
@@ -61,11 +62,11 @@ async fn restart(events: u64, table: &mut Table) -> io::Result<()> {
     let mut cluster = Cluster::start(&spec).await?;
     let server = Server::of(&cluster);
     let before = server.meter().resident();
-    let mut speaker = Speaker::to_room(server.speaker(0).await?, "kept");
+    let mut publisher = PacedPublisher::to_room(server.publisher(0).await?, "kept");
     let (tally, pace) = (Tally::new(0, 0), Pace::Outstanding(OUTSTANDING));
-    while speaker.published() < events {
-        speaker
-            .speak(pace, &tally, Duration::from_millis(500))
+    while publisher.published() < events {
+        publisher
+            .publish_for(pace, &tally, Duration::from_millis(500))
             .await?;
     }
     tokio::time::sleep(REST).await;

@@ -3,12 +3,13 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use roomcast_cluster_tests::load::room::{ROOM, Tally, Way, connect, listen};
+use roomcast_cluster_tests::load::tally::Tally;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::contest::Server;
-use crate::sheet::Sheet;
+use crate::comparison::Comparison;
+use crate::load::room::{ConnectMode, ROOM, connect, listen};
+use crate::servers::Server;
 use crate::{REST, Settings};
 
 /// Long enough for one heartbeat of each connection.
@@ -20,7 +21,7 @@ const WARM: usize = 200;
 
 /// Opens a server's first connections, which cost more than later ones.
 pub(crate) async fn warm_up(server: &Server) -> io::Result<JoinSet<()>> {
-    let sockets = connect(&server.clients, Way::WebSocket, WARM, "warm").await?;
+    let sockets = connect(&server.clients, ConnectMode::WebSocket, WARM, "warm").await?;
     let warm = listen(sockets, &Tally::new(WARM, 0));
     sleep(REST).await;
     Ok(warm)
@@ -30,11 +31,11 @@ pub(crate) async fn warm_up(server: &Server) -> io::Result<JoinSet<()>> {
 pub(crate) async fn connects(
     settings: &Settings,
     server: &Server,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<JoinSet<()>> {
     let count = settings.connects;
     let (meter, started) = (server.meter(), Instant::now());
-    let sockets = connect(&server.clients, Way::WebSocket, count, ROOM).await?;
+    let sockets = connect(&server.clients, ConnectMode::WebSocket, count, ROOM).await?;
     let figures = [
         (
             "server CPU µs per connect",
@@ -43,7 +44,7 @@ pub(crate) async fn connects(
         ("connects/s", count as f64 / started.elapsed().as_secs_f64()),
     ];
     let title = format!("{count} connects: upgrade, CONNECT, join with answer");
-    sheet.add(&title, &server.name, &figures, meter.doubts());
+    comparison.add(&title, &server.name, &figures, meter.doubts());
     Ok(listen(sockets, &Tally::new(count, 0)))
 }
 
@@ -51,13 +52,13 @@ pub(crate) async fn connects(
 pub(crate) async fn idle(
     settings: &Settings,
     server: &Server,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     let _warm = warm_up(server).await?;
     let empty = server.meter();
     sleep(EMPTY).await;
     let (base, resident) = (empty.server() / EMPTY.as_secs_f64(), empty.resident());
-    let _connections = connects(settings, server, sheet).await?;
+    let _connections = connects(settings, server, comparison).await?;
     sleep(REST).await;
     let (meter, count) = (server.meter(), settings.connects as f64);
     let growth = meter.resident().saturating_sub(resident) as f64;
@@ -71,6 +72,6 @@ pub(crate) async fn idle(
         ("server CPU ms a second before they came", base * 1e3),
     ];
     let title = format!("{count} idle connections, with heartbeats");
-    sheet.add(&title, &server.name, &figures, meter.doubts());
+    comparison.add(&title, &server.name, &figures, meter.doubts());
     Ok(())
 }

@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
-use roomcast_cluster_tests::load::ages::Ages;
-use roomcast_cluster_tests::load::room::{Tally, Way, connect, listen};
-use roomcast_cluster_tests::load::speaker::{Pace, Speaker};
+use roomcast_cluster_tests::load::latencies::Latencies;
+use roomcast_cluster_tests::load::tally::Tally;
 
-use crate::contest::Server;
-use crate::sheet::Sheet;
+use crate::comparison::Comparison;
+use crate::load::paced::{Pace, PacedPublisher};
+use crate::load::room::{ConnectMode, connect, listen};
+use crate::servers::Server;
 use crate::{Settings, WARM_UP};
 
 const PER_SECOND: u32 = 100;
@@ -17,25 +18,25 @@ const PER_SECOND: u32 = 100;
 pub(crate) async fn latency(
     settings: &Settings,
     server: &Server,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     let (nodes, meter) = (server.clients.len(), server.meter());
-    let mut ages = Ages::default();
+    let mut latencies = Latencies::default();
     for from in 0..nodes {
         let (to, room) = ((from + 1) % nodes, format!("from-{from}"));
-        let listener = connect(&server.clients[to..=to], Way::WebSocket, 1, &room).await?;
+        let listener = connect(&server.clients[to..=to], ConnectMode::WebSocket, 1, &room).await?;
         let tally = Tally::new(1, 0);
         let _listener = listen(listener, &tally);
-        let mut speaker = Speaker::to_room(server.speaker(from).await?, &room);
+        let mut publisher = PacedPublisher::to_room(server.publisher(from).await?, &room);
         let pace = Pace::PerSecond(PER_SECOND);
-        speaker.speak(pace, &tally, WARM_UP).await?;
+        publisher.publish_for(pace, &tally, WARM_UP).await?;
         tally.sampling.store(true, Ordering::Relaxed);
         let period = settings.period / u32::try_from(nodes).unwrap_or(1);
-        speaker.speak(pace, &tally, period).await?;
-        ages = ages.and(tally.take_ages());
+        publisher.publish_for(pace, &tally, period).await?;
+        latencies = latencies.and(tally.take_latencies());
     }
-    let figures = [("p50 ms", ages.ms(50)), ("p99 ms", ages.ms(99))];
+    let figures = [("p50 ms", latencies.ms(50)), ("p99 ms", latencies.ms(99))];
     let title = format!("from one node to the next, {PER_SECOND} publishes/s");
-    sheet.add(&title, &server.name, &figures, meter.doubts());
+    comparison.add(&title, &server.name, &figures, meter.doubts());
     Ok(())
 }

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::Cluster;
+use roomcast_cluster_tests::fixture::group_of;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::nats::{self, Nats, NatsClient, Sync};
-use roomcast_cluster_tests::load::peers::BARE_ON_DISK;
-use roomcast_cluster_tests::load::publishers::{Publisher, Rate, measure};
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
-use roomcast_cluster_tests::stage::group_of;
 
-use crate::sheet::{OURS, Sheet};
+use crate::comparison::{Comparison, OURS};
+use crate::load::nats::{self, Nats, NatsClient, Sync};
+use crate::load::peers::BARE_ON_DISK;
+use crate::load::publishers::{Publisher, Rate, measure};
 use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
 /// The size of the log that a restart reads.
@@ -26,7 +26,7 @@ const LARGE_BYTES: usize = 64 * 1024;
 /// Measures durable publishes per second with many publishers that each wait for their
 /// acknowledgement. JetStream has three replicas, and runs with and without a sync before each
 /// acknowledgement.
-pub(crate) async fn publishers(settings: &Settings, sheet: &mut Sheet) -> io::Result<()> {
+pub(crate) async fn publishers(settings: &Settings, comparison: &mut Comparison) -> io::Result<()> {
     for count in [1, 64, 1_024] {
         let cluster = Cluster::start(&spec_of(3)).await?;
         let client = RawClient::start(RawSpec::new(cluster.clients()), Arc::new(|_| ()));
@@ -35,14 +35,14 @@ pub(crate) async fn publishers(settings: &Settings, sheet: &mut Sheet) -> io::Re
         let connections = connect(&cluster.clients(), leader, count).await?;
         let meter = Meter::start(&cluster);
         let rate = measure(connections, WARM_UP, settings.period).await?;
-        add_rate(sheet, OURS, count, rate, &meter);
+        add_rate(comparison, OURS, count, rate, &meter);
         drop(cluster);
         if settings.is_beside(BARE_ON_DISK.name) {
             let bare = BARE_ON_DISK.start().await?;
             let connections = connect(&bare.clients, 0, count).await?;
             let meter = Meter::of(bare.pids());
             let rate = measure(connections, WARM_UP, settings.period).await?;
-            add_rate(sheet, BARE_ON_DISK.name, count, rate, &meter);
+            add_rate(comparison, BARE_ON_DISK.name, count, rate, &meter);
         }
         let Some(binary) = nats::binary() else {
             println!("  NATS_SERVER names no program: no peer");
@@ -61,7 +61,7 @@ pub(crate) async fn publishers(settings: &Settings, sheet: &mut Sheet) -> io::Re
             }
             let meter = Meter::of(nats.pids());
             let rate = measure(connections, WARM_UP, settings.period).await?;
-            add_rate(sheet, name, count, rate, &meter);
+            add_rate(comparison, name, count, rate, &meter);
         }
     }
     Ok(())
@@ -105,7 +105,7 @@ pub(crate) async fn back_after_kill(cluster: &mut Cluster) -> io::Result<f64> {
     Ok(killed.elapsed().as_secs_f64())
 }
 
-fn add_rate(sheet: &mut Sheet, who: &str, count: usize, rate: Rate, meter: &Meter) {
+fn add_rate(comparison: &mut Comparison, who: &str, count: usize, rate: Rate, meter: &Meter) {
     let figures = [
         ("acknowledged/s", rate.per_second),
         ("p50 ms", rate.p50_ms),
@@ -116,5 +116,5 @@ fn add_rate(sheet: &mut Sheet, who: &str, count: usize, rate: Rate, meter: &Mete
         ),
     ];
     let title = format!("{count} publisher(s), each durable publish acknowledged");
-    sheet.add(&title, who, &figures, meter.doubts());
+    comparison.add(&title, who, &figures, meter.doubts());
 }

@@ -15,30 +15,31 @@
 //!   `loss,presence,thin,fleet`.
 //! - `TMPDIR` holds the data, and should be on a real disk.
 
-mod away;
+mod api;
+mod comparison;
 mod compression;
-mod contest;
-mod doors;
+mod delivery;
 mod durable;
 mod echo;
 mod fan_out;
 mod fleet;
+mod gateway_loss;
 mod gateways;
 mod growth;
-mod hall;
-mod heard;
 mod idle;
-mod kept;
+mod large_room;
 mod latency;
+mod load;
 mod log;
-mod loss;
 mod meter;
-mod observed;
+mod observability;
 mod presence;
+mod reconnects;
 mod replay;
-mod returns;
+mod retention;
 mod rooms;
-mod sheet;
+mod servers;
+mod session;
 mod slow;
 mod table;
 mod thin;
@@ -47,10 +48,10 @@ use std::io;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::load::peers::PEERS;
 
+use crate::comparison::Comparison;
+use crate::load::peers::PEERS;
 use crate::meter::Meter;
-use crate::sheet::Sheet;
 use crate::table::Table;
 
 /// The warm-up before each measurement.
@@ -126,27 +127,31 @@ fn spec_of(count: usize) -> ClusterSpec {
     }
 }
 
-async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::Result<()> {
+async fn run(
+    settings: &Settings,
+    table: &mut Table,
+    comparison: &mut Comparison,
+) -> io::Result<()> {
     for run in 1..=settings.runs {
         println!("run {run} of {}", settings.runs);
-        contest::run(settings, sheet).await?;
+        servers::run(settings, comparison).await?;
         if settings.measures("meta") {
-            fan_out::meta(settings, sheet).await?;
+            fan_out::meta(settings, comparison).await?;
         }
         if settings.measures("compression") {
-            compression::compression(settings, sheet).await?;
+            compression::compression(settings, comparison).await?;
         }
         if settings.measures("resume") {
-            returns::resume(settings, sheet).await?;
+            reconnects::resume(settings, comparison).await?;
         }
         if settings.measures("catch_up") {
-            returns::catch_up(settings, sheet).await?;
+            reconnects::catch_up(settings, comparison).await?;
         }
         if settings.measures("publishers") {
-            log::publishers(settings, sheet).await?;
+            log::publishers(settings, comparison).await?;
         }
         if settings.measures("doors") {
-            doors::doors(settings, table).await?;
+            api::publishes(settings, table).await?;
         }
         if settings.measures("restart") {
             log::restart(settings, table).await?;
@@ -155,20 +160,20 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
             replay::replay(table).await?;
         }
         if settings.measures("kept") {
-            kept::kept(settings, table).await?;
+            retention::disk_usage(settings, table).await?;
         }
         run_with_gateways(settings, table).await?;
         if settings.measures("presence") {
             presence::presence(settings, table).await?;
         }
         if settings.measures("growth") {
-            growth::growth(settings, table, sheet).await?;
+            growth::growth(settings, table, comparison).await?;
         }
         if settings.measures("halls") {
-            hall::halls(settings, sheet).await?;
+            large_room::large_rooms(settings, comparison).await?;
         }
         if settings.measures("upgrade") {
-            fan_out::upgrade(settings, table, sheet).await?;
+            fan_out::upgrade(settings, table, comparison).await?;
         }
         if settings.measures("threads") {
             fan_out::threads(settings, table).await?;
@@ -177,7 +182,7 @@ async fn run(settings: &Settings, table: &mut Table, sheet: &mut Sheet) -> io::R
             slow::slow(settings, table).await?;
         }
         if settings.measures("observed") {
-            observed::observed(settings, table).await?;
+            observability::observed(settings, table).await?;
         }
         if settings.measures("durable") {
             for count in [1, 3] {
@@ -197,7 +202,7 @@ async fn run_with_gateways(settings: &Settings, table: &mut Table) -> io::Result
         thin::thin(settings, table).await?;
     }
     if settings.measures("loss") {
-        loss::loss(settings, table).await?;
+        gateway_loss::loss(settings, table).await?;
     }
     if settings.measures("fleet") {
         fleet::fleet(settings, table).await?;
@@ -209,13 +214,13 @@ async fn run_with_gateways(settings: &Settings, table: &mut Table) -> io::Result
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
     let settings = Settings::read();
-    if let Ok(node) = std::env::var(hall::LISTEN_AT) {
-        return hall::listen_at(&node, settings.sockets).await;
+    if let Ok(node) = std::env::var(large_room::LISTEN_AT) {
+        return large_room::listen_at(&node, settings.sockets).await;
     }
     settings.check()?;
-    let (mut table, mut sheet) = (Table::default(), Sheet::default());
-    let ended = run(&settings, &mut table, &mut sheet).await;
-    sheet.print();
+    let (mut table, mut comparison) = (Table::default(), Comparison::default());
+    let ended = run(&settings, &mut table, &mut comparison).await;
+    comparison.print();
     table.print();
     ended
 }

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::{self, metric};
-use roomcast_cluster_tests::load::room::{Way, connect};
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use serde_json::json;
 use tokio::time::sleep;
 
+use crate::load::room::{ConnectMode, connect};
 use crate::{Meter, REST, Settings, Table, spec_of};
 
 /// The numbers of sockets that join or leave the room at once.
@@ -28,7 +28,7 @@ pub(crate) async fn presence(settings: &Settings, table: &mut Table) -> io::Resu
     watching.buffer_unordered(500).try_collect::<()>().await?;
     for burst in BURSTS {
         let crowd = format!("crowd{burst}");
-        let _sockets = connect(&[node], Way::WebSocket, burst, &crowd).await?;
+        let _sockets = connect(&[node], ConnectMode::WebSocket, burst, &crowd).await?;
         sleep(REST).await;
         let (meter, encodings) = (Meter::start(&cluster), count_encodings(&cluster).await);
         for change in ["join", "leave"] {

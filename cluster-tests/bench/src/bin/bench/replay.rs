@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::publishers::{Publisher, publish_each};
 use roomcast_cluster_tests::load::socket::LeanSocket;
 use tokio::time::timeout;
 
-use crate::away::Away;
+use crate::load::publishers::{Publisher, publish_each};
+use crate::session::SavedSession;
 use crate::{Meter, REST, Table, spec_of};
 
 /// Events published while the sockets are disconnected.
@@ -33,7 +33,8 @@ pub(crate) async fn replay(table: &mut Table) -> io::Result<()> {
         let mut away = Vec::new();
         for room in 0..RESUMES {
             let expected = EVENTS / share + u64::from(room % share < EVENTS % share);
-            let (_, gone) = Away::join(addr, &format!("r{}", room % share), expected).await?;
+            let (_, gone) =
+                SavedSession::join(addr, &format!("r{}", room % share), expected).await?;
             away.push(gone);
         }
         let mut publishers = Vec::new();

@@ -2,12 +2,13 @@
 
 use std::io;
 
-use roomcast_cluster_tests::load::room::{Tally, Way, connect_to_rooms};
+use roomcast_cluster_tests::load::tally::Tally;
 
 use crate::Settings;
-use crate::contest::Server;
-use crate::heard::Talk;
-use crate::sheet::Sheet;
+use crate::comparison::Comparison;
+use crate::delivery::DeliveryRun;
+use crate::load::room::{ConnectMode, connect_to_rooms};
+use crate::servers::Server;
 
 const ROOMS: usize = 1_000;
 const MEMBERS: usize = 10;
@@ -18,15 +19,15 @@ const PACED_PER_SECOND: u32 = 1_500;
 pub(crate) async fn rooms(
     settings: &Settings,
     server: &Server,
-    sheet: &mut Sheet,
+    comparison: &mut Comparison,
 ) -> io::Result<()> {
     let rooms: Vec<String> = (0..ROOMS).map(|room| format!("room-{room}")).collect();
     let count = ROOMS * MEMBERS;
-    let sockets = connect_to_rooms(&server.clients, Way::WebSocket, count, &rooms).await?;
+    let sockets = connect_to_rooms(&server.clients, ConnectMode::WebSocket, count, &rooms).await?;
     let tally = Tally::of_rooms(MEMBERS, IN_FLIGHT);
-    let mut talk = Talk::begin(server, rooms, sockets, tally).await?;
+    let mut run = DeliveryRun::begin(server, rooms, sockets, tally).await?;
     let title = format!("{ROOMS} rooms of {MEMBERS} sockets");
     let period = settings.period;
-    talk.hear_both(PACED_PER_SECOND, IN_FLIGHT, period, &title, sheet)
+    run.measure_both(PACED_PER_SECOND, IN_FLIGHT, period, &title, comparison)
         .await
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::room::{ROOM, Tally, Way, connect, listen, sip};
 use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::speaker::{Pace, Speaker};
+use roomcast_cluster_tests::load::tally::Tally;
 use tokio::time::sleep;
 
+use crate::load::paced::{Pace, PacedPublisher};
+use crate::load::room::{ConnectMode, ROOM, connect, listen, sip};
 use crate::{Meter, Settings, Table, WARM_UP, spec_of};
 
 /// The event rate with slow sockets. It must fill their outboxes during the warm-up.
@@ -22,37 +23,37 @@ const BESIDE_SLOW_BYTES: usize = 8 * 1024;
 pub(crate) async fn slow(settings: &Settings, table: &mut Table) -> io::Result<()> {
     let cluster = Cluster::start(&spec_of(1)).await?;
     let (nodes, count) = (1, settings.sockets);
-    let sockets = connect(&cluster.clients(), Way::WebSocket, count, ROOM).await?;
+    let sockets = connect(&cluster.clients(), ConnectMode::WebSocket, count, ROOM).await?;
     let tally = Tally::new(count, 0);
     let listeners = listen(sockets, &tally);
     let socket = LeanSocket::connect(cluster.addrs[0].client).await?;
-    let mut speaker = Speaker::new(socket).with_body(BESIDE_SLOW_BYTES);
+    let mut publisher = PacedPublisher::new(socket).with_body(BESIDE_SLOW_BYTES);
     let pace = Pace::PerSecond(BESIDE_SLOW_PER_SECOND);
     let mut sipping = None;
     for beside in [0, count] {
         if beside > 0 {
-            let sockets = connect(&cluster.clients(), Way::Narrow, beside, ROOM).await?;
+            let sockets = connect(&cluster.clients(), ConnectMode::Narrow, beside, ROOM).await?;
             sipping = Some(sip(sockets, &tally));
         }
         let row = |what: &str| format!("{count} sockets beside {beside} slow: {what}");
-        speaker.speak(pace, &tally, WARM_UP).await?;
+        publisher.publish_for(pace, &tally, WARM_UP).await?;
         let meter = Meter::start(&cluster);
         table.add(&row("RSS MB before"), nodes, meter.resident() as f64 / 1e6);
         let before = tally.deliveries.load(Ordering::Relaxed);
         tally.sampling.store(true, Ordering::Relaxed);
-        let spoken = speaker.speak(pace, &tally, settings.period).await?;
+        let published = publisher.publish_for(pace, &tally, settings.period).await?;
         let (cpu, foreign) = (meter.server(), meter.foreign());
         sleep(Duration::from_millis(500)).await;
         tally.sampling.store(false, Ordering::Relaxed);
         let deliveries = tally.deliveries.load(Ordering::Relaxed) - before;
-        let missing = (spoken.acked * count as u64).saturating_sub(deliveries);
-        let ages = tally.take_ages();
+        let missing = (published.acked * count as u64).saturating_sub(deliveries);
+        let latencies = tally.take_latencies();
         table.add(&row("RSS MB after"), nodes, meter.resident() as f64 / 1e6);
-        let cores = cpu / spoken.elapsed.as_secs_f64();
+        let cores = cpu / published.elapsed.as_secs_f64();
         table.add(&row("server cores"), nodes, cores);
         table.add(&row("foreign cores"), nodes, foreign);
-        table.add(&row("p50 ms"), nodes, ages.ms(50));
-        table.add(&row("p99 ms"), nodes, ages.ms(99));
+        table.add(&row("p50 ms"), nodes, latencies.ms(50));
+        table.add(&row("p99 ms"), nodes, latencies.ms(99));
         table.add(&row("deliveries missing"), nodes, missing as f64);
         let text = cluster.metrics(0).await;
         let catching_up = metric(&text, "roomcast_catching_up_sockets", &[]);

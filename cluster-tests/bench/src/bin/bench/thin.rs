@@ -5,12 +5,13 @@ use std::io;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::room::{ROOM, Tally, Way, connect, listen};
 use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::speaker::{Pace, Speaker};
+use roomcast_cluster_tests::load::tally::Tally;
 use tokio::time::sleep;
 
-use crate::loss::{NAMESPACES, connect_sessions};
+use crate::gateway_loss::{NAMESPACES, connect_sessions};
+use crate::load::paced::{Pace, PacedPublisher};
+use crate::load::room::{ConnectMode, ROOM, connect, listen};
 use crate::{Meter, REST, Settings, Table, WARM_UP, spec_of};
 
 const MEMBERS: usize = 3;
@@ -70,24 +71,24 @@ async fn sessions(settings: &Settings, table: &mut Table) -> io::Result<()> {
 async fn publishes(settings: &Settings, table: &mut Table, gateways: usize) -> io::Result<f64> {
     let cluster = Cluster::start(&spec_of(MEMBERS).gateways(gateways)).await?;
     let (busy, last) = (cluster.clients()[BUSY], MEMBERS + gateways - 1);
-    let sockets = connect(&[busy], Way::WebSocket, LISTENERS, ROOM).await?;
+    let sockets = connect(&[busy], ConnectMode::WebSocket, LISTENERS, ROOM).await?;
     let tally = Tally::new(LISTENERS, 0);
     let _listeners = listen(sockets, &tally);
-    let mut speaker = Speaker::new(LeanSocket::connect(busy).await?);
+    let mut publisher = PacedPublisher::new(LeanSocket::connect(busy).await?);
     let pace = Pace::PerSecond(PER_SECOND);
-    speaker.speak(pace, &tally, WARM_UP).await?;
+    publisher.publish_for(pace, &tally, WARM_UP).await?;
 
     let before = sent(&cluster, "roomcast_follow_sent_bytes_total").await;
     let loaded = meter(&cluster, last);
-    let spoken = speaker.speak(pace, &tally, settings.period).await?;
-    let (loaded, count) = (loaded.server(), spoken.acked as f64);
+    let published = publisher.publish_for(pace, &tally, settings.period).await?;
+    let (loaded, count) = (loaded.server(), published.acked as f64);
     let bytes = (sent(&cluster, "roomcast_follow_sent_bytes_total").await - before) / count;
     let row = format!("{gateways} gateway(s): bytes to gateways per publish");
     table.add(&row, MEMBERS, bytes);
     if last != BUSY {
         let idle = meter(&cluster, last);
-        sleep(spoken.elapsed).await;
-        let (idle, seconds) = (idle.server(), spoken.elapsed.as_secs_f64());
+        sleep(published.elapsed).await;
+        let (idle, seconds) = (idle.server(), published.elapsed.as_secs_f64());
         table.add("an idle gateway, CPU ms/s", MEMBERS, idle * 1e3 / seconds);
         let row = "its further CPU per publish that it has no member for, µs";
         table.add(row, MEMBERS, (loaded - idle) * 1e6 / count);

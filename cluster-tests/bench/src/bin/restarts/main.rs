@@ -1,13 +1,13 @@
 //! Measures how node restarts affect clients. Clients and nodes share this machine's cores.
 //!
-//! - `away`: idle clients that measure their downtime.
+//! - `downtime`: idle clients that measure their downtime.
 //! - `rolling`: a rolling restart under load.
 //! - `storm`: the reconnect storm after a node is killed.
 //!
 //! Environment: `ONLY` (`rolling` or `storm`), `RUNS` (3), `NODES` (5 and 3), `SOCKETS` (idle ones,
 //! 1,000 and 6,000), `ROOMCAST_BIN`.
 
-mod away;
+mod downtime;
 mod rolling;
 mod storm;
 

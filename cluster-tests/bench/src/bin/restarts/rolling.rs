@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
+use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::leaders;
-use roomcast_cluster_tests::link::Route;
-use roomcast_cluster_tests::publisher::{PublishSpec, Took};
-use roomcast_cluster_tests::stage::Stage;
+use roomcast_cluster_tests::publisher::{PublishSpec, Timing};
+use roomcast_testkit::proxy::Route;
 use tokio::time::{Instant, sleep};
 
-use super::away::Crowd;
+use super::downtime::IdleClients;
 
 /// The deadline for a drained node to exit.
 const END_WITHIN: Duration = Duration::from_secs(60);
@@ -24,49 +24,49 @@ const QUIET: Duration = Duration::from_secs(3);
 const SHOWN: usize = 8;
 
 pub(crate) async fn measure(nodes: usize, sockets: usize) -> io::Result<()> {
-    let mut stage = Stage::open(&ClusterSpec::new(nodes)).await?;
-    stage.seat_everywhere(&["lobby", "hall"]).await?;
-    for seat in &stage.seats {
-        seat.link.route(Route::RoundRobin);
+    let mut fixture = Fixture::open(&ClusterSpec::new(nodes)).await?;
+    fixture.subscribe_everywhere(&["lobby", "hall"]).await?;
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
-    let crowd = Crowd::gather(&stage.cluster.clients(), sockets, |number| number).await?;
+    let crowd = IdleClients::gather(&fixture.cluster.clients(), sockets, |number| number).await?;
     for (room, seed) in ROOMS.into_iter().zip(1..) {
         let seed = 100 * seed;
-        stage.publish_everywhere(&PublishSpec {
+        fixture.publish_everywhere(&PublishSpec {
             seed,
             ..PublishSpec::new(room)
         });
     }
     sleep(QUIET).await;
-    println!("  leaders: {:?}", leaders::counts(&stage.cluster).await?);
-    let steps = restart_all(&mut stage).await?;
+    println!("  leaders: {:?}", leaders::counts(&fixture.cluster).await?);
+    let steps = restart_all(&mut fixture).await?;
     let (began, over) = (steps[1].0, steps[steps.len() - 1].0);
     sleep(QUIET).await;
     println!(
         "  {:.1} s; leaders: {:?}",
         (over - began).as_secs_f64(),
-        leaders::counts(&stage.cluster).await?
+        leaders::counts(&fixture.cluster).await?
     );
-    let took: Vec<_> = stage
+    let took: Vec<_> = fixture
         .publishers
         .iter()
         .map(|publisher| publisher.took.clone())
         .collect();
     let mut refusals: BTreeMap<String, u64> = BTreeMap::new();
-    for publisher in &stage.publishers {
+    for publisher in &fixture.publishers {
         for (code, count) in &*publisher.refusals.lock() {
             *refusals.entry(code.clone()).or_default() += count;
         }
     }
-    let report = stage.calm().await;
+    let report = fixture.calm().await;
     println!("  {report}");
     let took = took.iter().flat_map(|took| took.lock().clone());
     tell(took.collect(), &steps, &refusals);
     let unrecovered = crowd.returns.unrecovered.load(Ordering::Relaxed)
-        + stage
-            .seats
+        + fixture
+            .subscribers
             .iter()
-            .filter(|seat| seat.client.state().fresh > 1)
+            .filter(|subscriber| subscriber.client.state().fresh > 1)
             .count();
     println!(
         "  idle clients came back {} times, {} of them told to wait; sessions not recovered: \
@@ -81,24 +81,24 @@ pub(crate) async fn measure(nodes: usize, sockets: usize) -> io::Result<()> {
 type Steps = Vec<(Instant, String)>;
 
 /// Drains each node and starts it again.
-async fn restart_all(stage: &mut Stage) -> io::Result<Steps> {
+async fn restart_all(fixture: &mut Fixture) -> io::Result<Steps> {
     let mut steps = vec![(Instant::now(), "before".to_owned())];
-    for node in 0..stage.cluster.nodes.len() {
+    for node in 0..fixture.cluster.nodes.len() {
         let id = node + 1;
         steps.push((Instant::now(), format!("node {id} drains")));
-        stage.cluster.nodes[node].terminate()?;
-        let ended = stage.cluster.nodes[node].wait_exit(END_WITHIN).await?;
+        fixture.cluster.nodes[node].terminate()?;
+        let ended = fixture.cluster.nodes[node].wait_exit(END_WITHIN).await?;
         assert!(ended.is_some_and(|status| status.success()), "node {id}");
         steps.push((Instant::now(), format!("node {id} starts")));
-        stage.cluster.restart(node).await?;
+        fixture.cluster.restart(node).await?;
     }
     steps.push((Instant::now(), "after".to_owned()));
     Ok(steps)
 }
 
 /// Prints the publish latencies, and the steps during which the slowest occurred.
-fn tell(took: Vec<Took>, steps: &[(Instant, String)], refusals: &BTreeMap<String, u64>) {
-    let (whole, failed): (Vec<Took>, Vec<Took>) =
+fn tell(took: Vec<Timing>, steps: &[(Instant, String)], refusals: &BTreeMap<String, u64>) {
+    let (whole, failed): (Vec<Timing>, Vec<Timing>) =
         took.into_iter().partition(|took| took.failed == 0);
     println!(
         "  acknowledged at the first attempt: {}; refused: {refusals:?}",
@@ -119,7 +119,7 @@ fn tell(took: Vec<Took>, steps: &[(Instant, String)], refusals: &BTreeMap<String
     }
 }
 
-fn spread(mut took: Vec<Took>) -> String {
+fn spread(mut took: Vec<Timing>) -> String {
     took.sort_by_key(|took| took.time);
     let at = |share: f64| {
         let place = (took.len() as f64 * share) as usize;

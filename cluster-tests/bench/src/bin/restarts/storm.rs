@@ -9,7 +9,7 @@ use roomcast_cluster_tests::load::procfs::cpu_times;
 use roomcast_cluster_tests::process::NodeProcess;
 use tokio::time::sleep;
 
-use super::away::Crowd;
+use super::downtime::IdleClients;
 
 /// The deadline for all clients to reconnect.
 const WITHIN: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ const REST: Duration = Duration::from_secs(3);
 pub(crate) async fn measure(nodes: usize, sockets: usize) -> io::Result<()> {
     let mut cluster = Cluster::start(&ClusterSpec::new(nodes)).await?;
     let started = Instant::now();
-    let crowd = Crowd::gather(&cluster.clients(), sockets, |_| 0).await?;
+    let crowd = IdleClients::gather(&cluster.clients(), sockets, |_| 0).await?;
     println!(
         "  {sockets} clients on node 1 after {:.1} s",
         started.elapsed().as_secs_f64()

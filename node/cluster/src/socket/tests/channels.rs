@@ -1,5 +1,5 @@
 //! Tests a channel's packets: their reassembly, their limits, and the disconnect after them.
-//! `meeting` tests their order.
+//! `replay_to_live` tests their order.
 
 use std::sync::Arc;
 

@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use roomcast_testkit::wait::until_blocking;
 use roomcast_types::limits;
 
 use super::super::Space;
@@ -11,14 +12,6 @@ use super::*;
 
 /// Timeout for every wait.
 const LIMIT: Duration = Duration::from_secs(20);
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(1));
-    }
-}
 
 /// Opens a log for which a fatal error fails the test.
 fn open_infallible(disk: &SimulatedDisk) -> Wal {
@@ -86,10 +79,10 @@ fn fill(wal: &Wal, durable: &Arc<AtomicUsize>, disk_problem: &str) -> u64 {
 
 /// Asserts that all appended entries become durable and survive a crash.
 fn assert_resumes(disk: &SimulatedDisk, wal: &Wal, durable: &AtomicUsize, given: u64) {
-    until("all is durable", || {
+    until_blocking("all is durable", || {
         durable.load(Ordering::Acquire) as u64 == given
     });
-    until("it keeps up", || !wal.is_stalled());
+    until_blocking("it keeps up", || !wal.is_stalled());
     assert_eq!(wal.disk_problem(), None);
     let wal = open(&disk.reboot(5)).unwrap();
     for index in 0..given {
@@ -166,7 +159,7 @@ fn a_shutdown_does_not_wait_for_disk_space() {
     let (done, wait) = sync_channel(1);
     let tell: OnDurable = Box::new(move |result: io::Result<()>| drop(done.send(result)));
     log.append(records(0, 1, 0..60), tell).unwrap();
-    until("it waits", || wal.check_stall(Duration::from_millis(50)));
+    until_blocking("it waits", || wal.check_stall(Duration::from_millis(50)));
     wal.give_up_waiting();
     assert!(wait.recv_timeout(LIMIT).unwrap().is_err());
     wal.close();
@@ -180,9 +173,9 @@ fn a_cancelled_start_does_not_wait_for_disk_space() {
     disk.set_capacity(Some(used(&disk)));
     let appended = wal.group(0).append(records(0, 1, 0..60), Box::new(drop));
     appended.unwrap();
-    until("it waits", || wal.check_stall(Duration::from_millis(50)));
+    until_blocking("it waits", || wal.check_stall(Duration::from_millis(50)));
     let dropping = std::thread::spawn(move || drop(wal));
-    until("the log is closed", || dropping.is_finished());
+    until_blocking("the log is closed", || dropping.is_finished());
 }
 
 #[test]
@@ -196,7 +189,7 @@ fn an_overfull_write_queue_on_a_hung_disk_is_reported_immediately() {
     // The writer takes this batch and blocks. A taken batch no longer counts as queued.
     let first = records(0, 1, 0..1);
     log.append(first, Box::new(drop)).unwrap();
-    until("the writer is stuck", || disk.waiting() == 1);
+    until_blocking("the writer is stuck", || disk.waiting() == 1);
     let mut given = 0;
     while !wal.is_stalled() {
         let next = log.marks().next();

@@ -2,20 +2,11 @@
 //! frames form one batch.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use roomcast_testkit::wait::until_blocking;
 
 use super::*;
-
-/// Timeout for every wait.
-const LIMIT: Duration = Duration::from_secs(20);
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        std::thread::yield_now();
-    }
-}
 
 #[test]
 fn while_the_disk_stalls_entries_are_readable_and_not_acknowledged() {
@@ -34,7 +25,7 @@ fn while_the_disk_stalls_entries_are_readable_and_not_acknowledged() {
         wal.group(group).append(records, done).unwrap();
     };
     append(0, 1);
-    until("the writer is stuck", || disk.waiting() == 1);
+    until_blocking("the writer is stuck", || disk.waiting() == 1);
     let before = disk.operations();
     for index in 2..50 {
         append(0, index);
@@ -47,7 +38,7 @@ fn while_the_disk_stalls_entries_are_readable_and_not_acknowledged() {
     assert_eq!(durable.load(Ordering::Acquire), 0);
 
     drop(stall);
-    until("all is durable", || durable.load(Ordering::Acquire) == 97);
+    until_blocking("all is durable", || durable.load(Ordering::Acquire) == 97);
     let operations = disk.operations() - before;
     let files = wal.size().0;
     assert!(
@@ -80,10 +71,10 @@ fn a_hung_disk_is_detected_at_every_step_of_a_write() {
     for (at, index) in (0..operations).zip(3..) {
         let stall = disk.stall_at(disk.operations() + at);
         append(index, Box::new(drop)).unwrap();
-        until("the writer is stuck", || disk.waiting() == 1);
+        until_blocking("the writer is stuck", || disk.waiting() == 1);
         assert!(wal.check_stall(Duration::ZERO), "operation {at}");
         drop(stall);
-        until("it keeps up again", || !wal.is_stalled());
+        until_blocking("it keeps up again", || !wal.is_stalled());
         wal.sync().unwrap();
     }
     wal.close();

@@ -1,0 +1,187 @@
+//! A single publishing socket. It sends at a fixed rate, as fast as the room receives, or as fast
+//! as publishes are acknowledged.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use rand::Rng;
+use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_cluster_tests::load::tally::{Permit, Tally};
+use tokio::time::{Instant as TokioInstant, MissedTickBehavior, interval, sleep_until, timeout_at};
+
+use super::room::ROOM;
+
+/// Bytes of text in each event.
+const BODY_BYTES: usize = 128;
+/// How long publishes in flight at the end may take to be acknowledged.
+const SETTLE: Duration = Duration::from_secs(5);
+
+/// What limits the send rate.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Pace {
+    /// A fixed number of events per second.
+    PerSecond(u32),
+    /// The tally's permits: an event holds one until all sockets have received it.
+    Places,
+    /// A maximum number of unacknowledged events.
+    Outstanding(u64),
+}
+
+/// A connected publisher.
+#[derive(Debug)]
+pub(crate) struct PacedPublisher {
+    socket: LeanSocket,
+    /// Each event goes to one of these rooms, at random.
+    rooms: Vec<String>,
+    body: String,
+    seq: u64,
+    acked: u64,
+    refused: u64,
+}
+
+/// The result of a publishing period.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Published {
+    /// Acknowledged within the period.
+    pub(crate) acked: u64,
+    /// Acknowledged with an error.
+    pub(crate) refused: u64,
+    /// The length of the period.
+    pub(crate) elapsed: Duration,
+}
+
+impl PacedPublisher {
+    /// Publishes to the common room.
+    #[must_use]
+    pub(crate) fn new(socket: LeanSocket) -> Self {
+        Self::to_room(socket, ROOM)
+    }
+
+    /// Publishes to a room.
+    #[must_use]
+    pub(crate) fn to_room(socket: LeanSocket, room: &str) -> Self {
+        Self::to_rooms(socket, vec![room.to_owned()])
+    }
+
+    /// Publishes each event to one of these rooms, at random.
+    #[must_use]
+    pub(crate) fn to_rooms(socket: LeanSocket, rooms: Vec<String>) -> Self {
+        let body = "x".repeat(BODY_BYTES);
+        Self {
+            socket,
+            rooms,
+            body,
+            seq: 0,
+            acked: 0,
+            refused: 0,
+        }
+    }
+
+    /// Sets the number of bytes of text in each event.
+    #[must_use]
+    pub(crate) fn with_body(mut self, bytes: usize) -> Self {
+        self.body = "x".repeat(bytes);
+        self
+    }
+
+    /// Events published so far.
+    #[must_use]
+    pub(crate) fn published(&self) -> u64 {
+        self.seq
+    }
+
+    /// Publishes for a while.
+    ///
+    /// # Errors
+    /// When the connection ends.
+    pub(crate) async fn publish_for(
+        &mut self,
+        pace: Pace,
+        tally: &Tally,
+        period: Duration,
+    ) -> io::Result<Published> {
+        let (started, acked, refused) = (Instant::now(), self.acked, self.refused);
+        let end = TokioInstant::now() + period;
+        let mut ticks = interval(match pace {
+            Pace::PerSecond(count) => Duration::from_secs(1) / count,
+            _ => period.max(Duration::from_secs(1)),
+        });
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
+        loop {
+            let in_flight = self.seq - self.acked - self.refused;
+            let (paced, by_places) = (
+                matches!(pace, Pace::PerSecond(_)),
+                matches!(pace, Pace::Places),
+            );
+            let free = matches!(pace, Pace::Outstanding(most) if in_flight < most);
+            let place = tokio::select! {
+                biased;
+                () = sleep_until(end) => break,
+                read = self.read() => {
+                    read?;
+                    continue;
+                }
+                _ = ticks.tick(), if paced => Permit::None,
+                place = tally.places.acquire(), if by_places => {
+                    place.map_err(io::Error::other)?.forget();
+                    Permit::Held
+                }
+                () = std::future::ready(()), if free => Permit::None,
+            };
+            self.publish(tally, place).await?;
+        }
+        let published = Published {
+            acked: self.acked - acked,
+            refused: self.refused - refused,
+            elapsed: started.elapsed(),
+        };
+        self.settle().await?;
+        Ok(published)
+    }
+
+    async fn publish(&mut self, tally: &Tally, place: Permit) -> io::Result<()> {
+        let seq = self.seq;
+        self.seq += 1;
+        tally.sent(seq, place);
+        let room = &self.rooms[rand::rng().random_range(0..self.rooms.len())];
+        let text = format!(
+            "42{seq}[\"publish\",\"{room}\",\"m\",{seq},\"{}\"]",
+            self.body
+        );
+        self.socket.send(text.as_bytes()).await
+    }
+
+    async fn read(&mut self) -> io::Result<()> {
+        let (acked, refused) = (&mut self.acked, &mut self.refused);
+        self.socket
+            .read(|payload| note(acked, refused, payload))
+            .await
+    }
+
+    /// Waits for the acknowledgements of the publishes in flight.
+    async fn settle(&mut self) -> io::Result<()> {
+        let end = TokioInstant::now() + SETTLE;
+        while self.acked + self.refused < self.seq {
+            match timeout_at(end, self.read()).await {
+                Ok(read) => read?,
+                Err(_) => return Err(io::Error::other("publishes are not acknowledged")),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Acknowledgements look like `43<id>[{"ok":true,...}]`.
+fn note(acked: &mut u64, refused: &mut u64, payload: &[u8]) {
+    if !payload.starts_with(b"43") {
+        return;
+    }
+    match payload
+        .windows(9)
+        .take(40)
+        .any(|bytes| bytes == b"\"ok\":true")
+    {
+        true => *acked += 1,
+        false => *refused += 1,
+    }
+}

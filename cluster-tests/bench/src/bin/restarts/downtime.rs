@@ -1,0 +1,131 @@
+//! Idle clients that measure their downtime. When a connection ends, its client reconnects to the
+//! next node, as an unmodified client does behind a load balancer.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use roomcast_cluster_tests::load::socket::LeanSocket;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+/// Concurrent connects at the start.
+const CONNECTING: usize = 64;
+/// The official client's backoff: 1 s with 50% jitter, doubled on each attempt, at most 5 s.
+const DELAY_MS: u64 = 1_000;
+const DELAY_MS_MAX: u64 = 5_000;
+
+/// The reconnect statistics of a crowd.
+#[derive(Debug, Default)]
+pub(crate) struct Reconnects {
+    /// When each connection ended, and when its client had reconnected.
+    pub(crate) back: Mutex<Vec<(Instant, Instant)>>,
+    /// Clients that are disconnected now.
+    pub(crate) away: AtomicUsize,
+    /// Reconnects that got a new session.
+    pub(crate) unrecovered: AtomicUsize,
+    /// Attempts that got a 503.
+    pub(crate) told_to_wait: AtomicUsize,
+    /// Attempts that failed otherwise.
+    pub(crate) failed: AtomicUsize,
+}
+
+/// A set of idle clients. Dropping it stops them.
+pub(crate) struct IdleClients {
+    pub(crate) returns: Arc<Reconnects>,
+    _tasks: JoinSet<()>,
+}
+
+impl IdleClients {
+    /// Connects `count` clients. `home` chooses each client's first node.
+    pub(crate) async fn gather(
+        nodes: &[SocketAddr],
+        count: usize,
+        home: impl Fn(usize) -> usize,
+    ) -> io::Result<Self> {
+        let connects = (0..count).map(|number| {
+            let at = home(number) % nodes.len();
+            async move {
+                let (mut socket, answer) = LeanSocket::connect_with(nodes[at], "{}").await?;
+                socket.join(&format!("room-{}", number % 100)).await?;
+                io::Result::Ok((at, socket, member(&answer, "pid")))
+            }
+        });
+        let mut connects = stream::iter(connects).buffer_unordered(CONNECTING);
+        let (returns, mut tasks) = (Arc::<Reconnects>::default(), JoinSet::new());
+        while let Some(connected) = connects.next().await {
+            let (at, socket, pid) = connected?;
+            let client = Client {
+                nodes: nodes.to_vec(),
+                at,
+                pid,
+                returns: Arc::clone(&returns),
+            };
+            tasks.spawn(client.live(socket));
+        }
+        drop(connects);
+        Ok(Self {
+            returns,
+            _tasks: tasks,
+        })
+    }
+}
+
+struct Client {
+    nodes: Vec<SocketAddr>,
+    at: usize,
+    pid: String,
+    returns: Arc<Reconnects>,
+}
+
+impl Client {
+    async fn live(mut self, mut socket: LeanSocket) {
+        loop {
+            while socket.read(|_| ()).await.is_ok() {}
+            drop(socket);
+            self.returns.away.fetch_add(1, Ordering::Relaxed);
+            let ended = Instant::now();
+            socket = self.come_back().await;
+            self.returns.away.fetch_sub(1, Ordering::Relaxed);
+            self.returns.back.lock().push((ended, Instant::now()));
+        }
+    }
+
+    async fn come_back(&mut self) -> LeanSocket {
+        let mut delay = DELAY_MS;
+        loop {
+            let jittered = rand::random_range(delay / 2..=delay * 3 / 2);
+            sleep(Duration::from_millis(jittered)).await;
+            delay = (2 * delay).min(DELAY_MS_MAX);
+            self.at = (self.at + 1) % self.nodes.len();
+            let auth = format!(r#"{{"pid":"{}"}}"#, self.pid);
+            match LeanSocket::connect_with(self.nodes[self.at], &auth).await {
+                Ok((socket, answer)) => {
+                    let pid = member(&answer, "pid");
+                    if pid != self.pid {
+                        self.returns.unrecovered.fetch_add(1, Ordering::Relaxed);
+                        self.pid = pid;
+                    }
+                    return socket;
+                }
+                Err(error) => {
+                    let is_told = error.to_string().starts_with("HTTP/1.1 503");
+                    let count = match is_told {
+                        true => &self.returns.told_to_wait,
+                        false => &self.returns.failed,
+                    };
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+        }
+    }
+}
+
+fn member(answer: &str, name: &str) -> String {
+    let answer: serde_json::Value = serde_json::from_str(answer).unwrap_or_default();
+    answer[name].as_str().unwrap_or_default().to_owned()
+}

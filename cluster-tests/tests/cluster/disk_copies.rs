@@ -1,0 +1,158 @@
+//! Tests that a cluster which continues from copies of its disks never reuses an offset.
+
+use std::fs;
+use std::ops::Range;
+use std::time::Duration;
+
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::consumer::read_behind;
+use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::offset::Offset;
+use roomcast_cluster_tests::oracle::lifecycle::Content;
+use roomcast_cluster_tests::session::{Session, offset_of};
+use serde_json::{Value, json};
+
+use crate::backup::{member, resumed};
+use crate::old_disk::{copy, publish};
+
+const SOON: Duration = Duration::from_secs(20);
+const LEVEL_MAX: &str = "--feature-level-max";
+
+fn spec(nodes: usize) -> ClusterSpec {
+    ClusterSpec::new(nodes)
+        .flag("--groups", "2")
+        .flag("--retention-min", "5m")
+}
+
+fn kill(cluster: &mut Cluster, nodes: Range<usize>) {
+    nodes.for_each(|node| cluster.nodes[node].kill9().unwrap());
+}
+
+async fn start(cluster: &mut Cluster, nodes: Range<usize>) {
+    nodes.for_each(|node| cluster.nodes[node].restart().unwrap());
+    cluster.wait_all_ready().await.unwrap();
+}
+
+fn take_copies(cluster: &mut Cluster, nodes: Range<usize>) {
+    kill(cluster, nodes.clone());
+    for dir in nodes.map(|node| cluster.data_dir(node)) {
+        copy(&dir, &dir.with_extension("copy"));
+    }
+}
+
+fn put_back(cluster: &mut Cluster, nodes: Range<usize>) {
+    kill(cluster, nodes.clone());
+    for dir in nodes.map(|node| cluster.data_dir(node)) {
+        // Copy first, so that the new files cannot get the inodes of the old ones.
+        copy(&dir.with_extension("copy"), &dir.with_extension("new"));
+        fs::remove_dir_all(&dir).unwrap();
+        fs::rename(dir.with_extension("new"), &dir).unwrap();
+    }
+}
+
+/// Returns a session whose only event is `text`.
+async fn reader_of(cluster: &Cluster, text: &str) -> Session {
+    let mut session = member(cluster).await;
+    publish(cluster, 0, text).await;
+    session.wait_events(1, SOON).await.unwrap();
+    session
+}
+
+fn last_offset(session: &Session) -> Offset {
+    offset_of(session.events.last().unwrap()).unwrap()
+}
+
+/// Resumes a session, and lets it receive an event that the copies lack.
+async fn read_on(cluster: &Cluster, session: &Session) -> Session {
+    publish(cluster, 0, "lost").await;
+    let mut session = resumed(cluster, &session.auth()).await.unwrap();
+    session.wait_events(1, SOON).await.unwrap();
+    session
+}
+
+/// Lets the log grow past the discarded offset, and reads after both offsets in every way. Returns
+/// the session with its first new event.
+async fn check_readers(cluster: &Cluster, within: &Session, beyond: &Session) -> Session {
+    let node = cluster.nodes.len() - 1;
+    let api = cluster.addrs[node].api;
+    for number in last_offset(within).index..last_offset(beyond).index {
+        publish(cluster, node, &format!("new {number}")).await;
+    }
+    let first = format!("new {}", last_offset(within).index);
+    for (session, is_within) in [(within, true), (beyond, false)] {
+        let after = last_offset(session);
+        let page = http::get(api, &format!("/v1/history?room=lobby&after={after}")).await;
+        let page: Value = serde_json::from_str(&page.unwrap().body).unwrap();
+        assert_eq!(page["complete"], is_within, "{page}");
+        assert_eq!(page["events"][0]["args"][0], first, "{page}");
+        let told = read_behind(api, "/", after, 1).await.unwrap();
+        assert_eq!(matches!(told[0].1, Content::Gap), !is_within, "{told:?}");
+        let phone = Session::open(cluster.addrs[node].client, "", &json!({})).await;
+        let join = [json!("lobby"), json!({ "after": after.to_string() })];
+        let joined = phone.unwrap().ask("join", &join).await.unwrap();
+        assert_eq!(joined["complete"], is_within, "{joined}");
+    }
+    let oldest = http::get(api, "/v1/history?room=lobby&limit=1").await;
+    let oldest: Value = serde_json::from_str(&oldest.unwrap().body).unwrap();
+    let kept = last_offset(within).to_string();
+    assert_eq!(oldest["events"][0]["offset"], kept, "{oldest}");
+    assert!(resumed(cluster, &beyond.auth()).await.is_none());
+    let mut back = resumed(cluster, &within.auth()).await.unwrap();
+    back.wait_events(1, SOON).await.unwrap();
+    assert_eq!(back.events[0][1], first);
+    back
+}
+
+#[tokio::test]
+async fn each_start_from_copies_of_all_disks_has_its_own_offsets() {
+    let mut cluster = Cluster::start(&spec(3).gateways(1)).await.unwrap();
+    let within = reader_of(&cluster, "kept").await;
+    let without_offset = member(&cluster).await;
+    take_copies(&mut cluster, 0..3);
+    start(&mut cluster, 0..3).await;
+    let mut beyond = read_on(&cluster, &within).await;
+    assert_eq!(last_offset(&beyond).epoch, last_offset(&within).epoch);
+    for _ in 0..2 {
+        put_back(&mut cluster, 0..3);
+        start(&mut cluster, 0..3).await;
+        beyond = check_readers(&cluster, &within, &beyond).await;
+        assert!(resumed(&cluster, &without_offset.auth()).await.is_some());
+    }
+}
+
+#[tokio::test]
+async fn a_majority_of_copies_starts_an_epoch_although_one_disk_has_missed_events() {
+    let mut cluster = Cluster::start(&spec(3)).await.unwrap();
+    let within = reader_of(&cluster, "kept").await;
+    take_copies(&mut cluster, 0..3);
+    start(&mut cluster, 0..2).await;
+    let beyond = read_on(&cluster, &within).await;
+    put_back(&mut cluster, 0..2);
+    start(&mut cluster, 0..3).await;
+    check_readers(&cluster, &within, &beyond).await;
+}
+
+#[tokio::test]
+async fn a_marker_reports_a_rollback_in_place_and_the_epoch_waits_for_its_level() {
+    let spec = spec(1).node_flag(0, LEVEL_MAX, "8");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let within = reader_of(&cluster, "kept").await;
+    take_copies(&mut cluster, 0..1);
+    // The node continues on the copy, so that the original files return as from a volume snapshot.
+    let dir = cluster.data_dir(0);
+    fs::rename(&dir, dir.with_extension("snapshot")).unwrap();
+    fs::rename(dir.with_extension("copy"), &dir).unwrap();
+    start(&mut cluster, 0..1).await;
+    let beyond = read_on(&cluster, &within).await;
+    assert_eq!(last_offset(&beyond).epoch, last_offset(&within).epoch);
+
+    kill(&mut cluster, 0..1);
+    fs::remove_dir_all(&dir).unwrap();
+    fs::rename(dir.with_extension("snapshot"), &dir).unwrap();
+    fs::write(dir.join("rolled-back"), "").unwrap();
+    let args = cluster.nodes[0].args_mut();
+    let at = args.iter().position(|arg| arg == LEVEL_MAX).unwrap();
+    args.drain(at..at + 2);
+    start(&mut cluster, 0..1).await;
+    check_readers(&cluster, &within, &beyond).await;
+}
