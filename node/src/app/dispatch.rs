@@ -7,97 +7,113 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use crate::backend::{BackendHandler, Backends, Routed};
-use crate::socketio::Answer;
 use crate::socketio::{
-    Ack, ConnectRequest, Decision, Event, ExpiredSession, Handler, Io, Known, Namespaces, Opener,
-    SharedHandler, Socket, Unadmitted,
+    Ack, Answer, Callbacks, ConnectAttempt, Decision, Event, ExpiredSession, Io, Namespaces,
+    Outcome, Resolver, SharedCallbacks, Socket, Unadmitted,
 };
 
 /// The handler of every namespace that the built-in handler or a backend serves.
 struct Dispatcher {
-    builtin: SharedHandler,
+    builtin: SharedCallbacks,
     backends: BackendHandler,
 }
 
-#[async_trait]
-impl Handler for Dispatcher {
-    async fn decide_with(
-        &self,
-        request: &ConnectRequest<'_>,
-        known: Known<'_>,
-    ) -> Result<Decision, Unadmitted> {
-        let (backends, namespace) = (&self.backends, request.namespace);
-        let is_builtin = !backends.serves(namespace) && backends.falls_back_to_builtin(namespace);
-        if !is_builtin && let Some(decision) = backends.admit(request, &known).await? {
-            return Ok(decision);
-        }
-        self.builtin.decide_with(request, known).await
+impl Callbacks for Dispatcher {
+    fn admit<'a>(
+        &'a self,
+        attempt: &'a ConnectAttempt<'a>,
+    ) -> BoxFuture<'a, Result<Decision, Unadmitted>> {
+        Box::pin(async move {
+            let (backends, namespace) = (&self.backends, attempt.request.namespace);
+            let is_builtin =
+                !backends.serves(namespace) && backends.falls_back_to_builtin(namespace);
+            if !is_builtin && let Some(decision) = backends.admit(attempt).await? {
+                return Ok(decision);
+            }
+            self.builtin.admit(attempt).await
+        })
     }
 
-    async fn on_connect(&self, socket: &Socket) {
-        let tracked = self.backends.track(socket);
-        let mut locked = self.backends.lock(&tracked).await;
-        if let Routed::ToBuiltin(()) = locked.on_connect(socket).await {
-            self.builtin.on_connect(socket).await;
-        }
-        locked.rebind().await;
+    fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let tracked = self.backends.track(socket);
+            let mut locked = self.backends.lock(&tracked).await;
+            if let Routed::ToBuiltin(()) = locked.on_connect(socket).await {
+                self.builtin.on_connect(socket).await;
+            }
+            locked.rebind().await;
+        })
     }
 
-    async fn on_renewed(&self, socket: &Socket) {
-        if self.backends.falls_back_to_builtin(socket.namespace()) {
-            self.builtin.on_renewed(socket).await;
-        }
+    fn on_renewed<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if self.backends.falls_back_to_builtin(socket.namespace()) {
+                self.builtin.on_renewed(socket).await;
+            }
+        })
     }
 
-    async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>) {
-        let falls_back = self.backends.falls_back_to_builtin(socket.namespace());
-        let tracked = self.backends.track(socket);
-        let mut locked = self.backends.lock(&tracked).await;
-        let routed = locked.on_event(socket, &event, ack, falls_back).await;
-        if let Routed::ToBuiltin(ack) = routed {
-            self.builtin.on_event(socket, event, ack).await;
-        }
-        // A backend may have connected or disconnected while the socket was locked.
-        locked.rebind().await;
+    fn on_event<'a>(
+        &'a self,
+        socket: &'a Socket,
+        event: Event,
+        ack: Option<Ack>,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let falls_back = self.backends.falls_back_to_builtin(socket.namespace());
+            let tracked = self.backends.track(socket);
+            let mut locked = self.backends.lock(&tracked).await;
+            let routed = locked.on_event(socket, &event, ack, falls_back).await;
+            if let Routed::ToBuiltin(ack) = routed {
+                self.builtin.on_event(socket, event, ack).await;
+            }
+            // A backend may have connected or disconnected while the socket was locked.
+            locked.rebind().await;
+        })
     }
 
-    async fn on_channel_ack(&self, socket: &Socket, id: u64, ack: Answer) {
-        let tracked = self.backends.track(socket);
-        let mut locked = self.backends.lock(&tracked).await;
-        locked.on_channel_ack(socket, id, ack).await;
-        locked.rebind().await;
+    fn on_channel_ack<'a>(&'a self, socket: &'a Socket, id: u64, ack: Answer) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let tracked = self.backends.track(socket);
+            let mut locked = self.backends.lock(&tracked).await;
+            locked.on_channel_ack(socket, id, ack).await;
+            locked.rebind().await;
+        })
     }
 
-    async fn on_disconnect(&self, socket: &Socket, reason: &str) {
-        if let Routed::ToBuiltin(()) = self.backends.on_disconnect(socket, reason).await {
-            self.builtin.on_disconnect(socket, reason).await;
-        }
+    fn on_disconnect<'a>(&'a self, socket: &'a Socket, reason: &'a str) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Routed::ToBuiltin(()) = self.backends.on_disconnect(socket, reason).await {
+                self.builtin.on_disconnect(socket, reason).await;
+            }
+        })
     }
 
-    async fn on_expire(&self, io: &Io, session: ExpiredSession) {
-        self.backends.on_expire(io, session).await;
+    fn on_expire<'a>(&'a self, io: &'a Io, session: ExpiredSession) -> BoxFuture<'a, ()> {
+        Box::pin(self.backends.on_expire(io, session))
+    }
+
+    fn on_server_event<'a>(&'a self, _: &'a Io, event: Event) -> BoxFuture<'a, Outcome> {
+        Box::pin(async move { Err(event.unknown()) })
     }
 }
 
-/// Resolves namespaces to the [`Dispatcher`].
-struct DispatchOpener(Arc<Dispatcher>);
-
-impl Opener for DispatchOpener {
-    fn open(&self, name: &str) -> Option<SharedHandler> {
-        let is_open = self.0.backends.claims(name);
-        is_open.then(|| Arc::clone(&self.0) as SharedHandler)
+impl Resolver for Arc<Dispatcher> {
+    fn resolve(&self, name: &str) -> Option<SharedCallbacks> {
+        let is_open = self.backends.claims(name);
+        is_open.then(|| Arc::clone(self) as SharedCallbacks)
     }
 
     fn knows(&self, name: &str) -> bool {
-        self.0.backends.knows(name)
+        self.backends.knows(name)
     }
 
-    fn open_at_last(&self, name: &str) -> Option<SharedHandler> {
-        let is_open = self.0.backends.claims_as_last_resort(name);
-        is_open.then(|| Arc::clone(&self.0) as SharedHandler)
+    fn last_resort(&self, name: &str) -> Option<SharedCallbacks> {
+        let is_open = self.backends.claims_as_last_resort(name);
+        is_open.then(|| Arc::clone(self) as SharedCallbacks)
     }
 }
 
@@ -105,18 +121,18 @@ impl Backends {
     /// Lets backends serve the namespaces that they register.
     #[must_use]
     pub fn open(&self, namespaces: Namespaces) -> Namespaces {
-        namespaces.open_from(Arc::new(DispatchOpener(Arc::new(self.dispatcher()))))
+        namespaces.with_resolver(self.dispatcher())
     }
 
     /// Like [`Self::open`], but also opens every other namespace. The built-in handler serves those
     /// that no backend has ever served.
     #[must_use]
     pub fn open_all(&self, namespaces: Namespaces) -> Namespaces {
-        self.open(namespaces).open_every_other(self.dispatcher())
+        self.open(namespaces).with_every_other(self.dispatcher())
     }
 
-    fn dispatcher(&self) -> Dispatcher {
+    fn dispatcher(&self) -> Arc<Dispatcher> {
         let (backends, builtin) = self.handlers();
-        Dispatcher { builtin, backends }
+        Arc::new(Dispatcher { builtin, backends })
     }
 }

@@ -10,7 +10,6 @@ use roomcast_engine::{CloseReason, SessionHandle};
 use roomcast_platform::logging::LogThrottle;
 use roomcast_proto::api::{self, Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
-use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -26,8 +25,8 @@ use crate::api::messages;
 use crate::config::Policy;
 use crate::pubsub::retries_by_reconnect;
 use crate::socketio::{
-    Ack, CONNECTING, ChannelOptions, Code, ConnectRequest, Decision, Event, ExpiredSession, Io,
-    Known, Refusal, Rejection, ServedBy, Socket, Unadmitted, has_numeric_name,
+    Ack, ChannelOptions, Code, ConnectAttempt, Decision, Event, ExpiredSession, Io, Refusal,
+    Rejection, ServedBy, Socket, Unadmitted, has_numeric_name,
 };
 
 /// The maximum number of backends that are tried, one after another, for an expired session.
@@ -88,14 +87,11 @@ impl BackendHandler {
     /// decide.
     pub(crate) async fn admit(
         &self,
-        request: &ConnectRequest<'_>,
-        known: &Known<'_>,
+        attempt: &ConnectAttempt<'_>,
     ) -> Result<Option<Decision>, Unadmitted> {
         let hub = &self.0;
-        let namespace = request.namespace;
+        let (namespace, socket) = (attempt.request.namespace, attempt.socket);
         let latest = Instant::now() + hub.config.wait.max(hub.config.call_timeout);
-        let new_id = || hub.cluster.entropy().socket_id();
-        let socket: SocketId = known.socket.unwrap_or_else(new_id);
         let mut busy = Vec::new();
         while Instant::now() < latest {
             let admitting = match hub.registry.for_connect(namespace, socket, &busy) {
@@ -117,15 +113,7 @@ impl BackendHandler {
                     }
                 },
             };
-            match Box::pin(ask_to_admit(
-                hub,
-                &admitting.backend,
-                request,
-                known,
-                socket,
-            ))
-            .await
-            {
+            match Box::pin(ask_to_admit(hub, &admitting.backend, attempt)).await {
                 Ok(from_backend::Message::Admission(reply)) => {
                     if let Some(admission::Decision::Unread(_)) = reply.decision {
                         wait_until_gone(hub, &admitting).await;
@@ -401,24 +389,27 @@ impl LockedSocket<'_> {
 async fn ask_to_admit(
     hub: &Arc<Hub>,
     backend: &Arc<Backend>,
-    request: &ConnectRequest<'_>,
-    known: &Known<'_>,
-    socket: SocketId,
+    attempt: &ConnectAttempt<'_>,
 ) -> Result<from_backend::Message, CallError> {
+    let ConnectAttempt {
+        request,
+        claims,
+        socket,
+        session,
+    } = attempt;
     let io = Io::new(Arc::clone(&hub.cluster), request.namespace.into());
     let executor = Executor::for_server(hub, io, backend);
-    let session = CONNECTING.try_with(SessionHandle::clone).ok();
     let id = hub.cluster.entropy().bits64() as u32;
     let admit = to_backend::Message::Admit(Admit {
         namespace: request.namespace.to_owned(),
         auth: convert::auth(request.auth),
         handshake: Some(convert::handshake(request.handshake)),
-        claims: known.claims.map_or_else(String::new, convert::claims),
+        claims: claims.map_or_else(String::new, convert::claims),
         socket: socket.to_string(),
-        websocket: session.as_ref().is_some_and(SessionHandle::is_websocket),
+        websocket: session.is_websocket(),
         id,
     });
-    let watched = session.as_ref().filter(|_| backend.channels.is_some());
+    let watched = backend.channels.is_some().then_some(*session);
     let closed = OptionFuture::from(watched.map(SessionHandle::closed));
     let reply = tokio::select! {
         biased;

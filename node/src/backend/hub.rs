@@ -1,33 +1,28 @@
-//! The shared state for backends on this node, and its public handles.
+//! The shared state for backends on this node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use roomcast_cluster::{BackendPeers, Cluster};
-use roomcast_platform::late::Late;
+use roomcast_cluster::Cluster;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_proto::api::Route;
-use roomcast_proto::api::backend_server::BackendServer;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::active_namespaces::{self, ActiveNamespaces};
+use super::active_namespaces::ActiveNamespaces;
 use super::announce::Announcement;
-use super::binding::{SocketTable, rebind_on_changes};
+use super::binding::SocketTable;
+use super::channels;
 use super::description::Description;
-use super::handler::BackendHandler;
-use super::registry::{Backend, Registry, Transport};
-use super::service::Service;
-use super::{channels, discovery};
-use crate::api::messages::BackendReport;
+use super::registry::{Backend, Registry};
 use crate::config::{BackendConfig, Policy};
 use crate::pubsub::Presence;
 use crate::socketio::SharedHandler;
 
-/// The settings for [`Backends::start`].
+/// The settings for [`super::Backends::start`].
 #[derive(Clone)]
 pub struct BackendSettings {
     /// The operator's configuration.
@@ -63,7 +58,7 @@ pub(super) struct Hub {
     policy: Policy,
     started: Instant,
     start_grace: Duration,
-    builtin: SharedHandler,
+    pub(super) builtin: SharedHandler,
     /// The namespaces that the permission policy lists. The built-in handler serves them.
     is_listed: Listed,
     pub(super) registry: Registry,
@@ -74,7 +69,7 @@ pub(super) struct Hub {
     pub(super) presence: Presence,
     /// The tasks that serve other nodes' calls to local backends.
     pub(super) tunnels: Tasks,
-    draining: AtomicBool,
+    pub(super) draining: AtomicBool,
 }
 
 impl std::fmt::Debug for Hub {
@@ -84,6 +79,34 @@ impl std::fmt::Debug for Hub {
 }
 
 impl Hub {
+    pub(super) fn new(
+        cluster: Arc<Cluster>,
+        settings: BackendSettings,
+        is_listed: Listed,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            route: Route {
+                id: cluster.entropy().bits64() as u32,
+                node_id: cluster.consensus().node_id(),
+                up: true,
+            },
+            cluster,
+            config: settings.config,
+            policy: settings.policy,
+            started: Instant::now(),
+            start_grace: settings.start_grace,
+            builtin: settings.builtin,
+            is_listed,
+            registry: Registry::new(),
+            active_namespaces: ActiveNamespaces::default(),
+            announcement: Arc::new(Announcement::new()),
+            sockets: SocketTable::default(),
+            presence: Presence::default(),
+            tunnels: Tasks::new(),
+            draining: AtomicBool::new(false),
+        })
+    }
+
     pub(super) fn node(&self) -> NodeId {
         self.cluster.consensus().node_id()
     }
@@ -101,7 +124,7 @@ impl Hub {
         })
     }
 
-    /// See [`BackendHandler::claims`].
+    /// See [`super::BackendHandler::claims`].
     pub(super) fn claims(&self, namespace: &str) -> bool {
         self.config.policy(namespace).is_some()
             || self.registry.serves(namespace)
@@ -109,12 +132,12 @@ impl Hub {
             || self.recently_lost(namespace)
     }
 
-    /// See [`BackendHandler::claims_as_last_resort`].
+    /// See [`super::BackendHandler::claims_as_last_resort`].
     pub(super) fn claims_as_last_resort(&self, namespace: &str) -> bool {
         self.started.elapsed() < self.start_grace || self.knows(namespace)
     }
 
-    /// See [`BackendHandler::knows`].
+    /// See [`super::BackendHandler::knows`].
     pub(super) fn knows(&self, namespace: &str) -> bool {
         // A zero grace period means that no backend can connect.
         (self.is_listed)(namespace)
@@ -198,146 +221,12 @@ impl Hub {
         self.announce();
     }
 
-    fn announce(&self) -> u64 {
+    pub(super) fn announce(&self) -> u64 {
         let here = || {
             let here = self.registry.at(self.node());
             metrics::backends().set(here.len() as f64);
             here
         };
         self.announcement.replace(here)
-    }
-}
-
-/// The backends of the whole cluster, as seen by this node.
-#[derive(Debug, Clone)]
-pub struct Backends(Arc<Hub>);
-
-impl Backends {
-    /// Starts exchanging backend lists with the other nodes.
-    #[must_use]
-    pub fn start(cluster: Arc<Cluster>, settings: BackendSettings) -> Self {
-        Self::start_with_policy(cluster, settings, Arc::new(|_| false))
-    }
-
-    /// Like [`Self::start`], with a permission policy. The built-in handler serves the namespaces
-    /// that the policy lists, unless a backend serves them or another fallback is configured.
-    pub(crate) fn start_with_policy(
-        cluster: Arc<Cluster>,
-        settings: BackendSettings,
-        is_listed: Listed,
-    ) -> Self {
-        let hub = Arc::new(Hub {
-            route: Route {
-                id: cluster.entropy().bits64() as u32,
-                node_id: cluster.consensus().node_id(),
-                up: true,
-            },
-            cluster,
-            config: settings.config,
-            policy: settings.policy,
-            started: Instant::now(),
-            start_grace: settings.start_grace,
-            builtin: settings.builtin,
-            is_listed,
-            registry: Registry::new(),
-            active_namespaces: ActiveNamespaces::default(),
-            announcement: Arc::new(Announcement::new()),
-            sockets: SocketTable::default(),
-            presence: Presence::default(),
-            tunnels: Tasks::new(),
-            draining: AtomicBool::new(false),
-        });
-        let peers: Arc<dyn BackendPeers> = Arc::<Hub>::clone(&hub);
-        hub.cluster.serve_backends(peers);
-        tokio::spawn(discovery::run(Arc::clone(&hub)));
-        tokio::spawn(rebind_on_changes(Arc::clone(&hub)));
-        tokio::spawn(active_namespaces::learn(Arc::clone(&hub)));
-        Self(hub)
-    }
-
-    /// Returns the backends' handler and the built-in handler, for `crate::app::dispatch`.
-    pub(crate) fn handlers(&self) -> (BackendHandler, SharedHandler) {
-        let hub = &self.0;
-        (BackendHandler(Arc::clone(hub)), Arc::clone(&hub.builtin))
-    }
-
-    /// Returns all backends that this node knows.
-    #[must_use]
-    pub fn status(&self) -> Vec<BackendReport> {
-        let backends = self.0.registry.all().into_iter();
-        let report = |backend: Arc<Backend>| BackendReport {
-            id: backend.id.clone(),
-            name: backend.description().name.clone(),
-            node: backend.node,
-            namespaces: backend.description().namespaces(),
-            open_calls: match &backend.transport {
-                Transport::Local(stream) => stream.open_calls(),
-                Transport::Remote(_) => backend.open.load(Ordering::Relaxed),
-            },
-        };
-        backends.map(report).collect()
-    }
-
-    /// Rejects new backends from now on.
-    pub fn begin_drain(&self) {
-        self.0.draining.store(true, Ordering::Release);
-    }
-
-    /// Ends the streams of local backends after their open calls finish, or after a timeout. The
-    /// backends then connect to another node, and other nodes have no calls in flight to this one.
-    pub async fn drain(&self) {
-        self.begin_drain();
-        let hub = &self.0;
-        let here = hub.registry.at(hub.node());
-        hub.registry.remove(|backend| backend.node == hub.node());
-        hub.announcement.wait_until_acked(hub.announce()).await;
-        let streams = here.iter().filter_map(|backend| match &backend.transport {
-            Transport::Local(stream) => Some(stream),
-            Transport::Remote(_) => None,
-        });
-        let settled = futures_util::future::join_all(streams.clone().map(|s| s.settle()));
-        if timeout(limits::BACKEND_DRAIN_DEADLINE, settled)
-            .await
-            .is_err()
-        {
-            tracing::warn!("draining backends timed out; aborting their open calls");
-        }
-        for stream in streams {
-            stream.end();
-        }
-        let tunnels = timeout(limits::BACKEND_DRAIN_DEADLINE, hub.tunnels.ended()).await;
-        if tunnels.is_err() {
-            tracing::warn!("another node did not close its tunnel to this node's backends in time");
-        }
-    }
-}
-
-/// The backend service on the API port. It rejects backends until this node serves.
-#[derive(Debug, Clone, Default)]
-pub struct BackendDoor(Arc<Late<Backends>>);
-
-impl BackendDoor {
-    /// Starts accepting backends.
-    pub fn unlock(&self, backends: &Backends) {
-        self.0.set(backends.clone());
-    }
-
-    /// Returns the backends, or `None` until this node serves.
-    #[must_use]
-    pub fn backends(&self) -> Option<&Backends> {
-        self.0.get()
-    }
-
-    pub(super) fn hub(&self) -> Option<&Arc<Hub>> {
-        self.0.get().map(|backends| &backends.0)
-    }
-
-    /// Returns the service's gRPC routes.
-    pub fn router(&self) -> axum::Router {
-        let service = BackendServer::new(Service(self.clone()))
-            .max_decoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX);
-        let routes = tonic::service::Routes::from(axum::Router::new());
-        routes.add_service(service).into_axum_router()
     }
 }

@@ -1,6 +1,7 @@
 //! Lets external services, called *backends*, serve namespaces.
 //!
-//! - `hub`: the shared state, the fallback policy and the public handles.
+//! - `backends`: starts and drains this node's backend tasks.
+//! - `hub`: the shared state and the fallback policy.
 //! - `service`: the gRPC service to which backends connect.
 //! - `description`: validates a backend's `Hello`.
 //! - `pattern_map`: looks up namespaces among many names and few patterns.
@@ -31,6 +32,7 @@ mod acks;
 mod active_namespaces;
 mod announce;
 mod backend_events;
+mod backends;
 mod binding;
 mod call;
 mod call_table;
@@ -51,8 +53,10 @@ mod stream;
 mod tunnel;
 pub(crate) mod webhook;
 
+pub use backends::Backends;
 pub(crate) use handler::{BackendHandler, Routed};
-pub use hub::{BackendDoor, BackendSettings, Backends};
+pub use hub::BackendSettings;
+pub use service::BackendDoor;
 
 #[doc(hidden)]
 pub use crate::api::messages::BackendReport as BackendStatus;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use roomcast_proto::api::backend_server::Backend as BackendService;
+use roomcast_platform::late::Late;
+use roomcast_proto::api::backend_server::{Backend as BackendService, BackendServer};
 use roomcast_proto::api::{
     FromBackend, Hello, Limits, Operation, ToBackend, Welcome, from_backend, operation, to_backend,
 };
@@ -14,17 +15,48 @@ use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::backends::Backends;
 use super::description::Description;
 use super::executor::{Executor, reject_closed, report_done};
-use super::hub::{BackendDoor, Hub};
+use super::hub::Hub;
 use super::registry::{Backend, Transport};
 use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
 use crate::api::messages;
 use crate::socketio::{Io, Refusal};
 
+/// The backend service on the API port. It rejects backends until this node serves.
+#[derive(Debug, Clone, Default)]
+pub struct BackendDoor(Arc<Late<Backends>>);
+
+impl BackendDoor {
+    /// Starts accepting backends.
+    pub fn unlock(&self, backends: &Backends) {
+        self.0.set(backends.clone());
+    }
+
+    /// Returns the backends, or `None` until this node serves.
+    #[must_use]
+    pub fn backends(&self) -> Option<&Backends> {
+        self.0.get()
+    }
+
+    fn hub(&self) -> Option<&Arc<Hub>> {
+        self.0.get().map(|backends| &backends.0)
+    }
+
+    /// Returns the service's gRPC routes.
+    pub fn router(&self) -> axum::Router {
+        let service = BackendServer::new(Service(self.clone()))
+            .max_decoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX);
+        let routes = tonic::service::Routes::from(axum::Router::new());
+        routes.add_service(service).into_axum_router()
+    }
+}
+
 #[derive(Debug)]
-pub(super) struct Service(pub(super) BackendDoor);
+struct Service(BackendDoor);
 
 #[async_trait]
 impl BackendService for Service {

@@ -44,16 +44,18 @@ pub(crate) use connection::slot::Incoming;
 pub(crate) use emit::broadcast::Class;
 pub use emit::broadcast::{Broadcast, Unlogged};
 pub use emit::target::{Rooms, Target};
+pub(crate) use handler::callbacks::{Callbacks, ConnectAttempt, SharedCallbacks, callbacks};
+#[doc(hidden)]
+pub use handler::compat::Opener;
 #[doc(hidden)]
 pub use handler::gate::Gate;
 pub use handler::namespaces::Namespaces;
-#[doc(hidden)]
-pub use handler::namespaces::Opener;
+pub(crate) use handler::namespaces::Resolver;
 pub use handler::{
     Admission, ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Recovery,
     Rejection, RoomSet, SharedHandler, Unadmitted,
 };
-pub(crate) use handler::{CONNECTING, ChannelOptions, ServedBy};
+pub(crate) use handler::{ChannelOptions, ServedBy};
 pub use io::Io;
 pub use namespace::{
     Call, Connect, ConnectHandler, ConnectNext, DisconnectHandler, EventHandler, EventNext,

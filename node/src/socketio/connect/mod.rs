@@ -45,10 +45,10 @@ use tokio::time::Instant;
 
 use super::connection::slot::Slot;
 use super::connection::token_renewal::enforce_expiry;
+use super::handler::callbacks::{ConnectAttempt, SharedCallbacks};
 use super::handler::catch_panic::catch_panic;
 use super::handler::{
-    Admission, CONNECTING, ChannelOptions, ConnectRequest, Decision, Known, Recovery, Rejection,
-    SharedHandler, Unadmitted,
+    Admission, ChannelOptions, ConnectRequest, Decision, Recovery, Rejection, Unadmitted,
 };
 use super::socket::Socket;
 use super::socket::extensions::ConnectionState;
@@ -65,7 +65,7 @@ pub(crate) struct Connecting {
     /// Checks the client's token, if tokens are configured.
     pub(crate) authenticator: Option<Authenticator>,
     pub(crate) namespace: Arc<str>,
-    pub(crate) handler: SharedHandler,
+    pub(crate) handler: SharedCallbacks,
     pub(crate) slot: Arc<Slot>,
     pub(super) connect_queue: Arc<ConnectQueue>,
 }
@@ -381,7 +381,7 @@ impl Connecting {
         auth: &Value,
         id: SocketId,
     ) -> Result<(Option<SessionToken>, Decision), Unadmitted> {
-        let request = &ConnectRequest {
+        let request = ConnectRequest {
             namespace: &self.namespace,
             auth,
             handshake: &self.handshake,
@@ -400,13 +400,14 @@ impl Connecting {
         }
         let claims = session_token.as_ref().map(SessionToken::claims);
         let claims = claims.as_deref();
-        let known = Known {
+        let attempt = ConnectAttempt {
+            request,
             claims,
-            socket: Some(id),
+            socket: id,
+            session: &self.session,
         };
         let _share = self.admission_permit(claims).await?;
-        let deciding = catch_panic("admit", self.handler.decide_with(request, known));
-        let decided = CONNECTING.scope(self.session.clone(), deciding).await;
+        let decided = catch_panic("admit", self.handler.admit(&attempt)).await;
         let mut decision = decided.unwrap_or_else(|| Err(Rejection::internal().into()))?;
         if let Some(claims) = claims {
             let identity = &mut decision.admission.identity;

@@ -6,7 +6,7 @@ use roomcast_proto::command::{Allowed, Join, Token};
 
 use super::*;
 use crate::socketio::connection::slot::Slots;
-use crate::socketio::handler::{Event, Handler};
+use crate::socketio::handler::{Event, Handler, Known};
 use crate::socketio::operation::Operation;
 use crate::socketio::socket::ack::Ack;
 use crate::socketio::testing::session;
@@ -59,7 +59,7 @@ async fn connect(
     params: &ConnectParams,
     previous: Option<&LocalSocket>,
 ) -> Result<AttachedSocket, AttachError> {
-    let handler: SharedHandler = Arc::new(Quiet);
+    let handler = crate::socketio::callbacks(Arc::new(Quiet));
     let connecting = Connecting {
         cluster: Arc::clone(&node.cluster),
         session: session(100),

@@ -26,21 +26,24 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::cursor::AckAllowance;
-use super::implicit_connect::MAIN;
 use super::slot::{Incoming, Slot, Slots};
 use crate::auth::namespace_query;
 use crate::socketio::Answer;
 use crate::socketio::connect::Connecting;
 use crate::socketio::connect::errors::connection_full;
 use crate::socketio::connect::queue::ConnectQueue;
+use crate::socketio::handler::callbacks::SharedCallbacks;
 use crate::socketio::handler::gate::Gate;
 use crate::socketio::handler::namespaces::Namespaces;
-use crate::socketio::handler::{Event, Rejection, SharedHandler};
+use crate::socketio::handler::{Event, Rejection};
 use crate::socketio::refusal::{Code, Refusal};
 use crate::socketio::socket::Socket;
 use crate::socketio::socket::ack::Ack;
 
 static NOT_SERVED: LogThrottle = LogThrottle::new();
+
+/// The main namespace.
+pub(super) const MAIN: &str = "/";
 
 /// How long a client should wait before it retries, when the node cannot serve it.
 const RETRY_AFTER_SECONDS: u32 = 1;
@@ -475,7 +478,7 @@ impl Client {
     }
 
     /// Creates the slot for a socket that is about to connect.
-    pub(crate) fn connecting(&mut self, namespace: &str, handler: SharedHandler) -> Connecting {
+    pub(crate) fn connecting(&mut self, namespace: &str, handler: SharedCallbacks) -> Connecting {
         let namespace: Arc<str> = namespace.into();
         let slot = Slot::connecting(Arc::clone(&handler), &self.slots);
         self.slots.insert(Arc::clone(&namespace), Arc::clone(&slot));

@@ -11,9 +11,7 @@ use bytes::Bytes;
 use roomcast_engine::{CloseReason, Frames};
 use tokio::time::timeout;
 
-use super::client::Client;
-
-pub(crate) const MAIN: &str = "/";
+use super::client::{Client, MAIN};
 
 /// The first and the longest interval for checking whether a backend has come to serve [`MAIN`].
 const CHECK_INTERVALS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(16));

@@ -19,8 +19,9 @@ use roomcast_types::limits;
 use tokio::sync::Notify;
 
 use crate::socketio::Answer;
+use crate::socketio::handler::Event;
+use crate::socketio::handler::callbacks::SharedCallbacks;
 use crate::socketio::handler::catch_panic::catch_panic;
-use crate::socketio::handler::{Event, SharedHandler};
 use crate::socketio::socket::Socket;
 use crate::socketio::socket::ack::Ack;
 use crate::socketio::socket::event_context::{self, EventContext};
@@ -64,7 +65,7 @@ impl Incoming {
 
 /// The state and event queue of one socket on a connection. It exists from the CONNECT packet on.
 pub(crate) struct Slot {
-    handler: SharedHandler,
+    handler: SharedCallbacks,
     inner: Mutex<Inner>,
     /// Notified when the queue has space again.
     space: Notify,
@@ -107,7 +108,7 @@ impl Inner {
 
 impl Slot {
     /// Creates a slot for a connecting socket. The caller must call [`Slot::attached`] or drop it.
-    pub(crate) fn connecting(handler: SharedHandler, siblings: &Arc<Slots>) -> Arc<Self> {
+    pub(crate) fn connecting(handler: SharedCallbacks, siblings: &Arc<Slots>) -> Arc<Self> {
         let inner = Inner {
             queue: VecDeque::new(),
             queued_bytes: 0,
@@ -353,7 +354,7 @@ fn stop(socket: &Socket, how: &Disconnection) {
     }
 }
 
-async fn handle(handler: &SharedHandler, socket: &Socket, incoming: Incoming) {
+async fn handle(handler: &SharedCallbacks, socket: &Socket, incoming: Incoming) {
     match incoming {
         Incoming::Event {
             event,

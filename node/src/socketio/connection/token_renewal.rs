@@ -21,7 +21,8 @@ use super::slot::Slot;
 use crate::auth::tokens::VerifyError;
 use crate::auth::{SessionToken, revocation_key};
 use crate::socketio::connect::admission::data_claim;
-use crate::socketio::handler::{Event, SharedHandler};
+use crate::socketio::handler::Event;
+use crate::socketio::handler::callbacks::SharedCallbacks;
 use crate::socketio::operation::OperationError;
 use crate::socketio::refusal::{Code, Refusal};
 use crate::socketio::socket::Socket;
@@ -104,7 +105,7 @@ impl Socket {
     }
 
     /// Handles the `token` event, and notifies the handler.
-    pub(crate) async fn renew(&self, handler: &SharedHandler, event: &Event, ack: Option<Ack>) {
+    pub(crate) async fn renew(&self, handler: &SharedCallbacks, event: &Event, ack: Option<Ack>) {
         let Some(session_token) = &self.connection.session_token else {
             return;
         };

@@ -1,15 +1,17 @@
 //! The [`Handler`] trait that serves a namespace, and the types that it receives and returns.
 //!
+//! - `callbacks`: the private trait through which the server calls every handler.
+//! - `compat`: the released admission methods.
 //! - `gate`: the application's filter for Engine.IO handshakes.
 //! - `namespaces`: maps namespace names to handlers.
 //! - `catch_panic`: contains panics in handlers.
 
+pub(super) mod callbacks;
 pub(super) mod catch_panic;
+pub(super) mod compat;
 pub(super) mod gate;
 pub(super) mod namespaces;
 
-use std::any::type_name;
-use std::cell::Cell;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -62,44 +64,14 @@ pub trait Handler: Send + Sync + 'static {
         self.decide(request).await.map(Decision::from)
     }
 
-    /// A released form of [`Handler::decide_with`], without claims or rooms. The default of
-    /// `decide_with` calls it.
     #[doc(hidden)]
     async fn decide(&self, request: &ConnectRequest<'_>) -> Result<Admission, Unadmitted> {
-        let admitting = async {
-            match self.admit(request).await {
-                Err(_) if IS_TEMPORARY.with(Cell::get) => Err(Unadmitted::Later),
-                admitted => admitted.map_err(Unadmitted::Rejected),
-            }
-        };
-        IS_TEMPORARY.scope(Cell::new(false), admitting).await
+        compat::decide(self.admit(request)).await
     }
 
-    /// A released form of [`Handler::decide_with`], which also cannot report a temporary failure.
-    /// The default of `decide` calls it.
-    ///
-    /// Released programs also call it on handlers that they wrap, so its default calls
-    /// `decide_with`. That closes a cycle for a handler that implements none of the three methods.
     #[doc(hidden)]
     async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        let handler = type_name::<Self>();
-        let this = (handler, std::ptr::from_ref(self).addr());
-        if IN_DEFAULT_ADMIT.try_with(|outer| *outer == this) == Ok(true) {
-            tracing::error!(handler, "a handler does not implement `decide_with`");
-            return Err(Rejection::internal());
-        }
-        let deciding = self.decide_with(request, Known::default());
-        match IN_DEFAULT_ADMIT.scope(this, deciding).await {
-            Ok(decision) => Ok(decision.admission),
-            Err(Unadmitted::Rejected(rejection)) => Err(rejection),
-            Err(Unadmitted::Later) => {
-                // The variable is unset if the caller is not the default `decide`.
-                IS_TEMPORARY
-                    .try_with(|flag| flag.set(true))
-                    .unwrap_or_default();
-                Err(Rejection::internal())
-            }
-        }
+        compat::admit(self, request).await
     }
 
     /// Called after the client has sent a fresh token, so [`Socket::claims`] may have changed. The
@@ -115,10 +87,6 @@ pub trait Handler: Send + Sync + 'static {
     /// Called for each event from the client. `ack` is present if the client requested an
     /// acknowledgement.
     async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>);
-
-    /// Handles the client's acknowledgement of a packet from a backend's channel.
-    #[doc(hidden)]
-    async fn on_channel_ack(&self, _socket: &Socket, _id: u64, _ack: super::Answer) {}
 
     /// Called when the socket's transport has closed or the socket was disconnected. `reason` is
     /// one of Socket.IO's disconnect reasons.
@@ -139,22 +107,8 @@ pub trait Handler: Send + Sync + 'static {
     /// The error to send back. The default rejects every event with `unknown_event`.
     async fn on_server_event(&self, io: &Io, event: Event) -> Outcome {
         let _: &Io = io;
-        Err(Refusal::new(
-            Code::UnknownEvent,
-            format!("unknown event {:?}", event.name),
-        ))
+        Err(event.unknown())
     }
-}
-
-tokio::task_local! {
-    /// The type and address of the handler whose default [`Handler::admit`] is running. This
-    /// detects a cycle of defaults.
-    static IN_DEFAULT_ADMIT: (&'static str, usize);
-    /// Carries [`Unadmitted::Later`] through [`Handler::admit`], whose result cannot express it.
-    static IS_TEMPORARY: Cell<bool>;
-    /// The connection of the client that is being admitted. The released [`ConnectRequest`]
-    /// cannot gain a field.
-    pub(crate) static CONNECTING: roomcast_engine::SessionHandle;
 }
 
 /// A session that ended while its client was disconnected.
@@ -361,6 +315,11 @@ impl Event {
         arguments::read(&self.args, &self.attachments)
     }
 
+    /// The error for an event that has no handler.
+    pub(crate) fn unknown(&self) -> Refusal {
+        Refusal::new(Code::UnknownEvent, format!("unknown event {:?}", self.name))
+    }
+
     /// Encodes the event as a JSON array with a different name.
     pub(super) fn renamed(&self, name: &str) -> Bytes {
         let name = Bytes::from(Value::from(name).to_string());
@@ -371,122 +330,3 @@ impl Event {
 
 /// A namespace's handler, shared by its sockets.
 pub type SharedHandler = Arc<dyn Handler>;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::socketio::testing::handshake;
-
-    /// Defines a handler that ignores all events and has the given methods.
-    macro_rules! handler {
-        ($name:ident { $($method:tt)* }) => {
-            struct $name;
-
-            #[async_trait]
-            impl Handler for $name {
-                $($method)*
-                async fn on_connect(&self, _: &Socket) {}
-                async fn on_event(&self, _: &Socket, _: Event, _: Option<Ack>) {}
-                async fn on_disconnect(&self, _: &Socket, _: &str) {}
-            }
-        };
-    }
-
-    handler!(Current {
-        async fn decide_with(
-            &self,
-            request: &ConnectRequest<'_>,
-            _: Known<'_>,
-        ) -> Result<Decision, Unadmitted> {
-            let mut decision = Decision::default();
-            decision.admission.identity = Some(request.namespace.to_owned());
-            Ok(decision)
-        }
-    });
-    handler!(Released {
-        async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-            Current.admit(request).await
-        }
-    });
-    handler!(Incomplete {});
-    handler!(Overloaded {
-        async fn decide_with(
-            &self,
-            _: &ConnectRequest<'_>,
-            _: Known<'_>,
-        ) -> Result<Decision, Unadmitted> {
-            Err(Unadmitted::Later)
-        }
-    });
-
-    /// Asks another handler of the same type through the released method.
-    struct Nested(Option<Box<Nested>>);
-
-    #[async_trait]
-    impl Handler for Nested {
-        async fn decide_with(
-            &self,
-            request: &ConnectRequest<'_>,
-            _: Known<'_>,
-        ) -> Result<Decision, Unadmitted> {
-            let Some(inner) = &self.0 else {
-                return Ok(Decision::default());
-            };
-            let admitted = inner.admit(request).await;
-            admitted.map(Decision::from).map_err(Unadmitted::Rejected)
-        }
-        async fn on_connect(&self, _: &Socket) {}
-        async fn on_event(&self, _: &Socket, _: Event, _: Option<Ack>) {}
-        async fn on_disconnect(&self, _: &Socket, _: &str) {}
-    }
-
-    /// Returns the identity that each of the three methods yields, or `None` for an error.
-    async fn identities(handler: &dyn Handler) -> [Option<String>; 3] {
-        let request = ConnectRequest {
-            namespace: "/ann",
-            auth: &Value::Null,
-            handshake: &Arc::new(handshake()),
-        };
-        let decision = handler.decide_with(&request, Known::default()).await;
-        [
-            decision.ok().map(|decision| decision.admission),
-            handler.decide(&request).await.ok(),
-            handler.admit(&request).await.ok(),
-        ]
-        .map(|admission| admission.map(|admission| admission.identity.unwrap_or_default()))
-    }
-
-    #[tokio::test]
-    async fn the_released_methods_and_decide_with_reach_each_other() {
-        let ann = ["/ann"; 3].map(|name| Some(name.to_owned()));
-        assert_eq!(identities(&Current).await, ann);
-        assert_eq!(identities(&Released).await, ann);
-    }
-
-    #[tokio::test]
-    async fn a_temporary_failure_stays_temporary_through_the_released_decide() {
-        let request = ConnectRequest {
-            namespace: "/",
-            auth: &Value::Null,
-            handshake: &Arc::new(handshake()),
-        };
-        let outcome = Overloaded.decide(&request).await;
-        assert!(matches!(outcome, Err(Unadmitted::Later)), "{outcome:?}");
-        let outcome = Incomplete.decide(&request).await;
-        assert!(
-            matches!(outcome, Err(Unadmitted::Rejected(_))),
-            "{outcome:?}"
-        );
-    }
-
-    #[tokio::test]
-    async fn a_handler_may_ask_another_handler_of_its_own_type() {
-        let nested = Nested(Some(Box::new(Nested(None))));
-        assert!(identities(&nested).await.iter().all(Option::is_some));
-    }
-
-    #[tokio::test]
-    async fn a_handler_that_does_not_decide_rejects_every_client() {
-        assert_eq!(identities(&Incomplete).await, [None, None, None]);
-    }
-}

@@ -6,36 +6,34 @@ use std::sync::Arc;
 
 use roomcast_types::limits;
 
-use super::{Handler, SharedHandler};
+use super::Handler;
+use super::callbacks::{SharedCallbacks, callbacks};
 use crate::auth::Authenticator;
 
 /// A predicate on namespace names.
 type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// Provides handlers for namespaces that are opened while the node runs.
-pub trait Opener: Send + Sync + 'static {
-    /// Returns the handler of a namespace that is being served, or will be again shortly.
-    fn open(&self, name: &str) -> Option<SharedHandler>;
+/// Provides the callbacks of namespaces that are opened while the node runs.
+pub(crate) trait Resolver: Send + Sync + 'static {
+    /// Resolves a namespace that is being served, or will be again shortly.
+    fn resolve(&self, name: &str) -> Option<SharedCallbacks>;
 
-    /// Returns a fallback handler for a namespace that nothing else has opened, because a backend
-    /// may still come to serve it.
-    fn open_at_last(&self, name: &str) -> Option<SharedHandler>;
+    /// Resolves a namespace that nothing else has opened, because a backend may still come to serve
+    /// it.
+    fn last_resort(&self, name: &str) -> Option<SharedCallbacks>;
 
-    /// Whether [`Opener::open_at_last`] opens a namespace because it is known to be in use.
-    #[doc(hidden)]
-    fn knows(&self, name: &str) -> bool {
-        self.open_at_last(name).is_some()
-    }
+    /// Whether [`Resolver::last_resort`] opens a namespace because it is known to be in use.
+    fn knows(&self, name: &str) -> bool;
 }
 
 /// The handlers of a node, by namespace. A namespace is closed unless it is opened explicitly.
 #[derive(Clone, Default)]
 pub struct Namespaces {
-    exact: BTreeMap<String, SharedHandler>,
-    opener: Option<Arc<dyn Opener>>,
+    exact: BTreeMap<String, SharedCallbacks>,
+    resolver: Option<Arc<dyn Resolver>>,
     /// Patterns in the order of registration, which is the order in which they are tried.
-    matching: Vec<(Pattern, SharedHandler)>,
-    every_other: Option<SharedHandler>,
+    matching: Vec<(Pattern, SharedCallbacks)>,
+    every_other: Option<SharedCallbacks>,
     /// The application state that all handlers share.
     state: http::Extensions,
     /// Checks clients' tokens, if tokens are configured.
@@ -46,7 +44,7 @@ impl fmt::Debug for Namespaces {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Namespaces")
             .field("exact", &self.exact.keys())
-            .field("opener", &self.opener.is_some())
+            .field("resolver", &self.resolver.is_some())
             .field("matching", &self.matching.len())
             .field("every_other", &self.every_other.is_some())
             .finish()
@@ -63,7 +61,7 @@ impl Namespaces {
     /// Opens one namespace. `name` must start with a slash.
     #[must_use]
     pub fn open(mut self, name: impl Into<String>, handler: impl Handler) -> Self {
-        self.exact.insert(name.into(), Arc::new(handler));
+        self.exact.insert(name.into(), callbacks(Arc::new(handler)));
         self
     }
 
@@ -77,15 +75,15 @@ impl Namespaces {
         matches: impl Fn(&str) -> bool + Send + Sync + 'static,
         handler: impl Handler,
     ) -> Self {
-        self.matching.push((Arc::new(matches), Arc::new(handler)));
+        self.matching
+            .push((Arc::new(matches), callbacks(Arc::new(handler))));
         self
     }
 
     /// Opens every namespace that is not opened by name or pattern.
     #[must_use]
-    pub fn open_every_other(mut self, handler: impl Handler) -> Self {
-        self.every_other = Some(Arc::new(handler));
-        self
+    pub fn open_every_other(self, handler: impl Handler) -> Self {
+        self.with_every_other(callbacks(Arc::new(handler)))
     }
 
     /// Sets the state that [`crate::Socket::state`] and [`crate::Io::state`] return.
@@ -115,25 +113,31 @@ impl Namespaces {
         &self.state
     }
 
-    /// Consults `opener` for namespaces that are not opened by name: once before the patterns, and
-    /// again if nothing else matches.
-    #[must_use]
-    pub fn open_from(mut self, opener: Arc<dyn Opener>) -> Self {
-        self.opener = Some(opener);
+    /// Consults `resolver` for namespaces that are not opened by name: once before the patterns,
+    /// and again if nothing else matches.
+    pub(crate) fn with_resolver(mut self, resolver: impl Resolver) -> Self {
+        self.resolver = Some(Arc::new(resolver));
+        self
+    }
+
+    /// Sets the callbacks of every namespace that is not opened by name or pattern.
+    pub(crate) fn with_every_other(mut self, callbacks: SharedCallbacks) -> Self {
+        self.every_other = Some(callbacks);
         self
     }
 
     /// Whether a namespace is open, and not only because a new node expects any backend.
     pub(crate) fn is_in_use(&self, name: &str) -> bool {
-        let opener = self.opener.as_ref();
+        let resolver = self.resolver.as_ref();
         self.serves_by_name(name)
             || self.every_other.is_some()
             || self.matching.iter().any(|(matches, _)| matches(name))
-            || opener.is_some_and(|opener| opener.open(name).is_some() || opener.knows(name))
+            || resolver
+                .is_some_and(|resolver| resolver.resolve(name).is_some() || resolver.knows(name))
     }
 
     /// Returns the handler of a namespace, if it is open.
-    pub(crate) fn find(&self, name: &str) -> Option<SharedHandler> {
+    pub(crate) fn find(&self, name: &str) -> Option<SharedCallbacks> {
         if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
             return None;
         }
@@ -144,12 +148,12 @@ impl Namespaces {
         if let Some(exact) = self.exact.get(name) {
             return Some(Arc::clone(exact));
         }
-        let opener = self.opener.as_ref();
-        opener
-            .and_then(|opener| opener.open(name))
+        let resolver = self.resolver.as_ref();
+        resolver
+            .and_then(|resolver| resolver.resolve(name))
             .or_else(|| matching().map(|(_, handler)| Arc::clone(handler)))
             .or_else(|| self.every_other.clone())
-            .or_else(|| opener?.open_at_last(name))
+            .or_else(|| resolver?.last_resort(name))
     }
 }
 
@@ -159,7 +163,8 @@ mod tests {
 
     use super::*;
     use crate::socketio::{
-        Ack, Admission, ConnectRequest, Decision, Event, Known, Socket, Unadmitted,
+        Ack, Admission, ConnectAttempt, ConnectRequest, Decision, Event, Known, Opener,
+        SharedHandler, Socket, Unadmitted,
     };
 
     /// Admits every client with the handler's own name as the identity.
@@ -208,7 +213,13 @@ mod tests {
             handshake: &handshake,
         };
         let handler = namespaces.find(name)?;
-        let decision = handler.decide_with(&request, Known::default()).await;
+        let attempt = ConnectAttempt {
+            request,
+            claims: None,
+            socket: roomcast_types::ids::SocketId([1; 16]),
+            session: &crate::socketio::testing::session(1),
+        };
+        let decision = handler.admit(&attempt).await;
         decision
             .expect("every client is admitted")
             .admission
