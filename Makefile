@@ -140,7 +140,7 @@ test-all: ## Run all other tests and checks; STRICT=1 turns a skipped test into 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
 	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
 
-generate: ## Rewrite the generated files: API listings, alert rules and the generated reference pages
+generate: ## Rewrite the generated files: API listings, alert rules, OpenAPI schemas and the generated reference pages
 	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- generated_pages api::the_documented
 
 client-dependencies:

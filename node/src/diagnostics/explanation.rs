@@ -24,6 +24,7 @@ pub(crate) struct ExplainQuery {
 
 /// One past event or current fact in an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Line {
     pub(crate) level: Severity,
     /// When it happened, in Unix milliseconds; `None` for a current fact.
@@ -33,6 +34,7 @@ pub(crate) struct Line {
 
 /// The severity of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Severity {
     /// Nothing is wrong.
@@ -45,6 +47,7 @@ pub(crate) enum Severity {
 
 /// The response to a query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Explanation {
     /// In chronological order.
     pub(crate) lines: Vec<Line>,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The delivery progress of one socket.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SocketProgress {
     pub(crate) namespace: String,
     pub(crate) socket: String,

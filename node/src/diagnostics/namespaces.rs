@@ -7,6 +7,7 @@ use serde::Serialize;
 
 /// The counts of one namespace.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct NamespaceStats {
     pub(crate) name: String,
     group: GroupId,

@@ -15,6 +15,7 @@ const WINDOW: Duration = Duration::from_secs(300);
 
 /// A rule that currently holds on at least one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Problem {
     /// The severity.
     pub(crate) level: Level,
@@ -31,23 +32,27 @@ pub(crate) struct Problem {
     /// Sentences that name the nodes, groups or addresses concerned.
     #[serde(default)]
     pub(crate) details: BTreeSet<String>,
-    /// For a consequence, the index of its root cause in the list of problems.
+    /// For a consequence, the index of its root cause in `problems`. A root cause has the level of
+    /// its worst consequence.
     #[serde(default)]
     pub(crate) caused_by: Option<usize>,
 }
 
 /// The problems of a cluster, and the nodes that could not be queried.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Problems {
     pub(crate) problems: Vec<Problem>,
     #[serde(default)]
     pub(crate) unreached: Vec<Unreached>,
+    /// Round trips from each node that responded to each member.
     #[serde(default)]
     pub(crate) round_trips: Vec<RoundTrip>,
 }
 
 /// A node that did not respond.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Unreached {
     pub(crate) node: NodeId,
     pub(crate) message: String,

@@ -7,12 +7,13 @@ use super::reading::{Reading, Sample};
 
 /// A measured round trip.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct RoundTrip {
     /// The node that measured it.
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) ms: f64,
-    /// The `peer-round-trip` setting of `from`; `None` on a gateway, where it does not apply.
+    /// The `peer-round-trip` setting of the node `from`; `None` for a gateway.
     pub(crate) max_ms: Option<f64>,
 }
 

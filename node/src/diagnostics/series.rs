@@ -85,6 +85,7 @@ pub(super) struct Series {
 
 /// The response to `GET /v1/series`.
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SeriesReport {
     node: NodeId,
     version: &'static str,
@@ -92,6 +93,7 @@ pub(crate) struct SeriesReport {
     until_ms: u64,
     series: BTreeMap<&'static str, Vec<Option<f64>>>,
     now: BTreeMap<&'static str, Option<f64>>,
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, f64>"))]
     totals: Totals,
 }
 

@@ -57,6 +57,14 @@ fn texts(value: &Value) -> BTreeSet<String> {
     }
 }
 
+fn required_parameters(document: &Value, operation: &Value) -> BTreeSet<String> {
+    let all = operation["parameters"].as_array().into_iter().flatten();
+    all.map(|parameter| resolve(document, parameter))
+        .filter(|parameter| parameter["required"] == true)
+        .map(|parameter| format!("{} in {}", parameter["name"], parameter["in"]))
+        .collect()
+}
+
 impl Comparison {
     fn complain(&mut self, at: &str, what: &str) {
         self.broken.push(format!("{at}: {what}"));
@@ -70,12 +78,13 @@ impl Comparison {
             let all = new["parameters"].as_array().into_iter().flatten();
             let mut all = all.map(|new| resolve(&self.today, new));
             match all.find(same).cloned() {
-                Some(new) if new["required"] == true && old["required"] != true => {
-                    self.complain(&at, "is required now");
-                }
                 Some(new) => self.schema(&at, &old["schema"], &new["schema"], Way::Asked),
                 None => self.complain(&at, "is not there"),
             }
+        }
+        let required = required_parameters(&self.today, new);
+        for name in required.difference(&required_parameters(&self.released, old)) {
+            self.complain(at, &format!("parameter {name} is required now"));
         }
         self.content(at, &old["requestBody"], &new["requestBody"], Way::Asked);
         for (status, old) in old["responses"].as_object().unwrap() {
@@ -170,7 +179,7 @@ impl Comparison {
             Way::Asked => old.iter().all(|old| new.iter().any(|new| fits(old, new))),
             Way::Answered => new.iter().all(|new| old.iter().any(|old| fits(old, new))),
         };
-        if !kept {
+        if !kept || new.is_empty() {
             self.complain(at, "has other forms");
         }
     }
@@ -256,6 +265,14 @@ fn the_api_comparison_allows_additions_and_detects_breaking_changes() {
         (format!("{status}/properties/node_id/type"), json!("string")),
         (format!("{status}/required"), json!(["node_id"])),
         ("/paths/~1v1~1rooms/get".to_owned(), Value::Null),
+        (
+            "/components/schemas/Published/properties/offset".to_owned(),
+            json!({ "type": "integer" }),
+        ),
+        (
+            "/paths/~1v1~1openapi.json/get/parameters".to_owned(),
+            json!([{ "name": "more", "in": "query", "required": true }]),
+        ),
         (
             "/components/parameters/namespace/name".to_owned(),
             json!("ns"),

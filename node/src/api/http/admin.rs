@@ -1,6 +1,7 @@
 //! The admin commands: their routes, the [`AdminSource`] trait, and its implementation for a node.
 
 use std::io;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::Json;
@@ -16,17 +17,17 @@ use roomcast_types::ids::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::error::HttpError;
+use super::error::{AdminError, HttpError};
 use super::forward::Forwarding;
+use super::json::Done;
 use super::node::NodeHandle;
-use super::routes::Api;
 use crate::config::host_port;
 
 /// The path of the backup route.
 pub(crate) const BACKUP_PATH: &str = "/v1/backup";
 
 /// The routes of the admin commands.
-pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {
+pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
     vec![
         ("/v1/drain", post(drain)),
         ("/v1/transfer-leader", post(transfer_leader)),
@@ -38,82 +39,96 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {
 
 /// The backup route. A backup contains all data, so the route is closed on a production node
 /// without API tokens, unlike the other admin commands.
-pub(super) fn backup_routes() -> Vec<(&'static str, MethodRouter<Api>)> {
+pub(super) fn backup_routes() -> Vec<(&'static str, MethodRouter<Admin>)> {
     vec![(BACKUP_PATH, post(backup))]
 }
 
 /// The body of a command without arguments: `{}`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Nothing"))]
+#[cfg_attr(test, schemars(extend("properties" = {})))]
 #[serde(deny_unknown_fields)]
-struct NoArguments {}
+pub(super) struct NoArguments {}
 
 #[derive(Deserialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "TransferLeader")
+)]
 #[serde(deny_unknown_fields)]
-struct Transfer {
+pub(super) struct Transfer {
     group: GroupId,
     to: NodeId,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-struct Snapshot {
+pub(super) struct Snapshot {
+    /// Snapshot only this group. Default: all groups.
     group: Option<GroupId>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "NewNode"))]
 #[serde(deny_unknown_fields)]
-struct AddNode {
-    /// If absent, the cluster assigns the next ID.
+pub(super) struct AddNode {
+    /// The new node's ID. Default: the next unused ID. IDs are never reused.
+    #[cfg_attr(test, schemars(range(min = 1, max = roomcast_types::limits::NODE_ID_MAX)))]
     id: Option<NodeId>,
+    /// The address at which other nodes reach the new node's peer port, as HOST:PORT.
     address: String,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "OldNode"))]
 #[serde(deny_unknown_fields)]
-struct RemoveNode {
+pub(super) struct RemoveNode {
     id: NodeId,
 }
 
 #[derive(Serialize)]
-struct Done {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Added {
     ok: bool,
-    /// The ID of the added node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<NodeId>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    snapshots: Option<Vec<SnapshotReport>>,
+    /// The new node's ID.
+    id: NodeId,
 }
 
-const DONE: Done = Done {
-    ok: true,
-    id: None,
-    snapshots: None,
-};
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Snapshots {
+    ok: bool,
+    snapshots: Vec<SnapshotReport>,
+}
 
+type Admin = Arc<dyn AdminSource>;
+type JsonResult<T> = Result<Json<T>, HttpError>;
 type Body<T> = Result<Json<T>, JsonRejection>;
 
-async fn drain(State(api): State<Api>, body: Body<NoArguments>) -> Result<Json<Done>, HttpError> {
+async fn drain(State(admin): State<Admin>, body: Body<NoArguments>) -> JsonResult<Done> {
     let Json(NoArguments {}) = body?;
-    api.admin.drain().await?;
-    Ok(Json(DONE))
+    admin.drain().await?;
+    Ok(Json(Done::from(())))
 }
 
-async fn transfer_leader(
-    State(api): State<Api>,
-    body: Body<Transfer>,
-) -> Result<Json<Done>, HttpError> {
+async fn transfer_leader(State(admin): State<Admin>, body: Body<Transfer>) -> JsonResult<Done> {
     let Json(Transfer { group, to }) = body?;
-    api.admin.transfer_leader(group, to).await?;
-    Ok(Json(DONE))
+    admin.transfer_leader(group, to).await?;
+    Ok(Json(Done::from(())))
 }
 
-async fn snapshot(State(api): State<Api>, body: Body<Snapshot>) -> Result<Json<Done>, HttpError> {
+async fn snapshot(State(admin): State<Admin>, body: Body<Snapshot>) -> JsonResult<Snapshots> {
     let Json(Snapshot { group }) = body?;
-    let snapshots = Some(api.admin.snapshot(group).await?);
-    Ok(Json(Done { snapshots, ..DONE }))
+    let snapshots = admin.snapshot(group).await?;
+    Ok(Json(Snapshots {
+        ok: true,
+        snapshots,
+    }))
 }
 
-async fn add_node(State(api): State<Api>, body: Body<AddNode>) -> Result<Json<Done>, HttpError> {
+async fn add_node(State(admin): State<Admin>, body: Body<AddNode>) -> JsonResult<Added> {
     let Json(AddNode { id, address }) = body?;
     let address = host_port(&address).map_err(|(wrong, right)| {
         AdminError::Invalid(format!("address: {wrong}; expected: {right}"))
@@ -124,22 +139,22 @@ async fn add_node(State(api): State<Api>, body: Body<AddNode>) -> Result<Json<Do
         )
         .into());
     }
-    let id = Some(api.admin.add_node(id, address).await?);
-    Ok(Json(Done { id, ..DONE }))
+    let id = admin.add_node(id, address).await?;
+    Ok(Json(Added { ok: true, id }))
 }
 
-async fn remove_node(
-    State(api): State<Api>,
-    body: Body<RemoveNode>,
-) -> Result<Json<Done>, HttpError> {
+async fn remove_node(State(admin): State<Admin>, body: Body<RemoveNode>) -> JsonResult<Done> {
     let Json(RemoveNode { id }) = body?;
-    api.admin.remove_node(id).await?;
-    Ok(Json(DONE))
+    admin.remove_node(id).await?;
+    Ok(Json(Done::from(())))
 }
 
-async fn backup(State(api): State<Api>, body: Body<NoArguments>) -> Result<Response, HttpError> {
+async fn backup(
+    State(admin): State<Admin>,
+    body: Body<NoArguments>,
+) -> Result<Response, HttpError> {
     let Json(NoArguments {}) = body?;
-    let stream = api.admin.backup().await?;
+    let stream = admin.backup().await?;
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, axum::body::Body::from_stream(stream)).into_response())
 }
@@ -184,23 +199,9 @@ pub trait AdminSource: Send + Sync + 'static {
     }
 }
 
-/// The reason why an admin command failed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AdminError {
-    /// The command is invalid, for example for an unknown group or node. HTTP 400.
-    #[error("{0}")]
-    Invalid(String),
-    /// A temporary failure, such as a missing leader or quorum. Retry later or on another node.
-    /// HTTP 503.
-    #[error("{0}")]
-    Unavailable(String),
-    /// An internal error. HTTP 500.
-    #[error("{0}")]
-    Failed(String),
-}
-
 /// A snapshot that was built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub struct SnapshotReport {
     /// The group's number.
     pub group: GroupId,

@@ -13,8 +13,8 @@ use roomcast_types::limits;
 use serde::Serialize;
 
 use super::error::HttpError;
-use super::json::{Parameters, RawQuery};
-use super::routes::all;
+use super::parameters::{Parameters, RawQuery};
+use super::route_list::all;
 use crate::api::messages;
 use crate::diagnostics::{
     Diagnostics, ExplainQuery, Explanation, NamespaceStats, Problems, SeriesReport, SocketProgress,
@@ -68,7 +68,9 @@ async fn series(
 }
 
 #[derive(Serialize)]
-struct DenialList {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct DenialList {
+    #[cfg_attr(test, schemars(with = "Vec<super::tests::schemas::Denial>"))]
     refused: Vec<Denial>,
 }
 
@@ -81,7 +83,8 @@ async fn list_denials(raw_query: RawQuery) -> JsonResult<DenialList> {
 }
 
 #[derive(Serialize)]
-struct SlowList {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct SlowList {
     slow: Vec<SocketProgress>,
 }
 
@@ -94,7 +97,8 @@ async fn slow(State(diagnostics): State<Shared>, raw_query: RawQuery) -> JsonRes
 }
 
 #[derive(Serialize)]
-struct NamespaceList {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct NamespaceList {
     namespaces: Vec<NamespaceStats>,
     next: Option<String>,
 }

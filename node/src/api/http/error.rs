@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use roomcast_types::limits;
 use serde_json::json;
 
-use super::admin::AdminError;
 use crate::api::messages;
 use crate::socketio::Refusal;
 
@@ -55,6 +54,21 @@ impl From<Refusal> for HttpError {
         let status = messages::http_status(refusal.code);
         Self::new(status, refusal.code.word(), refusal.message)
     }
+}
+
+/// The reason why an admin command failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AdminError {
+    /// The command is invalid, for example for an unknown group or node. HTTP 400.
+    #[error("{0}")]
+    Invalid(String),
+    /// A temporary failure, such as a missing leader or quorum. Retry later or on another node.
+    /// HTTP 503.
+    #[error("{0}")]
+    Unavailable(String),
+    /// An internal error. HTTP 500.
+    #[error("{0}")]
+    Failed(String),
 }
 
 impl From<AdminError> for HttpError {

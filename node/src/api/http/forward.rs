@@ -17,8 +17,7 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use tower::ServiceExt;
 
-use super::admin::AdminError;
-use super::error::HttpError;
+use super::error::{AdminError, HttpError};
 use super::node::NodeHandle;
 use super::scopes::rule;
 use crate::config::Scope;

@@ -13,6 +13,8 @@
 //! - `diagnostics`: the routes for the console and `roomcast explain`.
 //! - `json`: the application operations.
 //! - `console`: serves the console's files.
+//! - `route_list`: builds a router from a list of routes.
+//! - `parameters`: parses query parameters.
 //! - `error`: the error responses.
 //!
 //! Routes that change anything accept only JSON, so a browser cannot send them cross-site without a
@@ -27,6 +29,8 @@ mod forward;
 pub mod json;
 mod listener;
 mod node;
+mod parameters;
+mod route_list;
 mod routes;
 mod scopes;
 mod serve;
@@ -34,9 +38,10 @@ mod status;
 mod until;
 
 pub(crate) use admin::BACKUP_PATH;
-pub use admin::{AdminError, AdminSource, BackupStream, SnapshotReport};
+pub use admin::{AdminSource, BackupStream, SnapshotReport};
 pub use auth::Access;
 pub(crate) use auth::ApiAuth;
+pub use error::AdminError;
 pub(crate) use forward::ForwardedRequests;
 pub use listener::{ApiListener, CONNECTIONS_MAX};
 pub(crate) use node::NodeHandle;

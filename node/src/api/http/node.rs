@@ -8,7 +8,7 @@ use roomcast_raft::Waits;
 use roomcast_types::ids::NodeId;
 use tokio::sync::Notify;
 
-use super::admin::AdminError;
+use super::error::AdminError;
 use crate::api::messages::BackendReport;
 use crate::auth::tokens::TokenVerifier;
 use crate::client_port::Readiness;

@@ -7,7 +7,6 @@ use axum::extract::{DefaultBodyLimit, MatchedPath, Request};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use axum::routing::MethodRouter;
 use axum::{Router, middleware};
 use roomcast_platform::metrics::{self, Metrics};
 
@@ -15,6 +14,7 @@ use super::admin::{self, AdminSource};
 use super::auth::{self, Access, ApiAuth};
 use super::error::{HttpError, unknown_path, unsupported_method};
 use super::forward::{self, Forwarding};
+use super::route_list::all;
 use super::status::{self, StatusSource};
 use super::{console, json};
 use crate::diagnostics::Diagnostics;
@@ -27,14 +27,6 @@ const GRPC: &str = "grpc";
 const OTHER: &str = "other";
 /// The time limit for a response. Snapshots of large groups take longest.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-
-#[derive(Clone)]
-pub(super) struct Api {
-    pub(super) status: Arc<dyn StatusSource>,
-    pub(super) admin: Arc<dyn AdminSource>,
-    pub(super) metrics: Metrics,
-    pub(super) diagnostics: Arc<Diagnostics>,
-}
 
 /// Additional routes for [`router`]. The routers must not have fallbacks of their own.
 #[derive(Debug, Default)]
@@ -117,8 +109,12 @@ impl Services {
 
     /// Returns the open routes, the admin commands and the application operations, in that order.
     fn by_access(self) -> [Router; 3] {
-        let (api, nodes) = (self.api(), self.nodes);
-        let forwarding = |router: Router| match &nodes {
+        let sources = status::Sources {
+            status: self.status,
+            metrics: self.metrics,
+            diagnostics: self.diagnostics,
+        };
+        let forwarding = |router: Router| match &self.nodes {
             Some(nodes) => {
                 let nodes = Arc::clone(nodes);
                 with_route_layer(
@@ -129,35 +125,16 @@ impl Services {
             None => router,
         };
         [
-            forwarding(all(status::routes()).with_state(api.clone())),
-            forwarding(all(admin::routes()).with_state(api)),
+            forwarding(all(status::routes()).with_state(sources)),
+            forwarding(all(admin::routes()).with_state(self.admin)),
             forwarding(self.http),
         ]
     }
 
     /// The routes whose response may outlast [`RESPONSE_TIMEOUT`].
     fn streams(&self) -> Router {
-        all(admin::backup_routes()).with_state(self.api())
+        all(admin::backup_routes()).with_state(Arc::clone(&self.admin))
     }
-
-    fn api(&self) -> Api {
-        Api {
-            status: Arc::clone(&self.status),
-            admin: Arc::clone(&self.admin),
-            metrics: self.metrics.clone(),
-            diagnostics: Arc::clone(&self.diagnostics),
-        }
-    }
-}
-
-/// Builds a router from a list of routes.
-pub(super) fn all<S: Clone + Send + Sync + 'static>(
-    routes: Vec<(&'static str, MethodRouter<S>)>,
-) -> Router<S> {
-    let routes = routes.into_iter();
-    routes.fold(Router::new(), |router, (path, method)| {
-        router.route(path, method)
-    })
 }
 
 /// Adds the fallbacks and limits that apply to every request except gRPC.

@@ -1,6 +1,8 @@
 //! The read-only routes of a node: `/metrics`, `/v1/status`, `/v1/problems` and the OpenAPI
 //! document.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use axum::Json;
 use axum::extract::State;
@@ -8,6 +10,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use roomcast_cluster::{Cluster, Digest, SettingInForce};
+use roomcast_platform::metrics::Metrics;
 use roomcast_raft::PeerContact;
 use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::{GroupId, NodeId};
@@ -15,16 +18,24 @@ use serde::{Deserialize, Serialize};
 
 use super::diagnostics;
 use super::error::HttpError;
-use super::json::{OPENAPI, Parameters, RawQuery};
+use super::json::OPENAPI;
 use super::node::NodeHandle;
-use super::routes::Api;
+use super::parameters::{Parameters, RawQuery};
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
-use crate::diagnostics::Problems;
+use crate::diagnostics::{Diagnostics, Problems};
 use crate::spelling;
 
+/// The state of these routes.
+#[derive(Clone)]
+pub(super) struct Sources {
+    pub(super) status: Arc<dyn StatusSource>,
+    pub(super) metrics: Metrics,
+    pub(super) diagnostics: Arc<Diagnostics>,
+}
+
 /// The routes that need no token unless the operator restricts them.
-pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Api>)> {
+pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Sources>)> {
     vec![
         ("/metrics", get(metrics)),
         ("/v1/status", get(status)),
@@ -38,16 +49,18 @@ async fn openapi() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response()
 }
 
-async fn metrics(State(api): State<Api>) -> Response {
+async fn metrics(State(sources): State<Sources>) -> Response {
     let kind = "text/plain; version=0.0.4; charset=utf-8";
-    ([(header::CONTENT_TYPE, kind)], api.metrics.render()).into_response()
+    ([(header::CONTENT_TYPE, kind)], sources.metrics.render()).into_response()
 }
 
 #[derive(Serialize)]
-struct StatusResponse {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
+pub(super) struct StatusResponse {
     #[serde(flatten)]
     node: NodeReport,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "NamespaceReport"))]
     namespace: Option<NamespaceReport>,
 }
 
@@ -61,7 +74,7 @@ pub(crate) struct StatusOptions {
 }
 
 async fn status(
-    State(api): State<Api>,
+    State(sources): State<Sources>,
     raw_query: RawQuery,
 ) -> Result<Json<StatusResponse>, HttpError> {
     let mut query = Parameters::of(raw_query)?;
@@ -70,14 +83,14 @@ async fn status(
         hash: query.flag("hash", false)?,
     };
     query.end()?;
-    Ok(Json(status_response(&*api.status, options).await))
+    Ok(Json(status_response(&*sources.status, options).await))
 }
 
 async fn problems(
-    State(api): State<Api>,
+    State(sources): State<Sources>,
     raw_query: RawQuery,
 ) -> Result<Json<Problems>, HttpError> {
-    diagnostics::problems(&api.diagnostics, raw_query).await
+    diagnostics::problems(&sources.diagnostics, raw_query).await
 }
 
 /// Returns the body of `GET /v1/status`, for the gRPC service.
@@ -227,6 +240,7 @@ fn group_report(cluster: &Cluster, id: GroupId) -> GroupReport {
 
 /// The body of `GET /v1/status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NodeReport {
     /// This node's ID.
     pub node_id: NodeId,
@@ -253,19 +267,21 @@ pub struct NodeReport {
     pub backends: Vec<BackendReport>,
     /// The cluster settings in effect. Empty before this node has joined.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Vec<super::tests::schemas::Setting>"))]
     pub settings: Vec<SettingInForce>,
 }
 
 /// A cluster member, as seen by the reporting node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub struct PeerReport {
     /// The member's ID.
     pub id: NodeId,
-    /// The address of the member's peer port.
+    /// The address of the node's peer port.
     pub address: String,
     /// Whether the member responds.
     pub up: bool,
-    /// Milliseconds since the last contact. `None` if there was none since the reporting node
+    /// Milliseconds since the last contact, or `None` if there was none since the responding node
     /// started.
     pub last_contact_ms: Option<u64>,
     /// Why the member does not respond.
@@ -277,10 +293,11 @@ pub struct PeerReport {
 
 /// A gateway, as recorded in the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub struct GatewayReport {
     /// The gateway's ID.
     pub id: NodeId,
-    /// The address of the gateway's peer port.
+    /// The address of the node's peer port.
     pub address: String,
     /// The number of connected clients.
     pub connected: u64,
@@ -293,6 +310,7 @@ fn yes() -> bool {
 
 /// One Raft group, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub struct GroupReport {
     /// The group's number.
     pub group: GroupId,
@@ -308,16 +326,17 @@ pub struct GroupReport {
     pub connected: u64,
     /// The number of the group's sessions that are disconnected but still recoverable.
     pub away: u64,
-    /// The most recently requested hash of the replicated state, in hex. Empty before the first
-    /// request. It is equal on all replicas at the same index.
+    /// The hash of the group's state from the most recent request with hash=true. Empty before the
+    /// first such request. It is equal on all nodes at the same index.
     pub hash: String,
-    /// The applied index at which `hash` was computed.
+    /// The applied index at which hash was computed.
     #[serde(default)]
     pub hash_at: Option<u64>,
 }
 
 /// The group of a namespace, as returned by `GET /v1/status?namespace=/chat`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub struct NamespaceReport {
     /// The namespace's name.
     pub name: String,

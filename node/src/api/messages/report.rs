@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A backend that serves namespaces over a gRPC stream, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub struct BackendReport {
     /// The backend's ID. Each stream gets a new ID.
     pub id: String,

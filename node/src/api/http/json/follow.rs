@@ -18,10 +18,11 @@ use roomcast_types::limits;
 use serde::Serialize;
 
 use super::Shared;
-use super::query::{self, RawQuery};
+use super::query;
 use super::responses::Sender;
 use super::text::{Raw, encoded, non_empty, optional, raw};
 use crate::api::http::error::HttpError;
+use crate::api::http::parameters::RawQuery;
 use crate::api::messages;
 use crate::socketio::Follow;
 

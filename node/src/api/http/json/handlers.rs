@@ -4,9 +4,9 @@ use axum::Json;
 use axum::extract::State;
 
 use super::object::Object;
-use super::query::{self, RawQuery};
-use super::{Shared, requests, responses};
+use super::{Shared, query, requests, responses};
 use crate::api::http::error::HttpError;
+use crate::api::http::parameters::RawQuery;
 use crate::socketio::Refusal;
 
 type Body<T> = Result<Object<T>, HttpError>;

@@ -2,11 +2,12 @@
 //!
 //! - `handlers`: one handler per route.
 //! - `object`: extracts a request body that must be a JSON object.
-//! - `query`: parses query parameters.
+//! - `query`: the query parameters of each operation.
 //! - `requests`: the request bodies.
 //! - `responses`: the response bodies.
 //! - `text`: raw JSON and base64 conversions.
 //! - `follow`: streams a namespace as server-sent events.
+//! - `tests`: generates the schemas in `openapi.json`.
 //!
 //! Event arguments keep the caller's exact JSON text. Binary attachments are sent as base64, and
 //! the arguments contain their placeholders.
@@ -28,10 +29,10 @@ use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{MethodRouter, get, post};
 pub(super) use follow::retry_when_unavailable;
-pub(super) use query::{Parameters, RawQuery};
+pub(super) use responses::Done;
 use roomcast_types::limits;
 
-use super::routes::all;
+use super::route_list::all;
 use crate::api::operations::Operations;
 
 /// The OpenAPI document, which describes every path of the API port.
@@ -67,3 +68,6 @@ pub fn router(operations: Shared) -> Router {
         .layer(DefaultBodyLimit::max(limits::API_REQUEST_BYTES_MAX))
         .with_state(operations)
 }
+
+#[cfg(test)]
+mod tests;

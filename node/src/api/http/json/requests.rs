@@ -1,16 +1,20 @@
-//! The JSON request bodies, and their conversion to the protobuf messages.
+//! The JSON request bodies, and their conversion to the protobuf messages. Their doc comments
+//! appear in the OpenAPI document.
 
 use roomcast_proto::api;
 use roomcast_proto::api::revoke_request::Whose;
 use serde::Deserialize;
 
 use super::text::{Raw, decoded, into_text};
+#[cfg(test)]
+use crate::api::http::tests::schemas;
 use crate::config::parse;
 use crate::socketio::Refusal;
 use crate::spelling::{self, Name, Names};
 
-/// The JSON names of the delivery classes.
+/// The delivery class.
 #[derive(Deserialize, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 enum Class {
     #[default]
@@ -20,133 +24,202 @@ enum Class {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Publish {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "schemas::Target"))]
     rooms: Names,
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
+    #[cfg_attr(test, schemars(with = "schemas::Event"))]
     event: Name,
+    #[cfg_attr(test, schemars(default, with = "schemas::Args"))]
     args: Option<Raw>,
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::OrAbsent<schemas::Attachments>"))]
     attachments: Vec<String>,
     #[serde(default, deserialize_with = "spelling::name")]
+    #[cfg_attr(test, schemars(with = "schemas::Key"))]
     key: Option<String>,
+    /// logged: delivered in log order, and replayed to clients that recover their session.
+    /// volatile: dropped if it cannot be written immediately. transient: not logged, and delivered
+    /// in the order of this node's emits.
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::OrAbsent<Class>"))]
     class: Class,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct PublishBatch {
+    #[cfg_attr(test, schemars(length(max = roomcast_types::limits::PUBLISH_BATCH_MAX)))]
     pub(super) publishes: Vec<Publish>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct EmitWithAck {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "schemas::Target"))]
     rooms: Names,
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
+    #[cfg_attr(test, schemars(with = "schemas::Event"))]
     event: Name,
+    #[cfg_attr(test, schemars(default, with = "schemas::Args"))]
     args: Option<Raw>,
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::OrAbsent<schemas::Attachments>"))]
     attachments: Vec<String>,
     #[serde(default, deserialize_with = "spelling::count")]
+    #[cfg_attr(test, schemars(with = "schemas::Timeout"))]
     timeout_ms: Option<u32>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ServerSideEmit {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
+    #[cfg_attr(test, schemars(with = "schemas::Event"))]
     event: Name,
+    #[cfg_attr(test, schemars(default, with = "schemas::Args"))]
     args: Option<Raw>,
+    /// Wait for the acknowledgements of the other nodes.
     #[serde(default, deserialize_with = "spelling::switch")]
+    #[cfg_attr(test, schemars(with = "schemas::Switch"))]
     with_ack: bool,
     #[serde(default, deserialize_with = "spelling::count")]
+    #[cfg_attr(test, schemars(with = "schemas::Timeout"))]
     timeout_ms: Option<u32>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsJoin {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "schemas::Target"))]
     rooms: Names,
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
+    #[cfg_attr(test, schemars(with = "schemas::SomeRooms"))]
     join: Names,
+    /// The sockets first receive the retained events of the joined rooms after this offset. An
+    /// empty text replays nothing, and counts as incomplete.
+    #[cfg_attr(test, schemars(with = "Option<schemas::After>"))]
     after: Option<String>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsLeave {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "schemas::Target"))]
     rooms: Names,
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
+    #[cfg_attr(test, schemars(with = "schemas::SomeRooms"))]
     leave: Names,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DisconnectSockets {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "schemas::Target"))]
     rooms: Names,
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
+    /// Also close the underlying connections.
     #[serde(default, deserialize_with = "spelling::switch")]
+    #[cfg_attr(test, schemars(with = "schemas::Switch"))]
     close: bool,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SetData {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
+    #[cfg_attr(test, schemars(with = "schemas::SocketId"))]
     socket: String,
+    /// Any JSON of at most 4,096 bytes. Absent or null clears the data.
     data: Option<Raw>,
 }
 
+/// Exactly one of identity and token is required.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Revoke {
+    /// Revoke all tokens of this identity that were issued up to and including the current second.
+    /// All its sessions end, and their tokens are revoked too.
     #[serde(default, deserialize_with = "spelling::name")]
+    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     identity: Option<String>,
+    /// Revoke the token with this ID (`jti`). A whole JWT stands for its `jti`.
     #[serde(default, deserialize_with = "spelling::name")]
+    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     token: Option<String>,
-    /// A duration in the configuration syntax, such as `24h`.
+    /// How long the cluster stores the revocation. Use at least the lifetime of the tokens.
+    /// Default: 30d. Maximum: 366d.
     #[serde(rename = "for", default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(example = &"24h"))]
     kept: Option<String>,
 }
 
+/// Exactly one of identity and token is required.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct LiftRevocation {
     #[serde(default, deserialize_with = "spelling::name")]
+    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     identity: Option<String>,
+    /// The ID (`jti`) of the token, or the whole JWT.
     #[serde(default, deserialize_with = "spelling::name")]
+    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     token: Option<String>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeleteEvent {
     #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
     namespace: String,
+    #[cfg_attr(test, schemars(with = "schemas::RequestOffset"))]
     offset: String,
 }
 

@@ -1,52 +1,78 @@
-//! The JSON response bodies, converted from the protobuf messages.
+//! The JSON response bodies, converted from the protobuf messages. Their doc comments appear in the
+//! OpenAPI document.
 
 use roomcast_proto::api;
 use roomcast_proto::api::publish_batch_response::outcome::Outcome;
 use serde::Serialize;
 
 use super::text::{Raw, encoded, non_empty, optional, raw};
+#[cfg(test)]
+use crate::api::http::tests::schemas;
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Published {
     ok: bool,
-    /// `None` if the event is not logged.
+    /// The event's offset, or `None` if the event is not logged.
+    #[cfg_attr(test, schemars(with = "Option<schemas::Offset>"))]
     offset: Option<String>,
+    /// The key was used before. The offset is that of the first event.
     duplicate: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Outcomes {
     ok: bool,
     outcomes: Vec<OutcomeOf>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cfg_attr(test, schemars(transform = schemas::exclusive))]
 #[serde(untagged)]
 enum OutcomeOf {
     Published(Published),
-    Refused { ok: bool, error: ErrorOf },
+    Refused(Refused),
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Refused {
+    #[cfg_attr(test, schemars(extend("const" = false)))]
+    ok: bool,
+    error: ErrorOf,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct ErrorOf {
+    /// A machine-readable error code.
     code: String,
+    /// A human-readable description.
     message: String,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Applied {
     ok: bool,
+    #[cfg_attr(test, schemars(with = "schemas::Offset"))]
     offset: String,
+    /// For a join with `after`: whether every event after that offset was still retained.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "bool"))]
     complete: Option<bool>,
 }
 
 #[derive(Serialize)]
-pub(super) struct Done {
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(in crate::api::http) struct Done {
     ok: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Revocations {
     ok: bool,
     revocations: Vec<Revocation>,
@@ -54,29 +80,39 @@ pub(super) struct Revocations {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Revocation {
     identity: Option<String>,
+    /// The ID (`jti`) of the token.
     token: Option<String>,
+    /// For an identity: the latest `iat` that is revoked, in Unix seconds.
     issued_through: Option<u64>,
     expires_in_s: u64,
+    /// False if the Raft groups disagree, because a request is in progress or has failed.
     complete: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Answers {
     ok: bool,
     answers: Vec<Answer>,
+    #[cfg_attr(test, schemars(with = "Vec<schemas::SocketId>"))]
     missing: Vec<String>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Answer {
+    #[cfg_attr(test, schemars(with = "schemas::SocketId"))]
     socket: String,
+    #[cfg_attr(test, schemars(extend("type" = "array")))]
     args: Raw,
     attachments: Vec<String>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct ServerAnswers {
     ok: bool,
     answers: Vec<ServerAnswer>,
@@ -84,46 +120,61 @@ pub(super) struct ServerAnswers {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct ServerAnswer {
     node_id: u64,
+    #[cfg_attr(test, schemars(extend("type" = "array")))]
     args: Raw,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Sockets {
     ok: bool,
     sockets: Vec<Socket>,
+    /// The `after` value for the next page, or null on the last page.
     next: Option<String>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Socket {
+    #[cfg_attr(test, schemars(with = "schemas::SocketId"))]
     id: String,
     identity: Option<String>,
+    /// Any JSON.
     data: Option<Raw>,
     rooms: Vec<String>,
+    /// False while the socket is disconnected but its session is recoverable.
     connected: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Members {
     ok: bool,
     count: u64,
     members: Vec<Member>,
     next: Option<String>,
+    #[cfg_attr(test, schemars(with = "schemas::Offset"))]
     offset: String,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Member {
+    #[cfg_attr(test, schemars(with = "schemas::SocketId"))]
     id: String,
     away: bool,
+    /// When the member entered its current state, in Unix milliseconds by the leader's clock.
     since: u64,
     identity: Option<String>,
+    /// Any JSON.
     data: Option<Raw>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Rooms {
     ok: bool,
     rooms: Vec<Room>,
@@ -131,37 +182,55 @@ pub(super) struct Rooms {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Room {
     name: String,
+    /// The number of members, including disconnected but recoverable ones.
     count: u64,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct History {
     ok: bool,
     events: Vec<Logged>,
+    /// False if and only if an event of this room after the start of the page is no longer
+    /// retained.
     complete: bool,
+    /// More events follow this page. With `before`, older events precede it.
     more: bool,
+    /// The offset at which the next page or a live stream starts. With `before`, the next value of
+    /// `before`.
     offset: String,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Logged {
+    #[cfg_attr(test, schemars(with = "schemas::Offset"))]
     offset: String,
     event: String,
+    #[cfg_attr(test, schemars(extend("type" = "array")))]
     args: Raw,
     attachments: Vec<String>,
+    /// The event's time in Unix milliseconds by the leader's clock. For display only.
     at: u64,
+    /// All target rooms of the event.
     rooms: Vec<String>,
+    /// The rooms whose members the event excludes.
     except: Vec<String>,
+    #[cfg_attr(test, schemars(extend("enum" = ["client", "server"])))]
     origin: String,
+    /// The client that published the event, as it was at that time.
     sender: Option<Sender>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 pub(super) struct Sender {
     id: String,
     identity: Option<String>,
+    /// Any JSON.
     data: Option<Raw>,
 }
 
@@ -200,10 +269,10 @@ impl From<Outcome> for OutcomeOf {
     fn from(outcome: Outcome) -> Self {
         match outcome {
             Outcome::Published(published) => Self::Published(published.into()),
-            Outcome::Error(api::Error { code, message }) => Self::Refused {
+            Outcome::Error(api::Error { code, message }) => Self::Refused(Refused {
                 ok: false,
                 error: ErrorOf { code, message },
-            },
+            }),
         }
     }
 }

@@ -3,6 +3,7 @@
 mod access;
 mod document;
 mod http2;
+pub(super) mod schemas;
 mod scopes;
 
 use std::sync::Arc;

@@ -1,0 +1,3 @@
+//! Compares the OpenAPI document with the types of the bodies.
+
+mod generated_pages;
