@@ -7,7 +7,7 @@ use roomcast_platform::shutdown::Tasks;
 use super::{Node, NodeHandle, ServeError, secrets};
 use crate::api::grpc;
 use crate::api::http::{self, Access, ApiAuth, Services};
-use crate::config::{Mode, ServeConfig};
+use crate::config::{Mode, NodeConfig};
 
 /// Collects everything that the API port serves.
 pub(super) fn services(node: &Node) -> Services {
@@ -26,11 +26,11 @@ pub(super) fn services(node: &Node) -> Services {
 }
 
 /// Without a token file, a production node rejects all application requests.
-pub(super) fn auth(config: &ServeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
-    match (&config.api_tokens, config.mode) {
+pub(super) fn auth(config: &NodeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
+    match (&config.api.tokens, config.mode) {
         (Some(tokens), _) => {
             let tokens = secrets::of_api(tokens, tasks)?;
-            Ok(ApiAuth::watching(tokens, config.api_open))
+            Ok(ApiAuth::watching(tokens, config.api.open))
         }
         (None, Mode::Development) => Ok(ApiAuth::new(Access::Open)),
         (None, Mode::Production) => Ok(ApiAuth::new(Access::Closed)),

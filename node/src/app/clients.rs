@@ -9,7 +9,7 @@ use roomcast_platform::shutdown::Tasks;
 
 use crate::auth::Authenticator;
 use crate::auth::tokens::{KeyStore, TokenVerifier};
-use crate::config::{Mode, Permissions, ServeConfig};
+use crate::config::{Mode, NodeConfig, Permissions};
 use crate::pubsub::Authorizer;
 
 /// The token verifier and permission policy for Socket.IO clients.
@@ -25,7 +25,7 @@ pub(super) struct ClientAccess {
 
 impl ClientAccess {
     /// Reads the files. It blocks, but runs only once, before the node serves.
-    pub(super) fn open(config: &ServeConfig) -> io::Result<Self> {
+    pub(super) fn open(config: &NodeConfig) -> io::Result<Self> {
         let is_development = config.mode == Mode::Development;
         let open = |path: &std::path::PathBuf| {
             let read = {
@@ -38,7 +38,7 @@ impl ClientAccess {
         };
         let tokens = match config.jwt.is_given() {
             true => Some(
-                TokenVerifier::open(&config.jwt, config.providers())
+                TokenVerifier::open(&config.jwt, config.tls.outgoing_ca_file.as_deref())
                     .map_err(|wrong| other("jwt", &wrong))?,
             ),
             false => None,

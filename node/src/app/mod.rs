@@ -11,9 +11,11 @@
 //! - `observing`: trace export and the Admin UI.
 //! - `demo`: the handler for the demo page.
 //! - `page`: serves the demo page.
+//! - `compat`: the public entry points that take a `ServeConfig`.
 
 mod api_port;
 mod clients;
+mod compat;
 pub(crate) mod demo;
 mod dispatch;
 pub(crate) mod logging;
@@ -29,6 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clients::ClientAccess;
+pub use compat::serve;
 pub(crate) use page::chat as chat_page;
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use roomcast_platform::edge::{self, TcpListener};
@@ -36,6 +39,7 @@ use roomcast_platform::metrics::Metrics;
 use roomcast_platform::process;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_raft::{Outside, PeerAddress, Timings};
+use roomcast_state::FEATURE_LEVEL;
 use roomcast_types::ids::Entropy;
 use roomcast_types::limits;
 pub use server::{Server, ServerBuilder};
@@ -45,9 +49,9 @@ use crate::api::http::NodeHandle;
 use crate::api::http::{self, ApiListener, ForwardedRequests};
 use crate::api::operations::Operations;
 use crate::app::demo::Demo;
-use crate::backend::{BackendDoor, BackendSettings, Backends};
+use crate::backend::{BackendDoor, Backends, HubSettings};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
-use crate::config::{Mode, Policy, Role, ServeConfig};
+use crate::config::{Mode, NodeConfig, Policy, Role};
 use crate::diagnostics::sampler;
 use crate::diagnostics::{self, Diagnostics};
 use crate::pubsub::{Authorizer, Pubsub};
@@ -101,18 +105,10 @@ pub enum ServeError {
     Io(#[from] std::io::Error),
 }
 
-/// Runs a node without application namespaces until it is told to stop, then drains it.
-///
-/// # Errors
-/// See [`ServeError`].
-pub async fn serve(config: ServeConfig) -> Result<(), ServeError> {
-    Server::builder(config).run().await
-}
-
 /// Starts the API port. Probes and metrics work immediately, while clients get 503 until the node
 /// holds a lease.
 fn serve_api(
-    config: &ServeConfig,
+    config: &NodeConfig,
     node: &Node,
     listener: TcpListener,
     tasks: &Tasks,
@@ -138,7 +134,7 @@ struct ClientSide {
 
 impl ClientSide {
     fn start(
-        config: &ServeConfig,
+        config: &NodeConfig,
         node: &Node,
         entropy: Entropy,
         listener: TcpListener,
@@ -157,8 +153,8 @@ impl ClientSide {
             intake: (&config.rates).into(),
             ..(&config.engine).into()
         };
-        let engine =
-            Engine::new(config.node_id, sessions, entropy, acceptor).with_wire(config.wire());
+        let engine = Engine::new(config.identity.node_id, sessions, entropy, acceptor)
+            .with_wire(config.wire);
         let development = config.mode == Mode::Development;
         let files_max = usize::try_from(process::client_files_max()).unwrap_or(usize::MAX);
         let sessions_max = config.engine.sessions_max.min(files_max);
@@ -170,11 +166,11 @@ impl ClientSide {
                 tls: node.tls.client_port.clone(),
                 trusted_proxies: config.trusted_proxies.clone(),
                 addresses: (&config.rates).into(),
-                ..HttpSettings::load(&config.http, cors(config))?
+                ..HttpSettings::from_config(&config.http, cors(config))?
             },
             extra: development.then(|| {
-                let page = page::router(config.page_dir.clone());
-                page.merge(page::console(config.api_addr.port()))
+                let page = page::router(config.http.page_dir.clone());
+                page.merge(page::console(config.listen.api.port()))
             }),
             sessions_max,
             http_connections_max: sessions_max + limits::HTTP_CONNECTIONS_MAX,
@@ -192,7 +188,7 @@ impl ClientSide {
     /// node has joined its cluster.
     fn accept_clients(
         &self,
-        config: &ServeConfig,
+        config: &NodeConfig,
         node: &Node,
         cluster: &Arc<Cluster>,
         namespaces: Namespaces,
@@ -211,7 +207,7 @@ impl ClientSide {
             Arc::clone(cluster),
             engine,
             metrics,
-            config.peer_round_trip(),
+            config.raft.peer_round_trip,
         );
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(report));
@@ -231,7 +227,7 @@ struct Node {
 }
 
 impl Node {
-    fn new(config: &ServeConfig, metrics: Metrics, tls: PortTls, clients: &ClientAccess) -> Self {
+    fn new(config: &NodeConfig, metrics: Metrics, tls: PortTls, clients: &ClientAccess) -> Self {
         let backends = BackendDoor::default();
         let service = backends.clone();
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
@@ -241,7 +237,7 @@ impl Node {
                 clients.tokens.clone(),
                 list_backends,
             )),
-            diagnostics: Arc::new(Diagnostics::new(config.node_id, metrics.clone())),
+            diagnostics: Arc::new(Diagnostics::new(config.identity.node_id, metrics.clone())),
             operations: Arc::default(),
             metrics,
             backends,
@@ -273,12 +269,13 @@ fn listen(key: &'static str, address: std::net::SocketAddr) -> Result<TcpListene
 
 /// Returns the addresses at which peers may reach this node: the advertised address, its entry in
 /// the initial cluster, and the listen address if that is a specific one.
-fn advertised(config: &ServeConfig, chosen: Option<&String>) -> Vec<String> {
-    let listens = config.peer_addr;
-    let own = config.initial_cluster.get(config.node_id);
+fn advertised(config: &NodeConfig, chosen: Option<&String>) -> Vec<String> {
+    let listens = config.listen.peer;
+    let mut members = config.identity.initial_cluster.iter();
+    let own = members.find(|member| member.id == config.identity.node_id);
     let mut addresses = match chosen {
         Some(chosen) => vec![chosen.clone()],
-        None => vec![config.advertise_peer.clone()],
+        None => vec![config.identity.address.clone()],
     };
     addresses.extend(own.map(|own| own.address.clone()));
     if !listens.ip().is_unspecified() && listens.port() != 0 {
@@ -294,39 +291,42 @@ fn advertised(config: &ServeConfig, chosen: Option<&String>) -> Vec<String> {
 }
 
 fn cluster_startup(
-    config: &ServeConfig,
+    config: &NodeConfig,
     peer: TcpListener,
     entropy: Entropy,
     node: &Node,
     has_application: bool,
 ) -> Startup {
-    let members = config.initial_cluster.members().iter();
+    let members = config.identity.initial_cluster.iter();
     // With port 0 the system chose the port, so the configured member list cannot contain it.
-    let chosen = (config.peer_addr.port() == 0).then(|| peer.local_addr().ok());
+    let chosen = (config.listen.peer.port() == 0).then(|| peer.local_addr().ok());
     let own = chosen.flatten().map(|address| address.to_string());
     let consensus = roomcast_raft::Config {
-        node_id: config.node_id,
-        data_dir: config.data_dir.clone(),
+        node_id: config.identity.node_id,
+        data_dir: config.identity.data_dir.clone(),
         is_gateway: config.role == Role::Gateway,
-        seeds: config.seeds.clone(),
-        bootstrap_expect: config.bootstrap_expect,
+        seeds: config.identity.seeds.clone(),
+        bootstrap_expect: config.identity.bootstrap_expect,
         initial_cluster: members
             .map(|member| PeerAddress {
                 id: member.id,
                 address: match &own {
-                    Some(own) if member.id == config.node_id => own.clone(),
+                    Some(own) if member.id == config.identity.node_id => own.clone(),
                     _ => member.address.clone(),
                 },
             })
             .collect(),
-        groups: config.groups,
-        timings: Timings::for_round_trip(config.peer_round_trip()),
-        disk_reserve_bytes: config.disk_reserve_bytes,
+        groups: config.raft.groups,
+        timings: Timings::for_round_trip(config.raft.peer_round_trip),
+        disk_reserve_bytes: config.raft.disk_reserve_bytes,
         log_cache_bytes_max: edge::tuned("log_cache_bytes", limits::LOG_CACHE_BYTES_MAX as u64)
             as usize,
         log_segment_bytes: edge::tuned("log_segment_bytes", limits::LOG_SEGMENT_BYTES.into())
             as u32,
-        transfer_bytes_per_second: edge::tuned("transfer_rate", config.transfer_bytes_per_second),
+        transfer_bytes_per_second: edge::tuned(
+            "transfer_rate",
+            config.raft.transfer_bytes_per_second,
+        ),
         entropy: entropy.clone(),
         on_fatal: roomcast_raft::exit_process(),
     };
@@ -338,17 +338,17 @@ fn cluster_startup(
     Startup {
         consensus,
         peer,
-        snapshot_every_entries: edge::tuned("snapshot_entries", config.snapshot_every_entries),
+        snapshot_every_entries: edge::tuned("snapshot_entries", config.raft.snapshot_every_entries),
         settings: config.cluster.to_proto(),
         outside,
-        supported_level: config.supported_level(),
+        supported_level: config.raft.feature_level_max.unwrap_or(FEATURE_LEVEL),
         has_application,
         parser: config.engine.parser,
         entropy,
     }
 }
 
-fn own_settings(config: &ServeConfig) -> OwnSettings {
+fn own_settings(config: &NodeConfig) -> OwnSettings {
     OwnSettings {
         settings: config.cluster.to_proto(),
         given: config.cluster_given.clone(),
@@ -356,7 +356,7 @@ fn own_settings(config: &ServeConfig) -> OwnSettings {
 }
 
 /// By default, a production node leaves CORS to the proxy in front of it.
-fn cors(config: &ServeConfig) -> Cors {
+fn cors(config: &NodeConfig) -> Cors {
     match (&config.http.cors_origins, config.mode) {
         (Some(origins), _) => origins.into(),
         (None, Mode::Development) => Cors::AnyOrigin,
@@ -366,7 +366,7 @@ fn cors(config: &ServeConfig) -> Cors {
 
 /// Starts serving backends. In development, the default fallback for a namespace without a backend
 /// is the built-in handler.
-fn backends(config: &ServeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess) -> Backends {
+fn backends(config: &NodeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess) -> Backends {
     let permits = clients.permits.clone();
     let builtin: SharedHandler = match config.mode {
         Mode::Production => {
@@ -375,8 +375,8 @@ fn backends(config: &ServeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess
         }
         Mode::Development => Arc::new(demo(config, permits)),
     };
-    let may_come = config.mode == Mode::Production && config.api_tokens.is_some();
-    let settings = BackendSettings {
+    let may_come = config.mode == Mode::Production && config.api.tokens.is_some();
+    let settings = HubSettings {
         config: config.backends.clone(),
         policy: match config.mode {
             Mode::Production => Policy::Wait,
@@ -391,9 +391,9 @@ fn backends(config: &ServeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess
     Backends::start_with_policy(Arc::clone(cluster), settings, clients.listed())
 }
 
-fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
+fn demo(config: &NodeConfig, permits: Option<Authorizer>) -> Demo {
     Demo {
-        node: config.node_id,
+        node: config.identity.node_id,
         process: std::process::id(),
         pubsub: Pubsub::default()
             .with_authorizer(permits)
@@ -404,7 +404,7 @@ fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
 /// Shuts the node down gracefully. It becomes unready, rejects new sessions, transfers leadership,
 /// closes sessions gradually, ends the backend streams, and stops Raft.
 async fn shut_down(
-    config: &ServeConfig,
+    config: &NodeConfig,
     cluster: &Arc<Cluster>,
     port: &ClientPort,
     backends: Option<&Backends>,

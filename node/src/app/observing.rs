@@ -8,16 +8,21 @@ use roomcast_platform::traces;
 
 use super::Node;
 use crate::api::http::ApiAuth;
-use crate::config::{Mode, ServeConfig};
+use crate::config::{Mode, NodeConfig};
 use crate::diagnostics::admin_ui::AdminUi;
 use crate::socketio::Namespaces;
 
 /// Starts exporting traces, if a collector is configured.
-pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
+pub(super) fn trace(config: &NodeConfig, tasks: &Tasks) -> io::Result<()> {
     let observing = &config.observing;
     if let Some(endpoint) = &observing.trace_endpoint {
-        let ca_file = config.providers().ca_file.as_deref();
-        let exporter = traces::start(endpoint, ca_file, observing.trace_one_in, config.node_id)?;
+        let ca_file = config.tls.outgoing_ca_file.as_deref();
+        let exporter = traces::start(
+            endpoint,
+            ca_file,
+            observing.trace_one_in,
+            config.identity.node_id,
+        )?;
         tasks.spawn(tasks.token().run_until_cancelled_owned(exporter));
     }
     Ok(())
@@ -26,7 +31,7 @@ pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
 /// Adds the Admin UI namespace, which accepts the same tokens as the admin commands. An application
 /// namespace with the same name takes precedence.
 pub(super) fn open_admin_ui(
-    config: &ServeConfig,
+    config: &NodeConfig,
     node: &Node,
     namespaces: Namespaces,
     auth: ApiAuth,
@@ -41,7 +46,7 @@ pub(super) fn open_admin_ui(
         );
         return namespaces;
     }
-    if config.mode == Mode::Production && config.api_tokens.is_none() {
+    if config.mode == Mode::Production && config.api.tokens.is_none() {
         tracing::warn!(
             namespace,
             "admin-ui rejects all logins without api-token-file"

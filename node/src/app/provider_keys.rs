@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::auth::tokens::{FoundCopies, KeyCopy, KeyStore, TokenVerifier};
-use crate::config::{Role, ServeConfig};
+use crate::config::{NodeConfig, Role};
 
 /// The request for a node's copies. Only the peer port serves it.
 const PATH: &str = "/peer/provider-keys";
@@ -35,10 +35,10 @@ pub(super) struct DiskAndPeers {
 }
 
 impl DiskAndPeers {
-    pub(super) fn new(config: &ServeConfig, cluster: &Arc<Cluster>) -> Self {
+    pub(super) fn new(config: &NodeConfig, cluster: &Arc<Cluster>) -> Self {
         Self {
             cluster: Arc::clone(cluster),
-            directory: (config.role != Role::Gateway).then(|| config.data_dir.clone()),
+            directory: (config.role != Role::Gateway).then(|| config.identity.data_dir.clone()),
         }
     }
 

@@ -8,7 +8,7 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::shutdown::Tasks;
 use tokio::sync::watch;
 
-use crate::config::{self, ApiTokens, ServeConfig, WebhookSecret};
+use crate::config::{self, ApiTokens, NodeConfig, WebhookSecret};
 
 /// Watches the API port's tokens.
 pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Receiver<ApiTokens>> {
@@ -24,12 +24,12 @@ pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Rec
 
 /// Watches the webhook signing secrets.
 pub(super) fn of_webhooks(
-    config: &ServeConfig,
+    config: &NodeConfig,
     tasks: &Tasks,
 ) -> io::Result<watch::Receiver<Vec<WebhookSecret>>> {
     let given = &config.webhooks.secrets;
     let own = || Ok(watch::channel(given.clone()).1);
-    let file = config.webhook_secret_file.as_ref();
+    let file = config.webhooks.secret_file.as_ref();
     let Some(file) = file.and_then(|file| file.to_str()).map(str::to_owned) else {
         return own();
     };
@@ -99,7 +99,7 @@ mod tests {
             ("webhook-secret-file", file.to_str().unwrap()),
         ];
         let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
-        let mut config = ServeConfig::check(Sources::collect(&flags, &|_| None)).unwrap();
+        let mut config = NodeConfig::check(Sources::collect(&flags, &|_| None)).unwrap();
         let tasks = Tasks::new();
         let mut secrets = of_webhooks(&config, &tasks).unwrap();
         let old = config.webhooks.secrets.clone();

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::backend::Backends;
 use crate::backend::webhook;
-use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
+use crate::config::{ConfigErrors, Mode, NodeConfig, Role};
 use crate::diagnostics::exposure;
 use crate::kubernetes::statefulset;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
@@ -32,7 +32,7 @@ use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
 const READY_STEP: Duration = Duration::from_millis(5);
 
 /// See [`ServerBuilder::reload`].
-struct Reload(Box<dyn Fn() -> Result<ServeConfig, ConfigErrors> + Send + Sync>);
+struct Reload(Box<dyn Fn() -> Result<NodeConfig, ConfigErrors> + Send + Sync>);
 
 impl std::fmt::Debug for Reload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -44,7 +44,7 @@ impl std::fmt::Debug for Reload {
 #[must_use = "a server is started by `start` or `run`"]
 #[derive(Debug)]
 pub struct ServerBuilder {
-    config: ServeConfig,
+    config: NodeConfig,
     /// The application's namespaces. `None` means the defaults of `roomcast serve`.
     namespaces: Option<Namespaces>,
     names: BTreeSet<String>,
@@ -172,11 +172,10 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the function that reloads the configuration on SIGHUP. Changed cluster settings are
-    /// proposed immediately. Other keys need a restart.
-    pub fn reload(
+    /// See [`Self::reload`].
+    pub(crate) fn on_sighup(
         mut self,
-        read: impl Fn() -> Result<ServeConfig, ConfigErrors> + Send + Sync + 'static,
+        read: impl Fn() -> Result<NodeConfig, ConfigErrors> + Send + Sync + 'static,
     ) -> Self {
         self.reload = Some(Reload(Box::new(read)));
         self
@@ -213,11 +212,11 @@ impl ServerBuilder {
         let metrics = roomcast_platform::metrics::install()?;
         let tls = PortTls::open(&config)?;
         raise_file_limit(config.engine.sessions_max);
-        let client = listen("client-addr", config.client_addr)?;
-        let api = listen("api-addr", config.api_addr)?;
+        let client = listen("client-addr", config.listen.client)?;
+        let api = listen("api-addr", config.listen.api)?;
         let peer = match self.peer {
             Some(bound) => bound,
-            None => listen("peer-addr", config.peer_addr)?,
+            None => listen("peer-addr", config.listen.peer)?,
         };
         let api_addr = api.local_addr()?;
         let tasks = Tasks::new();
@@ -225,13 +224,12 @@ impl ServerBuilder {
         let node = Node::new(&config, metrics, tls, &clients);
         let auth = serve_api(&config, &node, api, &tasks)?;
         exposure::log(&config, &clients.permissions());
-        tracing::info!(node = config.node_id, client = %config.client_addr, api = %api_addr,
-            peer = %config.peer_addr, "node starting");
+        tracing::info!(node = config.identity.node_id, client = %config.listen.client,
+            api = %api_addr, peer = %config.listen.peer, "node starting");
 
         // In development without application namespaces, the built-in handler serves them all.
         let opens_all = opened.is_none() && config.mode == Mode::Development;
-        let opened = opened.unwrap_or_else(Namespaces::closed);
-        let opened = open_webhooks(&config, &tasks, opened)?;
+        let opened = open_webhooks(&config, &tasks, opened.unwrap_or_else(Namespaces::closed))?;
         let client_side = ClientSide::start(
             &config,
             &node,
@@ -244,8 +242,9 @@ impl ServerBuilder {
         let start = cluster_startup(&config, peer, entropy, &node, self.has_application);
         let cluster = Cluster::join(start).await?;
         // A node that joined through seeds learns its ID only now.
-        config.node_id = cluster.consensus().node_id();
-        client_side.port.engine().set_node(config.node_id);
+        let node_id = cluster.consensus().node_id();
+        config.identity.node_id = node_id;
+        client_side.port.engine().set_node(node_id);
         observing::trace(&config, &tasks)?;
         cluster.keep_settings(own_settings(&config), remembered);
         node.joined_cluster(&cluster, &clients);
@@ -259,7 +258,7 @@ impl ServerBuilder {
         node.operations
             .unlock(Io::new(Arc::clone(&cluster), "/".into()));
         let cluster_id = cluster.consensus().cluster_id();
-        tracing::info!(node = config.node_id, cluster = cluster_id, "node serving");
+        tracing::info!(node = node_id, cluster = cluster_id, "node serving");
         Ok(Server {
             config,
             node,
@@ -320,17 +319,16 @@ impl ServerBuilder {
 }
 
 /// Assigns the node ID. A gateway gets a new one at each start.
-fn with_node_id(config: ServeConfig, entropy: &Entropy) -> ServeConfig {
-    let node_id = match config.role {
-        Role::All | Role::Core => config.node_id,
-        Role::Gateway => roomcast_raft::gateway_id(entropy),
-    };
-    ServeConfig { node_id, ..config }
+fn with_node_id(mut config: NodeConfig, entropy: &Entropy) -> NodeConfig {
+    if config.role == Role::Gateway {
+        config.identity.node_id = roomcast_raft::gateway_id(entropy);
+    }
+    config
 }
 
-fn remembered(config: &ServeConfig) -> SettingsMemory {
+fn remembered(config: &NodeConfig) -> SettingsMemory {
     match config.role {
-        Role::All | Role::Core => SettingsMemory::open(&config.data_dir),
+        Role::All | Role::Core => SettingsMemory::open(&config.identity.data_dir),
         Role::Gateway => SettingsMemory::of_gateway(),
     }
 }
@@ -344,12 +342,12 @@ fn open_to(backends: &Backends, opened: Namespaces, opens_all: bool) -> Namespac
 }
 
 fn open_webhooks(
-    config: &ServeConfig,
+    config: &NodeConfig,
     tasks: &Tasks,
     opened: Namespaces,
 ) -> Result<Namespaces, ServeError> {
     let signing = secrets::of_webhooks(config, tasks)?;
-    let ca_file = config.providers().ca_file.as_deref();
+    let ca_file = config.tls.outgoing_ca_file.as_deref();
     let opened = webhook::open_signed(&config.webhooks, signing, ca_file, opened);
     opened.map_err(ServeError::Webhooks)
 }
@@ -391,7 +389,7 @@ fn raise_file_limit(sessions_max: usize) {
 /// # }
 /// ```
 pub struct Server {
-    config: ServeConfig,
+    config: NodeConfig,
     node: Node,
     client_side: ClientSide,
     cluster: Arc<Cluster>,
@@ -403,16 +401,14 @@ pub struct Server {
 impl std::fmt::Debug for Server {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Server")
-            .field("node", &self.config.node_id)
+            .field("node", &self.config.identity.node_id)
             .field("client_addr", &self.client_addr())
             .finish_non_exhaustive()
     }
 }
 
 impl Server {
-    /// Starts building a server. [`crate::serve_config`] reads a configuration from flags,
-    /// environment variables and a file. [`ServeConfig::single_node`] suits tests and first steps.
-    pub fn builder(config: ServeConfig) -> ServerBuilder {
+    pub(crate) fn from_config(config: NodeConfig) -> ServerBuilder {
         ServerBuilder {
             config,
             namespaces: None,

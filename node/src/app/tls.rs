@@ -5,7 +5,7 @@ use std::io;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plaintext, TlsPort};
 
-use crate::config::ServeConfig;
+use crate::config::NodeConfig;
 
 /// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ impl PortTls {
     ///
     /// # Errors
     /// A file is unusable. The error names its configuration key.
-    pub(super) fn open(config: &ServeConfig) -> io::Result<Self> {
+    pub(super) fn open(config: &NodeConfig) -> io::Result<Self> {
         let tls = &config.tls;
         let port = |name, key: &'static str, files: &Option<_>, protocols| {
             let files = files.clone();

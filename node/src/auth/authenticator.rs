@@ -12,6 +12,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::jwt::{Claims, EXPIRED, InvalidToken, LEEWAY_S, UnverifiedToken, VerifiedToken};
+use super::revocation::revocation_key;
 use super::room_token::{self, ROOM_GRANT_CLAIM};
 use super::tokens::{TokenVerifier, VerifyError, bare_token};
 
@@ -235,13 +236,5 @@ impl SessionToken {
             code: "forbidden",
             message: "the token belongs to another user than this connection".to_owned(),
         })
-    }
-}
-
-/// Returns the fields by which the log can revoke a token.
-pub(crate) fn revocation_key(token: &VerifiedToken) -> command::Token {
-    command::Token {
-        issued_s: token.issued_s.unwrap_or_default(),
-        id: token.id.clone().unwrap_or_default(),
     }
 }

@@ -34,5 +34,6 @@ mod revocation;
 mod room_token;
 pub(crate) mod tokens;
 
-pub(crate) use authenticator::{Authenticator, SessionToken, revocation_key};
+pub(crate) use authenticator::{Authenticator, SessionToken};
 pub use revocation::Revocation;
+pub(crate) use revocation::revocation_key;

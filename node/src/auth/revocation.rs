@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use roomcast_platform::clock::unix_time;
-use roomcast_proto::command::Revoke;
 use roomcast_proto::command::revoke::Whose;
+use roomcast_proto::command::{Revoke, Token};
 use roomcast_types::limits;
 use serde_json::{Map, Value};
 
-use super::jwt::{UnverifiedToken, id};
+use super::jwt::{UnverifiedToken, VerifiedToken, id};
 
 /// Selects the tokens to revoke, and how long the revocation lasts.
 ///
@@ -84,6 +84,14 @@ impl Revocation {
             issued_s: unix_time().as_secs(),
             kept_ms: u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX),
         })
+    }
+}
+
+/// Returns the fields by which the log can revoke a token.
+pub(crate) fn revocation_key(token: &VerifiedToken) -> Token {
+    Token {
+        issued_s: token.issued_s.unwrap_or_default(),
+        id: token.id.clone().unwrap_or_default(),
     }
 }
 

@@ -4,9 +4,9 @@ use roomcast_proto::command::RoomGrant;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::authenticator::revocation_key;
 use super::jwt::{InvalidToken, LEEWAY_S, VerifiedToken, id};
-use super::policy::{Right, Rights};
+use super::policy::Rights;
+use super::revocation::revocation_key;
 use super::tokens::VerifyError;
 use crate::spelling;
 
@@ -39,7 +39,7 @@ pub(super) fn grant(
     let claim =
         Claim::deserialize(claim).map_err(|error| invalid(format!("is invalid: {error}")))?;
     let rights = Rights::parse(&claim.allow.unwrap_or_default()).map_err(invalid)?;
-    if rights.has(Right::Joined) {
+    if rights.contains(Rights::JOINED) {
         return Err(invalid("cannot allow `joined`".to_owned()).into());
     }
     let Some(granted) = id::name(&claim.room) else {
@@ -55,7 +55,7 @@ pub(super) fn grant(
         });
     }
     Ok(RoomGrant {
-        permissions: rights.and(Rights::only(Right::Join)).to_string(),
+        permissions: rights.and(Rights::JOIN).to_string(),
         expires_s: token.expires_s.saturating_add(LEEWAY_S),
         token: Some(revocation_key(token)),
     })

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::binding::rebind_on_changes;
 use super::handler::BackendHandler;
-use super::hub::{BackendSettings, Hub, Listed};
+use super::hub::{Hub, HubSettings, Listed};
 use super::registry::{Backend, Transport};
 use super::{active_namespaces, discovery};
 use crate::api::messages::BackendReport;
@@ -20,17 +20,11 @@ use crate::socketio::{SharedCallbacks, callbacks};
 pub struct Backends(pub(super) Arc<Hub>);
 
 impl Backends {
-    /// Starts exchanging backend lists with the other nodes.
-    #[must_use]
-    pub fn start(cluster: Arc<Cluster>, settings: BackendSettings) -> Self {
-        Self::start_with_policy(cluster, settings, Arc::new(|_| false))
-    }
-
-    /// Like [`Self::start`], with a permission policy. The built-in handler serves the namespaces
-    /// that the policy lists, unless a backend serves them or another fallback is configured.
+    /// Starts exchanging backend lists with the other nodes. The built-in handler serves the listed
+    /// namespaces, unless a backend serves them or another fallback is configured.
     pub(crate) fn start_with_policy(
         cluster: Arc<Cluster>,
-        settings: BackendSettings,
+        settings: HubSettings,
         is_listed: Listed,
     ) -> Self {
         let hub = Hub::new(cluster, settings, is_listed);

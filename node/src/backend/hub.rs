@@ -18,32 +18,21 @@ use super::binding::SocketTable;
 use super::channels;
 use super::description::Description;
 use super::registry::{Backend, Registry};
-use crate::config::{BackendConfig, Policy};
+use crate::config::{BackendsSection, Policy};
 use crate::pubsub::Presence;
 use crate::socketio::SharedHandler;
 
-/// The settings for [`super::Backends::start`].
-#[derive(Clone)]
-pub struct BackendSettings {
+/// The settings for [`super::Backends::start_with_policy`].
+pub(crate) struct HubSettings {
     /// The operator's configuration.
-    pub config: BackendConfig,
+    pub(crate) config: BackendsSection,
     /// The fallback policy for namespaces that have no configured one.
-    pub policy: Policy,
+    pub(crate) policy: Policy,
     /// The time after startup during which clients of an unknown namespace wait for a backend
     /// instead of being rejected.
-    pub start_grace: Duration,
+    pub(crate) start_grace: Duration,
     /// The built-in handler.
-    pub builtin: SharedHandler,
-}
-
-impl std::fmt::Debug for BackendSettings {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BackendSettings")
-            .field("config", &self.config)
-            .field("policy", &self.policy)
-            .field("start_grace", &self.start_grace)
-            .finish_non_exhaustive()
-    }
+    pub(crate) builtin: SharedHandler,
 }
 
 /// Whether the permission policy lists a namespace.
@@ -52,7 +41,7 @@ pub(crate) type Listed = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 /// All backend state of this node. It is created after the node has joined its cluster.
 pub(super) struct Hub {
     pub(super) cluster: Arc<Cluster>,
-    pub(super) config: BackendConfig,
+    pub(super) config: BackendsSection,
     /// The route by which backends reach this node's sockets.
     pub(super) route: Route,
     policy: Policy,
@@ -81,7 +70,7 @@ impl std::fmt::Debug for Hub {
 impl Hub {
     pub(super) fn new(
         cluster: Arc<Cluster>,
-        settings: BackendSettings,
+        settings: HubSettings,
         is_listed: Listed,
     ) -> Arc<Self> {
         Arc::new(Self {

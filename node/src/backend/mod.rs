@@ -18,6 +18,7 @@
 //! - `call`: makes one call to a backend.
 //! - `executor`: runs a backend's operations.
 //! - `backend_events`: events between the backends of a namespace.
+//! - `compat`: the released way to start this module.
 //! - `convert`: conversions to and from the stream's messages.
 //! - `call_table`: the open calls of one stream.
 //! - `stream`: the stream of a local backend.
@@ -37,6 +38,7 @@ mod binding;
 mod call;
 mod call_table;
 mod channels;
+mod compat;
 mod convert;
 mod description;
 mod discovery;
@@ -54,8 +56,9 @@ mod tunnel;
 pub(crate) mod webhook;
 
 pub use backends::Backends;
+pub use compat::BackendSettings;
 pub(crate) use handler::{BackendHandler, Routed};
-pub use hub::BackendSettings;
+pub(crate) use hub::HubSettings;
 pub use service::BackendDoor;
 
 #[doc(hidden)]

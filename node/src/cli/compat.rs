@@ -1,16 +1,29 @@
 //! Entry points that released versions made public.
 //!
-//! Each function takes the matches of one subcommand of [`command`](super::command), converts them
-//! to the command's `Args` and runs it. The binary does not use these functions.
+//! Most functions take the matches of one subcommand of [`command`](super::command), convert them
+//! to the command's `Args` and run it. The binary does not use these functions.
 
-use clap::{ArgMatches, FromArgMatches};
+use clap::{ArgMatches, Args as _, FromArgMatches};
 
 pub use super::backup::BackupCommandError;
 pub use super::error::OperatorError;
+use crate::config::{ConfigErrors, ServeConfig};
 pub use crate::kubernetes::pod::PodError;
 
 fn args<T: FromArgMatches>(matches: &ArgMatches) -> T {
     T::from_arg_matches(matches).expect("the matches belong to this command")
+}
+
+/// Reads the configuration of an application that embeds a node.
+///
+/// The application accepts the same flags, variables and file as `roomcast serve`. An unknown flag
+/// or `--help` exits the process.
+///
+/// # Errors
+/// Returns all configuration errors at once.
+pub fn serve_config() -> Result<ServeConfig, ConfigErrors> {
+    let matches = super::serve::Args::augment_args(clap::Command::new("serve")).get_matches();
+    ServeConfig::check(super::settings::sources(&matches))
 }
 
 /// Returns the output of `roomcast alerts`.

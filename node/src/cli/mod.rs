@@ -54,9 +54,9 @@ use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
 use clap::{FromArgMatches, Subcommand};
+pub use compat::serve_config;
 use roomcast_platform::logging::{LogError, with_causes};
 use roomcast_platform::printable;
-pub use serve::serve_config;
 pub use settings::sources;
 use tokio::runtime::Runtime;
 

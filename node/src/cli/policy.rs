@@ -8,7 +8,7 @@ use clap::builder::{StringValueParser, TypedValueParser};
 use roomcast_platform::clock::unix_time;
 
 use crate::auth::jwt::{Claims, UnverifiedToken};
-use crate::auth::policy::{Action, EventFacts, Permissions, Right, Rights, Room};
+use crate::auth::policy::{Action, EventFacts, Permissions, Rights, Room};
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";
@@ -122,7 +122,7 @@ impl CheckArgs {
         };
         match &self.event {
             None => Ok(Action::Use(wanted, room)),
-            Some(name) if wanted.has(Right::Publish) => {
+            Some(name) if wanted.contains(Rights::PUBLISH) => {
                 let event = EventFacts {
                     name,
                     bytes: self.bytes.unwrap_or_default(),

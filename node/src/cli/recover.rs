@@ -13,7 +13,7 @@ use super::Failure;
 use super::restore::{describe_cluster, invalid_flag, members, random_cluster_token, wait};
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::backup::{self, Disk, NewCluster};
-use crate::config::RecoverConfig;
+use crate::config::RecoverSettings;
 
 /// The settings of `serve` that locate the node.
 const SETTINGS: [&str; 4] = ["data-dir", "initial-cluster", "peer-addr", "advertise-peer"];
@@ -38,7 +38,7 @@ pub(super) struct Args {
 
 /// Returns the text to print. After an error, the data directory is unchanged.
 pub(super) fn run(args: &Args) -> Result<String, Failure> {
-    let config = RecoverConfig::check(args.settings.sources())?;
+    let config = RecoverSettings::check(args.settings.sources())?;
     if args.pause {
         return wait::pause();
     }
@@ -87,9 +87,9 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
 }
 
 /// This node's ID and address in the new cluster.
-fn own(config: &RecoverConfig, disk: &Disk) -> Result<PeerAddress, Failure> {
+fn own(config: &RecoverSettings, disk: &Disk) -> Result<PeerAddress, Failure> {
     let id = disk.node_id();
-    let given = config.initial_cluster.as_ref().map(members);
+    let given = config.initial_cluster.as_deref().map(members);
     let advertised = config.address.clone();
     let advertised = advertised.map(|address| PeerAddress { id, address });
     let known = given.into_iter().flatten().chain(disk.founders());

@@ -1,6 +1,6 @@
 //! `roomcast serve`: runs one node.
 
-use clap::{Arg, Args as _};
+use clap::Arg;
 use roomcast_platform::process;
 
 use super::settings::{self, SOURCES_HELP, SettingFlags};
@@ -8,7 +8,7 @@ use super::{Failure, run_service};
 use crate::app::Server;
 use crate::app::logging::start_log;
 use crate::config::keys::{FILE_KEY, KEYS, Section};
-use crate::config::{ConfigErrors, ServeConfig};
+use crate::config::{ConfigErrors, NodeConfig};
 
 const STATEFULSET_HELP: &str = "In a Kubernetes StatefulSet, ROOMCAST_LEAVE_TIMEOUT makes the \
     nodes remove members whose pods were scaled away. Its value, for example 30s, is the time that \
@@ -44,7 +44,7 @@ fn flags() -> impl Iterator<Item = Arg> {
 pub(super) fn run(args: Args) -> Result<(), Failure> {
     let sources = args.settings.sources();
     let new_data_dir = sources.new_data_dir_in_working_directory();
-    let config = ServeConfig::check(sources).map_err(with_first_steps)?;
+    let config = NodeConfig::check(sources).map_err(with_first_steps)?;
     start_log()?;
     if let Some(data_dir) = new_data_dir {
         tracing::warn!(data_dir = %data_dir.display(),
@@ -52,8 +52,8 @@ pub(super) fn run(args: Args) -> Result<(), Failure> {
              configuration file; set data_dir to an absolute path");
     }
     process::end_with_parent()?;
-    let load = move || ServeConfig::check(args.settings.sources());
-    run_service(Server::builder(config).reload(load).run())
+    let load = move || NodeConfig::check(args.settings.sources());
+    run_service(Server::from_config(config).on_sighup(load).run())
 }
 
 /// Adds advice for a new user if the only errors are that all required settings are missing.
@@ -67,16 +67,4 @@ fn with_first_steps(errors: ConfigErrors) -> Failure {
         true => Unconfigured(errors).into(),
         false => errors.into(),
     }
-}
-
-/// Reads the configuration of an application that embeds a node.
-///
-/// The application accepts the same flags, variables and file as `roomcast serve`. An unknown flag
-/// or `--help` exits the process.
-///
-/// # Errors
-/// Returns all configuration errors at once.
-pub fn serve_config() -> Result<ServeConfig, ConfigErrors> {
-    let matches = Args::augment_args(clap::Command::new("serve")).get_matches();
-    ServeConfig::check(settings::sources(&matches))
 }

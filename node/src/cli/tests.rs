@@ -51,7 +51,7 @@ fn flags_reach_the_configuration() {
     ];
     let matches = command().try_get_matches_from(line).unwrap();
     let (_, matches) = matches.subcommand().unwrap();
-    let config = crate::config::DevConfig::check(sources(matches)).unwrap();
+    let config = crate::config::DevSettings::check(sources(matches)).unwrap();
     assert_eq!(
         (config.node_count, config.port, config.restart),
         (2, 3000, None)

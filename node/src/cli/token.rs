@@ -7,7 +7,8 @@ use roomcast_platform::clock::unix_time;
 use serde_json::{Map, Value, json};
 
 use crate::auth::jwt;
-use crate::config::{identity_claim, jwt_signing_secret, parse};
+use crate::auth::tokens::jwt_signing_secret;
+use crate::config::{identity_claim, parse};
 
 const SECRET_FILE: &str = "secret-file";
 const CLAIM: &str = "claim";

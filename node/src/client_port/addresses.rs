@@ -10,7 +10,7 @@ use roomcast_platform::rates::{Buckets, Place, Places};
 use roomcast_types::limits;
 use tokio::time::Instant;
 
-use crate::config::{CountedAddresses, RatesConfig};
+use crate::config::{CountedAddresses, RatesSection};
 
 static REACHED: LogThrottle = LogThrottle::new();
 
@@ -27,8 +27,8 @@ pub struct Addresses {
     handshakes: Option<Arc<Buckets>>,
 }
 
-impl From<&RatesConfig> for Addresses {
-    fn from(config: &RatesConfig) -> Self {
+impl From<&RatesSection> for Addresses {
+    fn from(config: &RatesSection) -> Self {
         Self {
             counts_private: config.counted_addresses == CountedAddresses::All,
             sessions: config.sessions_per_address.map(Places::new),

@@ -12,7 +12,7 @@ use super::addresses::Addresses;
 use super::bundle::{BundleError, ClientBundle};
 use super::compression::Compression;
 use super::cors::Cors;
-use crate::config::{HttpConfig, TrustedProxies};
+use crate::config::{HttpSection, TrustedProxies};
 
 /// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
 pub const ENGINE_PATH: &str = "/socket.io/";
@@ -70,7 +70,7 @@ impl HttpSettings {
     ///
     /// # Errors
     /// A file of the bundle cannot be loaded.
-    pub fn load(config: &HttpConfig, cors: Cors) -> Result<Self, BundleError> {
+    pub(crate) fn from_config(config: &HttpSection, cors: Cors) -> Result<Self, BundleError> {
         let bundle = config.client_bundle_dir.as_deref();
         Ok(Self {
             path: config.path.clone(),

@@ -2,25 +2,23 @@
 //!
 //! Each is named here, so that no other internal item becomes public. They are hidden from the
 //! documentation, and only public entry points use them. A file has the name of the released module
-//! that it stands for.
+//! that it stands for, except for `sections`: the functions that take a configuration section.
 
 pub mod adapter;
+pub mod check;
 pub mod engine;
 pub mod limits;
 pub mod metrics;
 pub mod raft;
+mod sections;
 pub mod state;
 
 pub use crate::client_port as server;
 
-/// The checks behind `roomcast check`.
-pub mod check {
-    pub use crate::cli::check::{CheckError, Tally, Target as Visit, round_trip, watch};
-}
-
 /// The development cluster behind `roomcast dev`.
 pub mod dev {
-    pub use crate::cli::dev::{Backend, Balancer, DevError, run_cluster as run};
+    pub use crate::cli::dev::{Backend, Balancer, DevError};
+    pub use crate::compat::sections::run_dev as run;
 }
 
 /// The commands that call a node's API port.
@@ -64,5 +62,5 @@ pub mod shutdown {
 }
 
 pub mod webhook {
-    pub use crate::backend::webhook::open;
+    pub use crate::compat::sections::open_webhooks as open;
 }

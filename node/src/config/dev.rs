@@ -5,15 +5,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::api_open::ApiOpen;
-use super::error::ConfigErrors;
-use super::http::HttpConfig;
+use super::api::ApiOpen;
+use super::cluster::ClusterSection;
+use super::engine::EngineSection;
+use super::error::{ConfigErrors, Invalid};
+use super::http::HttpSection;
 use super::keys::{KEYS, Section};
-use super::observing::ObservingConfig;
+use super::mode::{Mode, mode};
+use super::observing::ObservingSection;
 use super::parse;
-use super::reader::{Invalid, Reader, creatable_directory};
-use super::sections::{ClusterSettings, EngineConfig};
-use super::serve::{Mode, mode};
+use super::reader::{Reader, creatable_directory};
 use super::sources::Sources;
 
 /// The default data directory.
@@ -33,38 +34,33 @@ const PASSED: [&str; 6] = [
 
 /// The validated configuration of a development cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DevConfig {
+pub(crate) struct DevSettings {
     /// The number of nodes.
-    pub node_count: u16,
+    pub(crate) node_count: u16,
     /// The load balancer's port. Node i has the client port `port + i`, the API port `port + 1000 +
     /// i` and the peer port `port + 2000 + i`.
-    pub port: u16,
+    pub(crate) port: u16,
+    /// The address on which the load balancer and the login server listen.
+    pub(crate) bind: IpAddr,
     /// Parent of the nodes' data directories.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// The directory with the demo page's npm packages.
-    pub page_dir: Option<PathBuf>,
+    pub(crate) page_dir: Option<PathBuf>,
     /// The mode of the nodes. In production mode the demo page logs in to get a token.
-    pub mode: Mode,
+    pub(crate) mode: Mode,
     /// The delay before a node that exited is restarted. `None` disables restarts.
-    pub restart: Option<Duration>,
+    pub(crate) restart: Option<Duration>,
     /// Flags for every node, as (flag without dashes, text).
-    pub passed: Vec<(&'static str, String)>,
+    pub(crate) passed: Vec<(&'static str, String)>,
 }
 
-impl DevConfig {
+impl DevSettings {
     /// Validates the configuration without opening any port or data directory.
     ///
     /// # Errors
     /// Returns all configuration errors at once.
-    pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
+    pub(crate) fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, Self::read)
-    }
-
-    /// Also returns `bind`, which cannot be a field because released programs construct this type.
-    pub(crate) fn check_with_bind(sources: Sources) -> Result<(Self, IpAddr), ConfigErrors> {
-        Reader::check(sources, |reader| {
-            (Self::read(reader), reader.value("bind", bind))
-        })
     }
 
     fn read(reader: &mut Reader) -> Self {
@@ -74,16 +70,16 @@ impl DevConfig {
         let data_dir = reader.optional("data-dir", creatable_directory);
         // Read only to report errors here that every node would report.
         reader.small("groups", 1..=256);
-        let cluster = ClusterSettings::read(reader);
-        EngineConfig::read(reader, cluster.event_bytes_max);
-        HttpConfig::read(reader);
+        let cluster = ClusterSection::read(reader);
+        EngineSection::read(reader, cluster.event_bytes_max);
         ApiOpen::read(reader);
-        ObservingConfig::read(reader);
+        ObservingSection::read(reader);
         Self {
             node_count: u16::try_from(node_count).expect("the node count is at most 9"),
             port: u16::try_from(port).expect("the port was checked to be below 65536"),
+            bind: reader.value("bind", bind),
             data_dir: data_dir.unwrap_or_else(|| PathBuf::from(DATA_DIR)),
-            page_dir: reader.directory("page-dir"),
+            page_dir: HttpSection::read(reader).page_dir,
             mode: own_mode(reader),
             restart: reader.value("restart", restart),
             passed: passed(reader),

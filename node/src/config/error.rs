@@ -5,6 +5,9 @@ use std::path::PathBuf;
 
 use super::keys::Key;
 
+/// Why a value is invalid: the problem, and the expected value.
+pub(crate) type Invalid = (String, String);
+
 /// The source of a value. Later variants take precedence.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use roomcast_engine::wire::WireOptions;
 use roomcast_proto::socketio::Parser;
 
-use super::reader::{Invalid, Reader, duration};
+use super::error::Invalid;
+use super::reader::{Reader, duration};
 use super::{pairs, parse};
 
 /// The browser bundles in the `dist` directory of the npm package `socket.io-client`. The Node.js
@@ -30,24 +31,26 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// HTTP settings of the client port.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HttpConfig {
+pub(crate) struct HttpSection {
     /// The path prefix of Engine.IO requests. It ends with a slash unless `path-slash` is
     /// `optional`.
-    pub path: String,
+    pub(crate) path: String,
     /// The allowed CORS origins. With `None`, the mode decides.
-    pub cors_origins: Option<CorsOrigins>,
+    pub(crate) cors_origins: Option<CorsOrigins>,
     /// How long a browser may cache a preflight response. `None` omits the header.
-    pub cors_max_age: Option<Duration>,
+    pub(crate) cors_max_age: Option<Duration>,
     /// The name of a cookie that carries the session ID in the polling handshake response.
-    pub cookie: Option<String>,
+    pub(crate) cookie: Option<String>,
     /// The size from which responses to polling GETs are compressed. `None` disables compression.
-    pub compression_bytes_min: Option<usize>,
+    pub(crate) compression_bytes_min: Option<usize>,
     /// The directory of the browser bundles. With `None`, they are not served.
-    pub client_bundle_dir: Option<PathBuf>,
+    pub(crate) client_bundle_dir: Option<PathBuf>,
     /// The minimum time for which an idle connection is kept open between requests.
-    pub idle_timeout: Duration,
+    pub(crate) idle_timeout: Duration,
     /// Whether every client gets offsets unless it opts out, whichever library it uses.
-    pub offsets_to_all: bool,
+    pub(crate) offsets_to_all: bool,
+    /// The directory with the demo page's npm packages; development mode only.
+    pub(crate) page_dir: Option<PathBuf>,
 }
 
 /// The origins that may make cross-origin requests to the client port.
@@ -61,7 +64,7 @@ pub enum CorsOrigins {
     Listed(Vec<String>),
 }
 
-impl HttpConfig {
+impl HttpSection {
     pub(crate) fn read(reader: &mut Reader) -> Self {
         let max_age = |text: &str| duration(text, &(Duration::ZERO..=DAY));
         Self {
@@ -73,6 +76,7 @@ impl HttpConfig {
             client_bundle_dir: reader.optional("client-bundle-dir", bundle_directory),
             idle_timeout: reader.duration("http-idle-timeout", IDLE_TIMEOUT_MIN..=DAY),
             offsets_to_all: reader.value("offsets", offsets_to_all),
+            page_dir: reader.directory("page-dir"),
         }
     }
 }

@@ -3,14 +3,14 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 
+use super::error::Invalid;
 use super::node_id::node_id;
 use super::pairs;
-use super::reader::{Invalid, Reader, creatable_directory, host_port, number};
+use super::reader::{Reader, creatable_directory, host_port, number};
 use super::role::{self, Role};
 
 const CLUSTER_FORM: &str =
@@ -25,91 +25,47 @@ pub struct Member {
     pub address: String,
 }
 
-/// `--initial-cluster`, sorted by ID. After bootstrap it only provides addresses to try.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct InitialCluster {
-    members: Vec<Member>,
-    /// `--peer-round-trip`, unless it has its default. It is stored here because a new field of
-    /// `ServeConfig` would break programs that list all of its fields.
-    pub(super) round_trip: Option<Duration>,
-    /// Settings for identity providers, which are stored here for the same reason.
-    pub(super) providers: super::ProviderConfig,
-    /// `--feature-level-max`, which is stored here for the same reason.
-    pub(super) feature_level_max: Option<u32>,
-    /// The optional wire formats, which are stored here for the same reason.
-    pub(super) wire: roomcast_engine::wire::WireOptions,
-}
-
-impl InitialCluster {
-    /// The members, sorted by ID.
-    #[must_use]
-    pub fn members(&self) -> &[Member] {
-        &self.members
-    }
-
-    /// Finds a member.
-    #[must_use]
-    pub fn get(&self, id: NodeId) -> Option<&Member> {
-        self.members.iter().find(|member| member.id == id)
-    }
-
-    /// Formats the list independently of its input order. Bootstrapping nodes compare this text.
-    #[must_use]
-    pub fn canonical(&self) -> String {
-        let members = self
-            .members
-            .iter()
-            .map(|member| format!("{}={}", member.id, member.address));
-        members.collect::<Vec<_>>().join(",")
-    }
-
-    pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
-        let mut members: Vec<Member> = Vec::new();
-        let reject = |problem: String| (problem, CLUSTER_FORM.to_owned());
-        for item in pairs::items(text) {
-            let (id, address) = item
-                .split_once('=')
-                .ok_or_else(|| reject(format!("has `{item}` without a node ID")))?;
-            let (id, address) = (id.trim_end(), address.trim_start());
-            let id = number(id, &(1..=u64::MAX)).map_err(|(problem, _)| reject(problem))?;
-            let address = host_port(address).map_err(|(problem, _)| reject(problem))?;
-            if members.iter().any(|member| member.id == id) {
-                return Err(reject(format!("lists node {id} twice")));
-            }
-            if members.iter().any(|member| member.address == address) {
-                return Err(reject(format!("lists the address {address} twice")));
-            }
-            members.push(Member { id, address });
+/// Parses `--initial-cluster`, and sorts it by ID.
+pub(super) fn initial_cluster(text: &str) -> Result<Vec<Member>, Invalid> {
+    let mut members: Vec<Member> = Vec::new();
+    let reject = |problem: String| (problem, CLUSTER_FORM.to_owned());
+    for item in pairs::items(text) {
+        let (id, address) = item
+            .split_once('=')
+            .ok_or_else(|| reject(format!("has `{item}` without a node ID")))?;
+        let (id, address) = (id.trim_end(), address.trim_start());
+        let id = number(id, &(1..=u64::MAX)).map_err(|(problem, _)| reject(problem))?;
+        let address = host_port(address).map_err(|(problem, _)| reject(problem))?;
+        if members.iter().any(|member| member.id == id) {
+            return Err(reject(format!("lists node {id} twice")));
         }
-        if members.is_empty() {
-            return Err(reject("is empty".to_owned()));
+        if members.iter().any(|member| member.address == address) {
+            return Err(reject(format!("lists the address {address} twice")));
         }
-        members.sort_by_key(|member| member.id);
-        Ok(Self {
-            members,
-            round_trip: None,
-            providers: super::ProviderConfig::default(),
-            feature_level_max: None,
-            wire: Default::default(),
-        })
+        members.push(Member { id, address });
     }
+    if members.is_empty() {
+        return Err(reject("is empty".to_owned()));
+    }
+    members.sort_by_key(|member| member.id);
+    Ok(members)
 }
 
 /// A node's identity, and how it discovers its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NodeIdentity {
+pub(crate) struct NodeIdentity {
     /// The node's ID, or 0 if the cluster assigns it.
-    pub node_id: NodeId,
+    pub(crate) node_id: NodeId,
     /// The data directory; empty for a gateway.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// The nodes that bootstrap the cluster; empty if seeds are used.
-    pub initial_cluster: InitialCluster,
+    pub(crate) initial_cluster: Vec<Member>,
     /// The peer addresses at which to discover the cluster, if there is no `initial_cluster`.
-    pub seeds: Vec<String>,
+    pub(crate) seeds: Vec<String>,
     /// How many of the first seeds bootstrap the cluster.
-    pub bootstrap_expect: usize,
+    pub(crate) bootstrap_expect: usize,
     /// The node's advertised peer address.
-    pub address: String,
+    pub(crate) address: String,
 }
 
 impl NodeIdentity {
@@ -140,7 +96,7 @@ impl NodeIdentity {
         let node_id = node_id.unwrap_or_default();
         let data_dir = reader.required("data-dir", "DIR", creatable_directory);
         let example = "1=127.0.0.1:5000";
-        let initial_cluster = reader.required("initial-cluster", example, InitialCluster::parse);
+        let initial_cluster = reader.required("initial-cluster", example, initial_cluster);
         let initial_cluster = initial_cluster.unwrap_or_default();
         Self {
             address: listed_address(reader, node_id, &initial_cluster),
@@ -184,8 +140,8 @@ impl NodeIdentity {
 }
 
 /// This node's address in `initial-cluster`.
-fn listed_address(reader: &mut Reader, node_id: NodeId, cluster: &InitialCluster) -> String {
-    if let Some(own) = cluster.get(node_id) {
+fn listed_address(reader: &mut Reader, node_id: NodeId, cluster: &[Member]) -> String {
+    if let Some(own) = cluster.iter().find(|member| member.id == node_id) {
         return own.address.clone();
     }
     let problem = format!("has no entry for this node, whose ID is {node_id}");

@@ -1,63 +1,23 @@
-//! Settings for verifying client tokens (JWT).
+//! Reads the settings for verifying client tokens (JWT).
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::error::Invalid;
 use super::http::{CorsOrigins, cookie};
-use super::reader::{Invalid, Reader};
-use super::serve::Mode;
-use super::{pairs, parse, text};
-use crate::auth::jwt::{Expected, Keys, secret_lines};
+use super::mode::Mode;
+use super::reader::Reader;
+use super::{issuers, pairs, parse};
+use crate::auth::jwt::Expected;
+use crate::auth::tokens::{JwtSettings, TokenCookie, check_key_file, jwt_signing_secret};
 
 /// With a longer `jwt-recheck`, token expiry would have little effect.
 const RECHECK_MAX: Duration = Duration::from_secs(86_400);
 const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the provider uses \
     another claim, for example rooms.acme.example or azp=https://app.acme.example";
-const SECRET_FORM: &str = "a file with one secret of at least 32 bytes per line; to create one: \
-    openssl rand -hex 32 > FILE";
-const KEY_FORM: &str = "a file with public keys, as PEM (BEGIN PUBLIC KEY) or JWKS";
 
-/// The sources of verification keys for client tokens, and the claims that tokens must have.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JwtConfig {
-    /// The identity providers, each written as the `iss` claim of its tokens.
-    pub issuers: Vec<String>,
-    /// The accepted audiences. A token must match one of them, unless the list is empty.
-    pub audience: Vec<Expected>,
-    /// The file with the secrets that the application's server signs tokens with.
-    pub secret_file: Option<PathBuf>,
-    /// The file with public keys that verify tokens.
-    pub key_file: Option<PathBuf>,
-    /// The cookie that may carry a token.
-    pub cookie: Option<TokenCookie>,
-    /// The minimum lifetime of a connection before token expiry closes it. With `None`, expiry
-    /// never closes a connection.
-    pub recheck: Option<Duration>,
-}
-
-/// A cookie that carries a token. Browsers attach it to requests from any page, so the origin must
-/// be checked.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TokenCookie {
-    /// The cookie's name.
-    pub name: String,
-    /// The other origins that may use the cookie. `None` allows all, in development mode.
-    pub origins: Option<Vec<String>>,
-}
-
-impl JwtConfig {
-    /// Whether any source of keys is configured. Without one, tokens are disabled.
-    #[must_use]
-    pub fn is_given(&self) -> bool {
-        !self.issuers.is_empty() || self.secret_file.is_some() || self.key_file.is_some()
-    }
-
-    pub(crate) fn read(
-        reader: &mut Reader,
-        issuers: Vec<String>,
-        mode: Mode,
-        cors: Option<&CorsOrigins>,
-    ) -> Self {
+impl JwtSettings {
+    pub(crate) fn read(reader: &mut Reader, mode: Mode, cors: Option<&CorsOrigins>) -> Self {
         let origins = match (cors, mode) {
             (None, Mode::Development) => None,
             (Some(CorsOrigins::Listed(origins)), _) => Some(origins.clone()),
@@ -66,11 +26,13 @@ impl JwtConfig {
         };
         let secret_file =
             |path: &str| jwt_signing_secret(Path::new(path)).map(|_| PathBuf::from(path));
-        let key_file =
-            |path: &str| keys(Path::new(path), KEY_FORM, Keys::public).map(|_| PathBuf::from(path));
+        let key_file = |path: &str| check_key_file(Path::new(path)).map(|()| PathBuf::from(path));
         let name = reader.optional("jwt-cookie", cookie);
+        let (issuers, jwks_urls) = issuers::read(reader);
         let config = Self {
             issuers,
+            jwks_urls,
+            identity_claim: reader.value("jwt-identity-claim", identity_claim),
             audience: reader
                 .optional("jwt-audience", audience)
                 .unwrap_or_default(),
@@ -108,39 +70,6 @@ impl JwtConfig {
     }
 }
 
-/// The secrets of `jwt-secret-file`. A running node accepts a file with only comments, so that
-/// commenting out the last secret withdraws it.
-pub(crate) fn jwt_secrets(path: &Path) -> Result<Keys, Invalid> {
-    keys(path, SECRET_FORM, Keys::secrets)
-}
-
-/// The first secret of `jwt-secret-file`, which signs new tokens.
-pub(crate) fn jwt_signing_secret(path: &Path) -> Result<String, Invalid> {
-    let secret = text::read(path).and_then(|text| match secret_lines(&text)?.first() {
-        Some(first) => Ok((*first).to_owned()),
-        None => Err("has only comments; a secret cannot begin with #".to_owned()),
-    });
-    secret.map_err(|problem| invalid_file(path, problem, SECRET_FORM))
-}
-
-/// The keys of `jwt-key-file`. A running node accepts a file that withdraws its last key.
-pub(crate) fn jwt_public_keys(path: &Path) -> Result<Keys, Invalid> {
-    keys(path, KEY_FORM, Keys::public_or_withdrawn)
-}
-
-fn keys(path: &Path, form: &str, read: fn(&str) -> Result<Keys, String>) -> Result<Keys, Invalid> {
-    let keys = text::read(path).and_then(|text| read(&text));
-    keys.map_err(|problem| invalid_file(path, problem, form))
-}
-
-fn invalid_file(path: &Path, problem: String, form: &str) -> Invalid {
-    let path = path.display();
-    (
-        format!("`{path}` {problem}"),
-        form.replace("FILE", &path.to_string()),
-    )
-}
-
 fn audience(text: &str) -> Result<Vec<Expected>, Invalid> {
     let items: Vec<_> = pairs::items(text).map(expected).collect();
     let is_whole = |item: &Expected| !item.claim.is_empty() && !item.value.is_empty();
@@ -167,6 +96,21 @@ fn expected(item: &str) -> Expected {
         claim: claim.to_owned(),
         value: value.to_owned(),
     }
+}
+
+/// Validates the name of the identity claim. The claims that describe the token itself would give
+/// all users one identity, or a new identity with each token.
+pub(crate) fn identity_claim(text: &str) -> Result<String, Invalid> {
+    let is_separator = |c: char| c.is_whitespace() || ",{}".contains(c);
+    if ["", "iss", "aud", "exp", "nbf", "iat", "jti"].contains(&text) || text.contains(is_separator)
+    {
+        let expected = "the name of one claim, for example user_id".to_owned();
+        return Err((
+            format!("`{text}` is not a claim that identifies a user"),
+            expected,
+        ));
+    }
+    Ok(text.to_owned())
 }
 
 fn recheck(text: &str) -> Result<Option<Duration>, Invalid> {

@@ -82,12 +82,6 @@ impl Key {
     pub(crate) fn is_path(&self) -> bool {
         ["DIR", "FILE"].contains(&self.value)
     }
-
-    /// Finds a key by its flag.
-    #[must_use]
-    pub fn find(flag: &str) -> Option<&'static Self> {
-        super::keys::KEYS.iter().find(|key| key.flag == flag)
-    }
 }
 
 /// The flag that names the TOML file; not a key of the file itself.

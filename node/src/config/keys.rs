@@ -310,5 +310,13 @@ keys_table! {
         "Delay before a node that exited is restarted; off disables restarts";
 }
 
+impl Key {
+    /// Finds a key by its flag.
+    #[must_use]
+    pub fn find(flag: &str) -> Option<&'static Self> {
+        KEYS.iter().find(|key| key.flag == flag)
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -3,27 +3,27 @@
 use std::fmt;
 
 use http::Uri;
-use roomcast_platform::https::redacted;
+use roomcast_platform::https::{is_http, redacted};
 use roomcast_types::limits;
 
-use super::providers::is_http;
-use super::reader::{Invalid, Reader};
+use super::error::Invalid;
+use super::reader::Reader;
 
 /// Settings for traces and the Socket.IO Admin UI.
 #[derive(Clone, PartialEq, Eq)]
-pub struct ObservingConfig {
+pub(crate) struct ObservingSection {
     /// The collector that receives event traces, by OTLP over HTTP.
-    pub trace_endpoint: Option<Uri>,
+    pub(crate) trace_endpoint: Option<Uri>,
     /// The sampling rate: one event in this many is traced.
-    pub trace_one_in: u32,
+    pub(crate) trace_one_in: u32,
     /// The namespace to which Socket.IO's Admin UI connects.
-    pub admin_ui: Option<String>,
+    pub(crate) admin_ui: Option<String>,
 }
 
 /// Hides the credentials in the collector's URL.
-impl fmt::Debug for ObservingConfig {
+impl fmt::Debug for ObservingSection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ObservingConfig")
+        f.debug_struct("ObservingSection")
             .field(
                 "trace_endpoint",
                 &self.trace_endpoint.as_ref().map(redacted),
@@ -34,7 +34,7 @@ impl fmt::Debug for ObservingConfig {
     }
 }
 
-impl ObservingConfig {
+impl ObservingSection {
     pub(super) fn read(reader: &mut Reader) -> Self {
         Self {
             trace_endpoint: reader.optional("trace-endpoint", endpoint),

@@ -4,20 +4,20 @@
 use std::path::PathBuf;
 
 use super::error::ConfigErrors;
-use super::identity::{InitialCluster, NodeIdentity};
+use super::identity::{Member, NodeIdentity, initial_cluster};
 use super::reader::{Reader, creatable_directory, host_port};
 use super::role::Role;
 use super::sources::Sources;
 
 /// The configuration of `roomcast recover`: the node whose disk survived the loss of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecoverConfig {
+pub(crate) struct RecoverSettings {
     /// The node's data directory.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// The peer addresses, including this node's, if they are configured.
-    pub initial_cluster: Option<InitialCluster>,
+    pub(crate) initial_cluster: Option<Vec<Member>>,
     /// The node's advertised peer address, if it is configured.
-    pub address: Option<String>,
+    pub(crate) address: Option<String>,
 }
 
 impl NodeIdentity {
@@ -25,7 +25,7 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// Returns all configuration errors at once.
-    pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
+    pub(crate) fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
             let listen_addr = reader.listen("peer-addr");
             Self::read(reader, Role::All, listen_addr)
@@ -33,12 +33,12 @@ impl NodeIdentity {
     }
 }
 
-impl RecoverConfig {
+impl RecoverSettings {
     /// Validates the configuration without opening the data directory.
     ///
     /// # Errors
     /// Returns all configuration errors at once.
-    pub fn check(sources: Sources) -> Result<Self, ConfigErrors> {
+    pub(crate) fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
             let is_given = reader.explicit_text("peer-addr").is_some();
             let listen_addr = is_given.then(|| reader.listen("peer-addr"));
@@ -48,7 +48,7 @@ impl RecoverConfig {
                 data_dir: reader
                     .required("data-dir", "DIR", creatable_directory)
                     .unwrap_or_default(),
-                initial_cluster: reader.optional("initial-cluster", InitialCluster::parse),
+                initial_cluster: reader.optional("initial-cluster", initial_cluster),
                 address: advertised.or_else(|| listen_addr.map(|address| address.to_string())),
             }
         })

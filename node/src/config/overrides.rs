@@ -1,36 +1,31 @@
 //! Parses `retention-by-namespace`.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use roomcast_proto::command;
 use roomcast_state::is_namespace_pattern;
 use roomcast_types::limits;
 
+use super::error::Invalid;
 use super::pairs;
 use super::parse;
-use super::reader::{Invalid, within};
-use super::sections::RETENTION;
+use super::reader::within;
+
+/// The allowed range of a retention time.
+pub(super) const RETENTION: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(365 * 86_400);
 
 const FORM: &str =
     "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";
 
 /// Retention overrides, keyed by a namespace name or by a prefix that ends in `*`. Each has a
 /// retention and, optionally, its own `retention-min`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetentionByNamespace {
-    namespaces: BTreeMap<String, (Duration, Option<Duration>)>,
-    /// `retention-by-room`. It is stored here because `ClusterSettings` cannot gain fields.
-    pub(super) rooms: Vec<command::RoomRetention>,
-}
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct NamespaceRetentions(BTreeMap<String, (Duration, Option<Duration>)>);
 
-impl RetentionByNamespace {
-    /// No overrides.
-    pub(super) const NONE: Self = Self {
-        namespaces: BTreeMap::new(),
-        rooms: Vec::new(),
-    };
-
+impl NamespaceRetentions {
     pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
         let mut overrides = BTreeMap::new();
         for (name, time) in pairs::split(text, "a duration", FORM)? {
@@ -56,10 +51,7 @@ impl RetentionByNamespace {
                 format!("at most {max}; use NAME* to match several namespaces"),
             ));
         }
-        Ok(Self {
-            namespaces: overrides,
-            rooms: Vec::new(),
-        })
+        Ok(Self(overrides))
     }
 
     /// Converts the overrides to the form that is proposed to the Raft log.
@@ -74,7 +66,7 @@ impl RetentionByNamespace {
             }
         };
         command::RetentionOverrides {
-            overrides: self.namespaces.iter().map(one).collect(),
+            overrides: self.0.iter().map(one).collect(),
         }
     }
 }

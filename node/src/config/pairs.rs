@@ -1,6 +1,6 @@
 //! Parses comma-separated lists, including lists of `NAME=VALUE` pairs.
 
-use super::reader::Invalid;
+use super::error::Invalid;
 
 /// Splits a list into trimmed names and values. Empty items are skipped, because they result from
 /// trailing commas and from empty shell variables.

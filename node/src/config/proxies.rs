@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
+use super::error::Invalid;
 use super::pairs;
-use super::reader::{Invalid, Reader};
+use super::reader::Reader;
 
 const FORM: &str = "IP addresses or CIDR ranges separated by commas, for example \
      10.0.0.7,192.168.0.0/16,fd00::/8";

@@ -1,36 +1,38 @@
 //! Rate limits on this node, per connection, address, identity and namespace.
 
+use roomcast_engine::IntakeLimits;
 use roomcast_platform::rates::Rate;
 use roomcast_types::limits;
 
+use super::error::Invalid;
+use super::mode::Mode;
 use super::reader;
-use super::reader::{Invalid, Reader, number};
-use super::serve::Mode;
+use super::reader::{Reader, number};
 
 /// The highest limit that can be configured. To allow more, turn the limit off.
 const COUNT_MAX: u64 = 100_000_000;
 
 /// Rate limits; `None` means unlimited. In development mode all limits are off by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RatesConfig {
+pub(crate) struct RatesSection {
     /// The client addresses that the per-address limits apply to.
-    pub counted_addresses: CountedAddresses,
+    pub(crate) counted_addresses: CountedAddresses,
     /// Concurrent Engine.IO sessions per address. HTTP connections have the same limit.
-    pub sessions_per_address: Option<usize>,
+    pub(crate) sessions_per_address: Option<usize>,
     /// Handshakes per address.
-    pub handshakes_per_address: Option<Rate>,
+    pub(crate) handshakes_per_address: Option<Rate>,
     /// CONNECT packets per connection.
-    pub connects_per_connection: Option<Rate>,
+    pub(crate) connects_per_connection: Option<Rate>,
     /// Messages per connection.
-    pub events_per_connection: Option<Rate>,
+    pub(crate) events_per_connection: Option<Rate>,
     /// Bytes received per connection.
-    pub bytes_per_connection: Option<Rate>,
+    pub(crate) bytes_per_connection: Option<Rate>,
     /// Publishes per identity through the built-in handler.
-    pub publishes_per_identity: Option<Rate>,
+    pub(crate) publishes_per_identity: Option<Rate>,
     /// Publishes per namespace through the built-in handler.
-    pub publishes_per_namespace: Option<Rate>,
+    pub(crate) publishes_per_namespace: Option<Rate>,
     /// Rooms that clients of the built-in handler can create in one namespace.
-    pub rooms_per_namespace: Option<usize>,
+    pub(crate) rooms_per_namespace: Option<usize>,
 }
 
 /// The client addresses that the per-address limits apply to.
@@ -42,7 +44,7 @@ pub enum CountedAddresses {
     All,
 }
 
-impl RatesConfig {
+impl RatesSection {
     pub(crate) fn read(reader: &mut Reader, mode: Mode) -> Self {
         let mut count = |flag, default: Option<u64>| {
             let default = default.filter(|_| mode == Mode::Production);
@@ -63,6 +65,15 @@ impl RatesConfig {
             publishes_per_namespace: rate("publishes-per-namespace", None),
             bytes_per_connection: bytes_per_connection(reader, mode),
             counted_addresses: reader.value("counted-addresses", counted),
+        }
+    }
+}
+
+impl From<&RatesSection> for IntakeLimits {
+    fn from(config: &RatesSection) -> Self {
+        Self {
+            events: config.events_per_connection,
+            bytes: config.bytes_per_connection,
         }
     }
 }

@@ -7,13 +7,10 @@ use std::time::Duration;
 
 use roomcast_platform::https::redacted;
 
-use super::error::{ConfigError, ConfigErrors, Origin};
+use super::error::{ConfigError, ConfigErrors, Invalid, Origin};
 use super::keys::{KEYS, Key, Section};
 use super::parse;
 use super::sources::{RawValue, Sources};
-
-/// Why a value is invalid: the problem, and the expected value.
-pub(crate) type Invalid = (String, String);
 
 /// Reads keys one by one and records errors. An invalid value is replaced by a placeholder so that
 /// the remaining keys are validated too. Placeholders never leave [`Reader::check`].

@@ -1,7 +1,8 @@
 //! A node's role, and the discovery settings of gateways and of members that use seeds.
 
+use super::error::Invalid;
 use super::pairs;
-use super::reader::{Invalid, Reader, host_port};
+use super::reader::{Reader, host_port};
 
 /// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use roomcast_proto::command::RoomRetention;
 use roomcast_state::is_namespace_pattern;
 use roomcast_types::limits;
 
+use super::error::Invalid;
 use super::overrides::duration;
 use super::pairs;
-use super::reader::Invalid;
 
 const FORM: &str = "NAMESPACE#ROOM=TIME, NAMESPACE#ROOM=last:COUNT or \
     NAMESPACE#ROOM=TIME/last:COUNT, separated by commas, for example /#inbox:*=7d,/#gauge=last:1";

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use roomcast_platform::files::text;
 use toml::{Table, Value};
 
-use super::error::{ConfigError, Origin};
+use super::error::{ConfigError, Invalid, Origin};
 use super::keys::{FILE_KEY, KEYS, Key, Section};
 use super::paths::{self, Found};
-use super::reader::Invalid;
-use super::text;
 
 /// Looks up an environment variable. Outside tests this is `std::env::var_os`.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
@@ -114,6 +113,11 @@ impl Sources {
             })
             .map(|key| key.flag)
             .collect()
+    }
+
+    /// Makes a key fall back to its default.
+    pub(super) fn unset(&mut self, flag: &str) {
+        self.given.remove(flag);
     }
 
     fn insert(&mut self, key: &Key, text: String, origin: Origin) {

@@ -9,13 +9,14 @@ use roomcast_proto::socketio::Parser;
 
 use super::*;
 
-mod invalid;
+mod compat;
 mod paths;
 mod replicated;
 mod tls;
 mod typed;
+mod values;
 
-use invalid::INVALID_VALUES;
+use values::INVALID_VALUES;
 
 const NODE: [(&str, &str); 3] = [
     ("node-id", "1"),
@@ -421,7 +422,7 @@ fn an_invalid_namespace_retention_is_rejected_with_the_reason() {
 fn bind_is_an_ip_address_that_only_dev_reads() {
     let bind = |text: &str| {
         let sources = Sources::collect(&[("bind", text.to_owned())], &|_| None);
-        DevConfig::check_with_bind(sources).map(|(_, bind)| bind.to_string())
+        DevSettings::check(sources).map(|config| config.bind.to_string())
     };
     assert_eq!(bind("::").unwrap(), "::");
     assert_eq!(bind("localhost").unwrap(), "127.0.0.1");

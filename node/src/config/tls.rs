@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 pub use roomcast_platform::tls::{CertificateFiles, MemberFiles};
 use roomcast_platform::tls::{chain, pair, private_key, roots};
 
-use super::reader::{Invalid, Reader};
+use super::error::Invalid;
+use super::reader::Reader;
 
 const CERTIFICATE_FORM: &str =
     "a PEM file with the certificate, followed by any intermediate certificates";
 const KEY_FORM: &str = "a PEM file with the certificate's unencrypted private key";
 const CA_FORM: &str = "a PEM file with the certificate of the CA that signs node certificates";
+const OUTGOING_CA_FORM: &str = "a PEM file with CA certificates";
 /// The keys for mutual TLS between nodes.
 const MEMBER: [&str; 3] = [
     "peer-tls-cert-file",
@@ -21,18 +23,20 @@ const MEMBER: [&str; 3] = [
 
 /// TLS settings of this node's ports. A port without a certificate uses plaintext.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TlsConfig {
+pub(crate) struct TlsSection {
     /// The client port's certificate.
-    pub client_port: Option<CertificateFiles>,
+    pub(crate) client_port: Option<CertificateFiles>,
     /// The API port's certificate.
-    pub api_port: Option<CertificateFiles>,
+    pub(crate) api_port: Option<CertificateFiles>,
     /// The certificate and CA for mutual TLS between nodes.
-    pub members: Option<MemberFiles>,
+    pub(crate) members: Option<MemberFiles>,
     /// Whether nodes without TLS are accepted too.
-    pub members_may_be_plain: bool,
+    pub(crate) members_may_be_plain: bool,
+    /// Additional CAs for identity providers, webhooks and the trace collector.
+    pub(crate) outgoing_ca_file: Option<PathBuf>,
 }
 
-impl TlsConfig {
+impl TlsSection {
     pub(crate) fn read(reader: &mut Reader) -> Self {
         let client_port = certificate(reader, ["client-tls-cert-file", "client-tls-key-file"]);
         let api_port = certificate(reader, ["api-tls-cert-file", "api-tls-key-file"]);
@@ -62,11 +66,13 @@ impl TlsConfig {
             let expected = "peer-tls-cert-file, peer-tls-key-file and peer-tls-ca-file as well";
             reject(reader, "peer-tls", &MEMBER, (problem, expected));
         }
+        let outgoing = file(reader, "outgoing-ca-file", OUTGOING_CA_FORM, roots);
         Self {
             client_port,
             api_port,
             members,
             members_may_be_plain: rule,
+            outgoing_ca_file: outgoing.map(|(path, _)| path),
         }
     }
 }

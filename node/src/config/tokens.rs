@@ -5,11 +5,10 @@ use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 
-use roomcast_platform::files::{credential_lines, credential_warnings, wrapped_credential};
+use roomcast_platform::files::{credential_lines, credential_warnings, text, wrapped_credential};
 
-use super::reader::Invalid;
+use super::error::Invalid;
 use super::scopes::{Scope, Scopes};
-use super::text;
 
 /// The shortest token, in bytes. Shorter tokens could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;

@@ -1,20 +1,20 @@
 //! Webhook settings: the namespaces that applications serve over HTTP, and the signing secrets.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Uri;
-use roomcast_platform::files::{credential_lines, wrapped_credential};
-use roomcast_platform::https::redacted;
+use roomcast_platform::files::{credential_lines, text, wrapped_credential};
+use roomcast_platform::https::{is_http, redacted};
 use roomcast_proto::engineio::base64;
+use roomcast_types::namespace_pattern::NamespacePattern;
 
-use super::backends::NamespacePattern;
-use super::providers::is_http;
-use super::reader::{Invalid, Reader};
-use super::serve::Mode;
-use super::{pairs, parse, text};
+use super::error::Invalid;
+use super::mode::Mode;
+use super::reader::Reader;
+use super::{pairs, parse};
 
 /// The prefix of a secret ("Standard Webhooks", signature scheme).
 const SECRET_PREFIX: &str = "whsec_";
@@ -29,15 +29,17 @@ const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on eac
 
 /// Which namespaces are served by webhooks, and how.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WebhooksConfig {
+pub(crate) struct WebhooksSection {
     /// The configured webhooks.
-    pub hooks: Vec<Webhook>,
+    pub(crate) hooks: Vec<Webhook>,
     /// The signing secrets. Every request is signed with each of them.
-    pub secrets: Vec<WebhookSecret>,
+    pub(crate) secrets: Vec<WebhookSecret>,
+    /// The file with the secrets. It is reloaded when it changes.
+    pub(crate) secret_file: Option<PathBuf>,
     /// How long one attempt may take.
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
     /// How long all attempts may take while a client waits.
-    pub deadline: Duration,
+    pub(crate) deadline: Duration,
 }
 
 /// One webhook endpoint.
@@ -69,10 +71,9 @@ impl fmt::Debug for WebhookSecret {
     }
 }
 
-impl WebhooksConfig {
+impl WebhooksSection {
     /// The webhooks in matching order: exact names first, then patterns from longest to shortest.
-    #[must_use]
-    pub fn closest_first(&self) -> Vec<Webhook> {
+    pub(crate) fn closest_first(&self) -> Vec<Webhook> {
         let mut hooks = self.hooks.clone();
         hooks.sort_by_key(|hook| hook.namespaces.closeness());
         hooks.reverse();
@@ -85,6 +86,9 @@ impl WebhooksConfig {
         let config = Self {
             hooks: reader.optional("webhooks", hooks).unwrap_or_default(),
             secrets: secrets.unwrap_or_default(),
+            secret_file: reader
+                .explicit_text("webhook-secret-file")
+                .map(PathBuf::from),
             timeout: reader.duration("webhook-timeout", bounds.clone()),
             deadline: reader.duration("webhook-deadline", bounds),
         };
@@ -179,9 +183,10 @@ mod tests {
 
     #[test]
     fn names_win_over_patterns_and_longer_patterns_over_shorter_ones() {
-        let config = WebhooksConfig {
+        let config = WebhooksSection {
             hooks: hooks("/*=http://a,/shop-*=https://b/x,/shop-1=http://c:8080/").unwrap(),
             secrets: Vec::new(),
+            secret_file: None,
             timeout: Duration::ZERO,
             deadline: Duration::ZERO,
         };

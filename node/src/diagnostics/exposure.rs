@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::client_port::is_public;
-use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, Permissions, Policy, ServeConfig};
+use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, NodeConfig, Permissions, Policy};
 
 /// A port and a description of who can access it.
 #[derive(Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ struct PortAccess {
 }
 
 /// Logs the summary and the warnings. `permissions` is the content of the policy file.
-pub(crate) fn log(config: &ServeConfig, permissions: &Permissions) {
+pub(crate) fn log(config: &NodeConfig, permissions: &Permissions) {
     for access in ports(config, permissions) {
         let PortAccess {
             port,
@@ -30,7 +30,7 @@ pub(crate) fn log(config: &ServeConfig, permissions: &Permissions) {
     }
 }
 
-fn ports(config: &ServeConfig, permissions: &Permissions) -> [PortAccess; 3] {
+fn ports(config: &NodeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     let tls = |is_there| if is_there { "yes" } else { "no" };
     let (peer_tls, nodes) = match members(config) {
         Members::Certified => ("yes", "nodes with a certificate issued by peer-tls-ca-file"),
@@ -40,19 +40,19 @@ fn ports(config: &ServeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     [
         PortAccess {
             port: "client",
-            address: config.client_addr,
+            address: config.listen.client,
             tls: tls(config.tls.client_port.is_some()),
             open_to: clients(config, permissions),
         },
         PortAccess {
             port: "API",
-            address: config.api_addr,
+            address: config.listen.api,
             tls: tls(config.tls.api_port.is_some()),
             open_to: api_callers(config),
         },
         PortAccess {
             port: "peer",
-            address: config.peer_addr,
+            address: config.listen.peer,
             tls: peer_tls,
             open_to: nodes.to_owned(),
         },
@@ -67,7 +67,7 @@ enum Members {
     Plain,
 }
 
-fn members(config: &ServeConfig) -> Members {
+fn members(config: &NodeConfig) -> Members {
     match (&config.tls.members, config.tls.members_may_be_plain) {
         (None, _) => Members::Plain,
         (Some(_), true) => Members::Mixed,
@@ -75,7 +75,7 @@ fn members(config: &ServeConfig) -> Members {
     }
 }
 
-fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
+fn clients(config: &NodeConfig, permissions: &Permissions) -> String {
     let mut parts = Vec::new();
     if config.mode == Mode::Development {
         parts.push("any client, with all permissions in every namespace (development)".to_owned());
@@ -114,7 +114,7 @@ fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
         list(&mut parts, who, served_by(Policy::Builtin));
     }
     if config.mode == Mode::Production {
-        parts.push(match config.api_tokens {
+        parts.push(match config.api.tokens {
             Some(_) => "in all other namespaces: clients that a backend or this application admits"
                 .to_owned(),
             None => "in all other namespaces: clients that this application admits".to_owned(),
@@ -139,9 +139,9 @@ fn list<'a>(parts: &mut Vec<String>, who: &str, namespaces: impl Iterator<Item =
     }
 }
 
-fn api_callers(config: &ServeConfig) -> String {
-    match (&config.api_tokens, config.mode) {
-        (Some(tokens), _) => with_tokens(tokens, config.api_open),
+fn api_callers(config: &NodeConfig) -> String {
+    match (&config.api.tokens, config.mode) {
+        (Some(tokens), _) => with_tokens(tokens, config.api.open),
         (None, Mode::Development) => "anyone, for all requests".to_owned(),
         (None, Mode::Production) => {
             "without api-token-file: no application requests; admin commands need no token"
@@ -172,21 +172,17 @@ fn with_tokens(tokens: &ApiTokens, open: ApiOpen) -> String {
 }
 
 /// Returns a warning for each unprotected port on a public address.
-fn warnings(config: &ServeConfig) -> Vec<String> {
+fn warnings(config: &NodeConfig) -> Vec<String> {
     let mut warnings = Vec::new();
-    let ServeConfig {
-        client_addr,
-        api_addr,
-        peer_addr,
-        ..
-    } = config;
+    let listen = &config.listen;
+    let (client_addr, api_addr, peer_addr) = (listen.client, listen.api, listen.peer);
     if config.mode == Mode::Development && is_public(client_addr.ip()) {
         warnings.push(format!(
             "development mode on {client_addr}: anyone who can reach it can join and publish to \
              any room"
         ));
     }
-    if config.api_tokens.is_none() && is_public(api_addr.ip()) {
+    if config.api.tokens.is_none() && is_public(api_addr.ip()) {
         let what = match config.mode {
             Mode::Development => "use the whole API",
             Mode::Production => "drain this node, transfer leadership and start snapshots",

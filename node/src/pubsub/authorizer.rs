@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::checks::check_read;
 use crate::auth::jwt::Claims;
-use crate::auth::policy::{Grants, Permissions, Right};
+use crate::auth::policy::{Grants, Permissions, Rights};
 use crate::socketio::{
     Decision, OperationError, Rejection, RoomSet, Socket, TokenPolicy, WeakSocket,
 };
@@ -315,7 +315,7 @@ impl Authorizer {
 
     /// Whether a client may read a room's members, presence or history. Private rooms can never be
     /// read.
-    pub(super) fn may_read(&self, socket: &Socket, room: &str, right: Right) -> bool {
+    pub(super) fn may_read(&self, socket: &Socket, room: &str, right: Rights) -> bool {
         check_read(self.grants(socket).as_deref(), socket, room, right).is_ok()
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::reply::{Code, Refusal};
 use super::request::Publish;
-use crate::auth::policy::{EventFacts, Grants, Right, Room, Violation, check_event_name};
+use crate::auth::policy::{EventFacts, Grants, Rights, Room, Violation, check_event_name};
 use crate::socketio::Socket;
 
 /// Checks that a client may read a room's members, presence or history. This is never allowed for a
@@ -15,10 +15,11 @@ pub(super) fn check_read(
     grants: Option<&Grants>,
     socket: &Socket,
     room: &str,
-    right: Right,
+    right: Rights,
 ) -> Result<(), Refusal> {
     let Some(grants) = grants else { return Ok(()) };
-    let has_right = grants.rights(room).has(right) || socket.room_token_rights(room).has(right);
+    let has_right =
+        grants.rights(room).contains(right) || socket.room_token_rights(room).contains(right);
     match has_right && !socket.is_private_room(room) {
         true => Ok(()),
         false => Err(forbidden(right, room)),
@@ -30,13 +31,13 @@ pub(super) fn check_read(
 pub(super) fn check_join(grants: Option<&Grants>, room: &str) -> Result<(), Refusal> {
     match grants.is_none_or(|grants| grants.rights(room).may_be_in()) {
         true => Ok(()),
-        false => Err(forbidden(Right::Join, room)),
+        false => Err(forbidden(Rights::JOIN, room)),
     }
 }
 
 /// Checks that a client may leave a room. It may not leave a room that it joins automatically.
 pub(super) fn check_leave(grants: Option<&Grants>, room: &str) -> Result<(), Refusal> {
-    match grants.is_some_and(|grants| grants.rights(room).has(Right::Joined)) {
+    match grants.is_some_and(|grants| grants.rights(room).contains(Rights::JOINED)) {
         true => Err(Refusal::forbidden(format!(
             "this client cannot leave {room:?}: the policy keeps it in that room"
         ))),
@@ -66,7 +67,7 @@ pub(super) fn check_publish(
             false => Room::Named(name),
         };
         let checked = grants.check_publish(room, event).or_else(|violation| {
-            match socket.room_token_rights(name).has(Right::Publish) {
+            match socket.room_token_rights(name).contains(Rights::PUBLISH) {
                 true if event.excludes_others => Err(Violation::Except),
                 true => Ok(()),
                 false => Err(violation),
@@ -78,7 +79,7 @@ pub(super) fn check_publish(
                 (Violation::Room, Room::Private) => {
                     Refusal::forbidden("no permission for private messages")
                 }
-                (Violation::Room, _) => forbidden(Right::Publish, name),
+                (Violation::Room, _) => forbidden(Rights::PUBLISH, name),
                 (Violation::Name(_) | Violation::Except, _) => Refusal::forbidden(message),
                 (Violation::Size(_), _) => Refusal::new(Code::TooLarge, message),
             });
@@ -87,6 +88,6 @@ pub(super) fn check_publish(
     Ok(())
 }
 
-fn forbidden(right: Right, room: &str) -> Refusal {
-    Refusal::forbidden(format!("no permission: {} {room:?}", right.word()))
+fn forbidden(right: Rights, room: &str) -> Refusal {
+    Refusal::forbidden(format!("no permission: {right} {room:?}"))
 }

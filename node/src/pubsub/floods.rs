@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::reply::{Refusal, error_ack};
 use super::room_limit::{RoomLimit, SHARE_DIVISOR};
-use crate::config::RatesConfig;
+use crate::config::RatesSection;
 use crate::socketio::{Code, Event, Socket};
 
 /// The rate and room limits of the built-in handler. Clones share their counters. The default has
@@ -31,8 +31,8 @@ pub struct Floods {
 
 static REACHED: LogThrottle = LogThrottle::new();
 
-impl From<&RatesConfig> for Floods {
-    fn from(config: &RatesConfig) -> Self {
+impl From<&RatesSection> for Floods {
+    fn from(config: &RatesSection) -> Self {
         let buckets = |rate| Arc::new(Buckets::new(rate));
         Self {
             by_identity: config.publishes_per_identity.map(buckets),
@@ -126,7 +126,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_user_cannot_exhaust_the_room_and_publish_limits_of_a_namespace() {
-        let floods = Floods::from(&RatesConfig {
+        let floods = Floods::from(&RatesSection {
             rooms_per_namespace: Some(64),
             publishes_per_namespace: Some(Rate::per_second(8)),
             counted_addresses: CountedAddresses::Public,

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::authorizer::Authorizer;
 use super::reply::{Code, Refusal, error_ack, ok_offset, reply};
 use super::{Pubsub, checks, request, with};
-use crate::auth::policy::{Grants, Right, Rights};
+use crate::auth::policy::{Grants, Rights};
 use crate::socketio::rooms::boundary;
 use crate::socketio::{Ack, AckTiming, Event, Joined, Operation, Socket, replay_request};
 use crate::spelling;
@@ -134,9 +134,9 @@ async fn authorize(
             (socket.join_by_right(rooms.clone()), Rights::default())
         }
     };
-    if replay.is_some() && !rights.has(Right::History) {
+    if replay.is_some() && !rights.contains(Rights::HISTORY) {
         for room in &rooms {
-            checks::check_read(grants, socket, room, Right::History)?;
+            checks::check_read(grants, socket, room, Rights::HISTORY)?;
         }
     }
     Ok((operation.replaying(replay), options))

@@ -54,7 +54,7 @@ pub(crate) use request::rooms_named;
 use roomcast_platform::edge::is_planted;
 use roomcast_types::limits;
 
-use crate::auth::policy::{Grants, Right};
+use crate::auth::policy::{Grants, Rights};
 use crate::socketio::{
     Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket,
     TokenPolicy, Unadmitted,
@@ -208,19 +208,19 @@ impl Handler for Pubsub {
             }),
             "ack" => socket.take_acknowledgement(&event, ack),
             // These futures are boxed, so that they do not enlarge the future of every publish.
-            "members" => match may(Right::Members) {
+            "members" => match may(Rights::MEMBERS) {
                 Ok(()) => reply(ack, Box::pin(members::respond(socket, &event)).await),
                 Err(refusal) => reply(ack, Err(refusal)),
             },
-            "presence" => match may(Right::Presence) {
+            "presence" => match may(Rights::PRESENCE) {
                 Ok(()) => Box::pin(self.presence.answer(socket, &event, ack)).await,
                 Err(refusal) => reply(ack, Err(refusal)),
             },
-            "history" => match may(Right::History) {
+            "history" => match may(Rights::HISTORY) {
                 Ok(()) => {
                     let authorize = |room: &str| {
                         let grants = self.grants(socket);
-                        checks::check_read(grants.as_deref(), socket, room, Right::History)
+                        checks::check_read(grants.as_deref(), socket, room, Rights::HISTORY)
                     };
                     Box::pin(history::respond(socket, &event, ack, authorize)).await;
                 }

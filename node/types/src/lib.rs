@@ -4,17 +4,21 @@
 //! - `limits`: every built-in limit, with its reason.
 //! - `units`: durations and sizes as text.
 //! - `rights`: the permissions that a client can have in a room.
+//! - `namespace_pattern`: patterns that select namespaces.
 //! - `json_object`: builds JSON around users' JSON text.
 //! - `costs`: the marker for instruction counts.
 //! - `fuzz`: mutation fuzzing, for tests only.
+//! - `compat`: released items that must be defined in this crate.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod compat;
 pub mod costs;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
 pub mod ids;
 pub mod json_object;
 pub mod limits;
+pub mod namespace_pattern;
 pub mod rights;
 pub mod units;

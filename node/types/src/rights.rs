@@ -2,54 +2,40 @@
 
 use std::fmt;
 
-/// One thing that a client may do with a room.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Right {
-    /// Join the room.
-    Join,
-    /// Publish to the room.
-    Publish,
-    /// List the room's members.
-    Members,
-    /// Read the room's history.
-    History,
-    /// Subscribe to changes in the room's membership.
-    Presence,
-    /// The client joins the room automatically when it connects, and cannot leave it.
-    Joined,
-}
-
-const RIGHT_NAMES: [(&str, Rights); 7] = [
-    ("join", Rights::only(Right::Join)),
-    ("publish", Rights::only(Right::Publish)),
-    ("members", Rights::only(Right::Members)),
-    ("history", Rights::only(Right::History)),
-    ("presence", Rights::only(Right::Presence)),
-    ("joined", Rights::only(Right::Joined)),
+pub(crate) const RIGHT_NAMES: [(&str, Rights); 7] = [
+    ("join", Rights::JOIN),
+    ("publish", Rights::PUBLISH),
+    ("members", Rights::MEMBERS),
+    ("history", Rights::HISTORY),
+    ("presence", Rights::PRESENCE),
+    ("joined", Rights::JOINED),
     ("sender", Rights::SENDER),
 ];
 
-impl Right {
-    /// Returns the right's name in the policy file.
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        let name = RIGHT_NAMES
-            .iter()
-            .find(|(_, right)| *right == Rights::only(self));
-        name.expect("every right has a name").0
-    }
-
-    const fn bit(self) -> u8 {
-        1 << self as u8
-    }
-}
-
-/// A set of [`Right`]s.
+/// A set of things that a client may do with a room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Rights(u8);
 
 impl Rights {
-    /// See who published an event. The released enum [`Right`] cannot gain a variant for it.
+    /// Join the room.
+    #[doc(hidden)]
+    pub const JOIN: Self = Self(1 << 0);
+    /// Publish to the room.
+    #[doc(hidden)]
+    pub const PUBLISH: Self = Self(1 << 1);
+    /// List the room's members.
+    #[doc(hidden)]
+    pub const MEMBERS: Self = Self(1 << 2);
+    /// Read the room's history.
+    #[doc(hidden)]
+    pub const HISTORY: Self = Self(1 << 3);
+    /// Subscribe to changes in the room's membership.
+    #[doc(hidden)]
+    pub const PRESENCE: Self = Self(1 << 4);
+    /// The client joins the room automatically when it connects, and cannot leave it.
+    #[doc(hidden)]
+    pub const JOINED: Self = Self(1 << 5);
+    /// See who published an event.
     #[doc(hidden)]
     pub const SENDER: Self = Self(1 << 6);
 
@@ -69,11 +55,11 @@ impl Rights {
         self.0 & other.0 == other.0
     }
 
-    /// Like `contains`, but [`Right::Joined`] implies [`Right::Join`].
+    /// Like `contains`, but [`Self::JOINED`] implies [`Self::JOIN`].
     #[doc(hidden)]
     pub const fn allow(self, wanted: Self) -> bool {
         match self.may_be_in() {
-            true => self.and(Self::only(Right::Join)).contains(wanted),
+            true => self.and(Self::JOIN).contains(wanted),
             false => self.contains(wanted),
         }
     }
@@ -94,28 +80,16 @@ impl Rights {
         Ok(rights)
     }
 
-    /// Returns the set that contains only `right`.
-    #[must_use]
-    pub const fn only(right: Right) -> Self {
-        Self(right.bit())
-    }
-
     /// Returns the union of two sets.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// Whether the set contains `right`.
-    #[must_use]
-    pub const fn has(self, right: Right) -> bool {
-        self.0 & right.bit() != 0
-    }
-
     /// Whether these rights allow a client to be a member of the room.
     #[must_use]
     pub const fn may_be_in(self) -> bool {
-        self.has(Right::Join) || self.has(Right::Joined)
+        self.contains(Self::JOIN) || self.contains(Self::JOINED)
     }
 }
 

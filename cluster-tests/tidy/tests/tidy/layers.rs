@@ -29,9 +29,6 @@ const FORBIDDEN: [(&str, &str, &str); 3] = [
     ),
 ];
 
-/// Modules that import each other: a setting holds the policy, which uses the settings' patterns.
-const MUTUAL: [&str; 2] = ["config", "auth::policy"];
-
 /// The modules in the layer table of ARCHITECTURE.md, such as `api::http`, with their layers.
 pub(super) fn layers() -> Vec<(String, u32)> {
     let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
@@ -97,9 +94,26 @@ impl Visit<'_> for Paths {
     }
 }
 
+/// The paths at which `config` re-exports the released types of `config::compat`.
+fn released_configuration() -> Vec<String> {
+    let text = std::fs::read_to_string(root().join("node/src/config/compat/mod.rs")).unwrap();
+    let mut paths = Paths::default();
+    paths.visit_file(&syn::parse_file(&text).unwrap());
+    let names = paths.0.iter().filter_map(|path| path.rsplit_once("::"));
+    let paths: Vec<_> = names.map(|(_, name)| format!("config::{name}")).collect();
+    assert!(paths.iter().any(|path| path == "config::ServeConfig"));
+    paths
+}
+
+/// Whether a path in `module` names an item of a `compat` module, directly or as a re-export.
+fn is_released(module: &str, path: &str, re_exports: &[String]) -> bool {
+    let target = from_crate_root(module, path).unwrap_or_else(|| path.to_owned());
+    path.contains("::compat::") || re_exports.iter().any(|item| is_within(&target, item))
+}
+
 #[test]
 fn a_module_imports_only_from_lower_layers() {
-    let layers = layers();
+    let (layers, released) = (layers(), released_configuration());
     let mut complaints = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test()) {
         let file = &source.path;
@@ -127,7 +141,8 @@ fn a_module_imports_only_from_lower_layers() {
                     complaints.push(format!("{file} must not name {path}: {reason}"));
                 }
             }
-            if path.contains("::compat::") && !is_within(&inner, "compat") {
+            if is_released(&inner, &path, &released) && !inner.split("::").any(|it| it == "compat")
+            {
                 complaints.push(format!("{file} must not name the released item {path}"));
             }
             let Some(target) = from_crate_root(&inner, &path) else {
@@ -135,7 +150,6 @@ fn a_module_imports_only_from_lower_layers() {
             };
             match layer_of(&layers, &format!("{prefix}{target}")) {
                 Some((other, theirs)) if other == module || theirs < layer => {}
-                Some((other, _)) if MUTUAL.contains(&&**module) && MUTUAL.contains(&&**other) => {}
                 Some(_) => complaints.push(format!("{file}: {path} is not in a lower layer")),
                 None => complaints.push(format!("{file}: {path} is a re-export; name its module")),
             }

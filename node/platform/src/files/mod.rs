@@ -4,15 +4,17 @@
 //! - `pem`: decodes key and certificate files.
 //! - `read`: reads operator-provided files, with a size limit.
 //! - `replace`: atomically replaces the node's own metadata files.
+//! - `text`: decodes files in the encodings that editors save.
 //! - `watched`: reloads files when they change.
 
 mod credentials;
 pub mod pem;
 mod read;
 mod replace;
+pub mod text;
 mod watched;
 
 pub use credentials::{credential_lines, credential_warnings, wrapped_credential};
-pub use read::read_limited;
+pub(crate) use read::read_limited;
 pub use replace::{replace_file, replace_json};
 pub use watched::Watched;

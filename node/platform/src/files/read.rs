@@ -11,7 +11,7 @@ use roomcast_types::limits::CONFIG_FILE_BYTES_MAX;
 /// # Errors
 /// The file is unreadable or too large. The message continues a sentence that begins with the
 /// file's name.
-pub fn read_limited(path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read_limited(path: &Path) -> Result<Vec<u8>, String> {
     let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(unreadable)?;

@@ -27,7 +27,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 pub use proxies::Proxies;
 use roomcast_types::limits;
 use rustls::RootCertStore;
-pub use url::{is_loopback, redacted, uses_tls};
+pub use url::{is_http, is_loopback, redacted, uses_tls};
 
 use crate::logging::with_causes;
 use crate::tls::Trust;

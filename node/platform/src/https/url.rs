@@ -12,6 +12,12 @@ pub fn uses_tls(url: &Uri) -> bool {
     url.scheme_str() == Some("https")
 }
 
+/// Whether `url` is an HTTP or HTTPS URL with a host.
+pub fn is_http(url: &Uri) -> bool {
+    matches!(url.scheme_str(), Some("http" | "https"))
+        && url.host().is_some_and(|it| !it.is_empty())
+}
+
 /// Whether the host is `localhost` or a loopback address.
 pub fn is_loopback(url: &Uri) -> bool {
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);

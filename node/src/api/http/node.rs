@@ -12,7 +12,7 @@ use super::error::AdminError;
 use crate::api::messages::BackendReport;
 use crate::auth::tokens::TokenVerifier;
 use crate::client_port::Readiness;
-use crate::config::ServeConfig;
+use crate::config::NodeConfig;
 
 /// The node as the API port sees it. It also responds before the node has joined its cluster.
 pub(crate) struct NodeHandle {
@@ -28,12 +28,12 @@ pub(crate) struct NodeHandle {
 
 impl NodeHandle {
     pub(crate) fn new(
-        config: &ServeConfig,
+        config: &NodeConfig,
         tokens: Option<Arc<TokenVerifier>>,
         backends: impl Fn() -> Vec<BackendReport> + Send + Sync + 'static,
     ) -> Self {
         Self {
-            node: config.node_id,
+            node: config.identity.node_id,
             zone: config.zone.clone(),
             cluster: Late::new(),
             backends: Box::new(backends),

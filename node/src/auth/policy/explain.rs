@@ -1,6 +1,6 @@
 //! Names the lines of the policy file that allow or deny an action.
 
-use roomcast_types::rights::{Right, Rights};
+use roomcast_types::rights::Rights;
 
 use super::grants::{Grants, TooMany};
 use super::parse::SUBSCRIBERS;
@@ -58,7 +58,7 @@ impl Permissions {
             Action::Subscribe => return Ok(all.explain_subscriber(claims)),
             Action::Use(wanted, room) => (wanted, room, None),
             Action::Publish(room, event) => match check_event_name(event.name, true) {
-                Ok(()) => (Rights::only(Right::Publish), room, Some(event)),
+                Ok(()) => (Rights::PUBLISH, room, Some(event)),
                 Err(reserved) => return Ok(Explanation::new(false, reserved)),
             },
         };

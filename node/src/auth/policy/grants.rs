@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roomcast_proto::peer::SenderRooms;
 use roomcast_types::limits;
-use roomcast_types::rights::{Right, Rights};
+use roomcast_types::rights::Rights;
 
 use super::ownership::{Reading, splits_uuid};
 use super::pattern::{Pattern, Room, SOCKET_PATTERN, expand};
@@ -54,7 +54,7 @@ struct Grant {
 impl Grant {
     fn add(&mut self, rights: Rights, limits: Option<&Arc<EventLimits>>) {
         self.rights = self.rights.and(rights);
-        self.publishes_anything |= rights.has(Right::Publish) && limits.is_none();
+        self.publishes_anything |= rights.contains(Rights::PUBLISH) && limits.is_none();
         self.limits.extend(limits.cloned());
     }
 }
@@ -178,20 +178,20 @@ impl Grants {
     /// Whether the client may publish to the private rooms of sockets.
     #[must_use]
     pub fn reaches_sockets(&self) -> bool {
-        self.sockets.rights.has(Right::Publish)
+        self.sockets.rights.contains(Rights::PUBLISH)
     }
 
     /// Returns the rooms that the client joins automatically.
     pub fn joined(&self) -> impl Iterator<Item = &str> {
         let rooms = self.rooms.iter();
-        let joined = rooms.filter(|(_, grant)| grant.rights.has(Right::Joined));
+        let joined = rooms.filter(|(_, grant)| grant.rights.contains(Rights::JOINED));
         joined.map(|(room, _)| room.as_str())
     }
 
     /// Returns the rooms that the client may be a member of, as exact names and as prefixes.
     #[must_use]
     pub fn may_be_in(&self) -> (Vec<String>, Vec<String>) {
-        self.allowing(Rights::only(Right::Join))
+        self.allowing(Rights::JOIN)
     }
 
     /// Returns the rooms in which the client sees who published an event.

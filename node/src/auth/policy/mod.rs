@@ -31,12 +31,13 @@ use std::path::Path;
 pub(crate) use explain::Action;
 pub use grants::{Grants, TooMany};
 pub(crate) use pattern::Room;
-pub use roomcast_types::rights::{Right, Rights};
+use roomcast_platform::files::text;
+use roomcast_types::namespace_pattern::NamespacePattern;
+pub use roomcast_types::rights::Rights;
 pub(crate) use rule::{EventFacts, Violation, check_event_name};
 use rule::{Rule, SubscriberRule};
 
 use crate::auth::jwt::Claims;
-use crate::config::{NamespacePattern, text};
 
 /// A parsed policy file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use roomcast_types::rights::{Right, Rights};
+use roomcast_types::namespace_pattern::NamespacePattern;
+use roomcast_types::rights::Rights;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::pattern::Pattern;
 use super::rule::{Condition, Conditions, EventLimits, Rule, SubscriberRule};
 use super::{NamespaceRules, Permissions};
-use crate::config::NamespacePattern;
 
 /// The key of the table that holds a namespace's rules for clients without a token.
 const GUESTS: &str = "guests";
@@ -172,7 +172,7 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
         }
     }
     let limits = (limits != EventLimits::default()).then(|| Arc::new(limits));
-    if limits.is_some() && !rights.has(Right::Publish) {
+    if limits.is_some() && !rights.contains(Rights::PUBLISH) {
         return Err(
             "has `events`, `bytes_max` or `except`, but does not allow `publish`".to_owned(),
         );

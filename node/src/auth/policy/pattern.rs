@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use roomcast_types::rights::{Right, Rights};
+use roomcast_types::rights::Rights;
 
 use crate::auth::jwt::Claims;
 
@@ -103,16 +103,14 @@ impl Pattern {
         let problem = match self {
             Self::Sockets
                 if rights == Rights::default()
-                    || !Rights::SENDER
-                        .and(Rights::only(Right::Publish))
-                        .contains(rights) =>
+                    || !Rights::SENDER.and(Rights::PUBLISH).contains(rights) =>
             {
                 "matches the private rooms of sockets, where only \"publish\" and \"sender\" can \
                  be allowed"
             }
             Self::Rooms {
                 is_prefix: true, ..
-            } if rights.has(Right::Joined) => {
+            } if rights.contains(Rights::JOINED) => {
                 "matches many rooms, but `joined` needs a single room"
             }
             _ => return Ok(()),

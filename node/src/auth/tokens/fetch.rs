@@ -3,6 +3,7 @@
 //! The issuer's URL comes only from the configuration, never from a token.
 
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,8 +13,8 @@ use http_body_util::{BodyExt, Limited};
 use roomcast_platform::https::{self, Proxies, redacted, uses_tls};
 use serde::Deserialize;
 
+use super::settings::{JwtSettings, is_safe_source};
 use crate::auth::jwt::Keys;
-use crate::config::{ProviderConfig, is_safe_source};
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 /// The maximum size of a response. Providers send 1 to 10 KB.
@@ -26,7 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Client {
     http: https::Client,
-    config: ProviderConfig,
+    config: JwtSettings,
 }
 
 /// The relevant fields of a provider's discovery document.
@@ -38,9 +39,9 @@ struct DiscoveryDocument {
 
 impl Client {
     /// Creates the client. Fails if an issuer uses TLS and this machine has no root certificates.
-    pub(super) fn new(issuers: &[String], config: &ProviderConfig) -> io::Result<Self> {
+    pub(super) fn new(config: &JwtSettings, ca_file: Option<&Path>) -> io::Result<Self> {
         let mut needs_tls = false;
-        for issuer in issuers {
+        for issuer in &config.issuers {
             let url = config.jwks_url(issuer);
             needs_tls |= url.map_or(issuer.starts_with("https:"), uses_tls);
             if let Some(url) = url.filter(|url| !is_safe_source(url)) {
@@ -50,7 +51,6 @@ impl Client {
                 );
             }
         }
-        let ca_file = config.ca_file.as_deref();
         let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), CONNECT_TIMEOUT)?;
         Ok(Self {
             http,

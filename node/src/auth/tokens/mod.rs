@@ -1,6 +1,8 @@
 //! Finds a client's token, and verifies it with the keys of the right source.
 //!
 //! - `provider`: keeps an OpenID provider's keys up to date.
+//! - `settings`: the sources of keys, and the required claims.
+//! - `key_files`: reads the files with secrets and public keys.
 //! - `fetch`: fetches those keys over HTTP.
 //! - `copies`: copies of those keys, for use while the provider is unreachable.
 //!
@@ -8,7 +10,9 @@
 
 mod copies;
 mod fetch;
+mod key_files;
 mod provider;
+mod settings;
 
 #[cfg(test)]
 mod tests;
@@ -22,6 +26,8 @@ pub(crate) use copies::{FoundCopies, KeyCopy, KeyStore};
 use fetch::Client;
 use http::Uri;
 use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
+use key_files::jwt_public_keys;
+pub(crate) use key_files::{check_key_file, jwt_secrets, jwt_signing_secret};
 use parking_lot::Mutex;
 use provider::Provider;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
@@ -31,11 +37,12 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
 use serde_json::Value;
+pub use settings::TokenCookie;
+pub(crate) use settings::{JwksUrl, JwtSettings, is_safe_source};
 
 use crate::auth::jwt::{
-    Expected, InvalidToken, Keys, LEEWAY_S, SUBJECT, SignatureCheck, UnverifiedToken, VerifiedToken,
+    Expected, InvalidToken, Keys, LEEWAY_S, SignatureCheck, UnverifiedToken, VerifiedToken,
 };
-use crate::config::{JwtConfig, ProviderConfig, TokenCookie, jwt_public_keys, jwt_secrets};
 
 const NO_SECRET: &str =
     "it is signed with a secret (HS256), but this server has no jwt-secret-file";
@@ -51,7 +58,7 @@ pub(crate) struct TokenVerifier {
     public: Option<Watched<Keys>>,
     providers: Vec<Arc<Provider>>,
     audience: Vec<Expected>,
-    identity_claim: Option<String>,
+    identity_claim: String,
     cookie: Option<TokenCookie>,
     cache: TokenCache,
 }
@@ -81,11 +88,11 @@ impl TokenVerifier {
     ///
     /// # Errors
     /// If a file is invalid, or if this machine has no root certificates to reach a provider.
-    pub(crate) fn open(config: &JwtConfig, added: &ProviderConfig) -> Result<Arc<Self>, String> {
+    pub(crate) fn open(config: &JwtSettings, ca_file: Option<&Path>) -> Result<Arc<Self>, String> {
         let providers = match config.issuers.is_empty() {
             true => Vec::new(),
             false => {
-                let client = Client::new(&config.issuers, added);
+                let client = Client::new(config, ca_file);
                 let client =
                     Arc::new(client.map_err(|error| {
                         format!("jwt-issuers: {error}; {ROOT_CERTIFICATES_HINT}")
@@ -99,24 +106,10 @@ impl TokenVerifier {
             public: watch_keys("jwt-key-file", config.key_file.as_ref(), jwt_public_keys)?,
             providers,
             audience: config.audience.clone(),
-            identity_claim: added.identity_claim.clone(),
+            identity_claim: config.identity_claim.clone(),
             cookie: config.cookie.clone(),
             cache: TokenCache::default(),
         }))
-    }
-
-    /// Creates a verifier that uses only a file of secrets.
-    #[cfg(test)]
-    pub(crate) fn from_secrets(path: &Path) -> Result<Arc<Self>, String> {
-        let config = JwtConfig {
-            issuers: Vec::new(),
-            audience: Vec::new(),
-            secret_file: Some(path.to_owned()),
-            key_file: None,
-            cookie: None,
-            recheck: None,
-        };
-        Self::open(&config, &ProviderConfig::default())
     }
 
     /// Starts the tasks that reload the key files and fetch the providers' keys. A provider's
@@ -133,7 +126,7 @@ impl TokenVerifier {
 
     /// The claim that identifies a token's user.
     pub(crate) fn identity_claim(&self) -> &str {
-        self.identity_claim.as_deref().unwrap_or(SUBJECT)
+        &self.identity_claim
     }
 
     /// Fails while this node is still searching for the first keys of a provider.

@@ -12,23 +12,29 @@ use crate::auth::tokens::fetch::find_jwks_uri;
 
 const ISSUER: &str = "https://a.example/";
 
-fn config() -> JwtConfig {
-    JwtConfig {
-        issuers: Vec::new(),
-        audience: Vec::new(),
-        secret_file: None,
-        key_file: None,
-        cookie: None,
-        recheck: None,
+fn config() -> JwtSettings {
+    crate::config::NodeConfig::defaults().jwt
+}
+
+impl TokenVerifier {
+    /// Creates a verifier that uses only a file of secrets.
+    pub(crate) fn from_secrets(path: &Path) -> Result<Arc<Self>, String> {
+        let mut config = config();
+        config.secret_file = Some(path.to_owned());
+        Self::open(&config, None)
     }
 }
 
-fn open(config: &JwtConfig) -> Result<Arc<TokenVerifier>, String> {
-    TokenVerifier::open(config, &ProviderConfig::default())
+fn open(config: &JwtSettings) -> Result<Arc<TokenVerifier>, String> {
+    TokenVerifier::open(config, None)
 }
 
 /// Creates a verifier whose provider responds immediately with these keys.
-fn with_provider(config: &JwtConfig, issuer: &str, keys: impl Into<String>) -> Arc<TokenVerifier> {
+fn with_provider(
+    config: &JwtSettings,
+    issuer: &str,
+    keys: impl Into<String>,
+) -> Arc<TokenVerifier> {
     let mut tokens = open(config).unwrap();
     let keys = keys.into();
     let provider = Provider::fetching(issuer, move || {
@@ -61,7 +67,7 @@ async fn tokens_of_known_providers_verify() {
             claim: claim.to_owned(),
             value: value.to_owned(),
         }];
-        let config = JwtConfig {
+        let config = JwtSettings {
             audience,
             ..config()
         };
@@ -86,7 +92,7 @@ async fn tokens_of_known_providers_verify() {
 async fn a_token_is_checked_only_against_keys_for_its_issuer_and_algorithm() {
     let secrets = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(secrets.path(), SECRET).unwrap();
-    let config = JwtConfig {
+    let config = JwtSettings {
         secret_file: Some(secrets.path().to_owned()),
         key_file: Some(path("p256.public.pem")),
         ..config()
@@ -130,7 +136,7 @@ async fn a_verified_token_is_cached_until_it_expires_or_its_key_is_removed() {
     let secrets = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(secrets.path(), SECRET).unwrap();
     let secret_file = Some(secrets.path().to_owned());
-    let config = JwtConfig {
+    let config = JwtSettings {
         secret_file,
         ..config()
     };
@@ -172,7 +178,7 @@ async fn the_error_for_a_missing_key_type_names_the_required_setting() {
     let refused = refusal(&tokens, &text).await;
     assert!(refused.contains("jwt-issuers"), "{refused}");
     let secret_file = Some("nowhere".into());
-    let missing = open(&JwtConfig {
+    let missing = open(&JwtSettings {
         secret_file,
         ..config()
     })
@@ -203,16 +209,11 @@ async fn an_issuer_that_differs_by_a_slash_is_rejected_with_the_remedy() {
 
 #[tokio::test]
 async fn the_identity_claim_replaces_sub_without_a_fallback() {
-    let mut added = ProviderConfig::default();
-    added.identity_claim = Some("user.id".to_owned());
-    let key_file = Some(path("p256.public.pem"));
-    let tokens = TokenVerifier::open(
-        &JwtConfig {
-            key_file,
-            ..config()
-        },
-        &added,
-    )
+    let tokens = open(&JwtSettings {
+        identity_claim: "user.id".to_owned(),
+        key_file: Some(path("p256.public.pem")),
+        ..config()
+    })
     .unwrap();
     let signed = |more| token(&json!({ "alg": "ES256" }), &claims(more), "p256");
     for sub in [json!("other"), Value::Null] {

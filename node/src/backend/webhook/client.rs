@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::signature::Signer;
-use crate::config::{WebhookSecret, WebhooksConfig};
+use crate::config::{WebhookSecret, WebhooksSection};
 
 /// The first delay between attempts. Each later delay doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -59,7 +59,7 @@ impl Client {
     /// # Errors
     /// A webhook uses HTTPS and this machine has no root certificates.
     pub(super) fn new(
-        config: &WebhooksConfig,
+        config: &WebhooksSection,
         secrets: watch::Receiver<Vec<WebhookSecret>>,
         ca_file: Option<&Path>,
     ) -> std::io::Result<Self> {

@@ -34,7 +34,7 @@ use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::config::{Webhook as Hook, WebhookSecret, WebhooksConfig};
+use crate::config::{Webhook as Hook, WebhookSecret, WebhooksSection};
 use crate::pubsub::retries_by_reconnect;
 use crate::socketio::{
     Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Refusal,
@@ -46,18 +46,9 @@ static RECEIPTS: LogThrottle = LogThrottle::new();
 static NOT_CONNECTED: LogThrottle = LogThrottle::new();
 static DISCONNECTS_LOST: LogThrottle = LogThrottle::new();
 
-/// Adds the namespaces that the configured webhooks serve.
-///
-/// # Errors
-/// A webhook uses HTTPS and this machine has no root certificates.
-pub fn open(config: &WebhooksConfig, namespaces: Namespaces) -> std::io::Result<Namespaces> {
-    let secrets = watch::channel(config.secrets.clone()).1;
-    open_signed(config, secrets, None, namespaces)
-}
-
-/// Like [`open`], but signs with reloadable `secrets` instead of those in `config`.
+/// Adds the namespaces that webhooks serve. Their requests are signed with the current `secrets`.
 pub(crate) fn open_signed(
-    config: &WebhooksConfig,
+    config: &WebhooksSection,
     secrets: watch::Receiver<Vec<WebhookSecret>>,
     ca_file: Option<&Path>,
     mut namespaces: Namespaces,

@@ -16,10 +16,11 @@ use std::time::Duration;
 use roomcast_platform::files::credential_lines;
 use roomcast_platform::https::redacted;
 use roomcast_platform::process::EndSignals;
-pub use round_trip::round_trip;
+pub(crate) use round_trip::round_trip;
 pub use tally::Tally;
+use target::CheckFailure;
 pub use target::{CheckError, Target};
-pub use watch::watch;
+pub(crate) use watch::watch;
 
 use crate::config::parse;
 
@@ -84,6 +85,9 @@ pub enum CheckCommandError {
     Found(#[from] CheckError),
 }
 
+/// The result of a check in one room: the text to print, or the failure.
+type Outcome = Result<String, CheckFailure>;
+
 pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
     let room = args.room.clone().filter(|room| !room.is_empty());
     let is_room_given = room.is_some();
@@ -93,17 +97,17 @@ pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
         room: room.unwrap_or_else(|| format!("check-{}", target::random_name())),
         token: args.token_file.as_deref().map(read_token).transpose()?,
     };
-    let mut outcome = check(args, &target).await;
+    let mut outcome = check(args, &target).await?;
     if !is_room_given && denial(&outcome).is_some() {
         super::print(&format!(
             "the policy forbids a random room, so the check uses the room `{FALLBACK_ROOM}`; \
              --room selects another"
         ))?;
         FALLBACK_ROOM.clone_into(&mut target.room);
-        outcome = check(args, &target).await;
+        outcome = check(args, &target).await?;
     }
     let Some(denial) = denial(&outcome) else {
-        return outcome;
+        return Ok(outcome.map_err(|failure| *failure.problem)?);
     };
     let wrong = match is_room_given {
         true => format!("`{}` is forbidden by the policy ({denial})", target.room),
@@ -117,15 +121,12 @@ pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
 }
 
 /// The server's message, if the check failed because the policy forbids its room.
-fn denial(outcome: &Result<String, CheckCommandError>) -> Option<&str> {
-    match outcome {
-        Err(CheckCommandError::Found(error)) => error.denial(),
-        _ => None,
-    }
+fn denial(outcome: &Outcome) -> Option<&str> {
+    outcome.as_ref().err()?.denial.as_deref()
 }
 
 /// Runs the check that the flags select, in the target's room.
-async fn check(args: &Args, target: &Target) -> Result<String, CheckCommandError> {
+async fn check(args: &Args, target: &Target) -> Result<Outcome, CheckCommandError> {
     if let Some(time) = &args.duration {
         let time = parse_duration(time)?;
         let mut signals = EndSignals::take()?;
@@ -136,16 +137,18 @@ async fn check(args: &Args, target: &Target) -> Result<String, CheckCommandError
                 _ = signals.next() => {}
             }
         };
-        let tally = watch(target, args.clients, end).await?;
-        return Ok(tally.to_string());
+        let tally = watch(target, args.clients, end).await;
+        return Ok(tally.map(|tally| tally.to_string()));
     }
-    match round_trip(target).await {
-        Err(rejection @ CheckError::Refused { .. }) if args.accept_rejection => Ok(format!(
-            "{} is reachable: {rejection}",
-            redacted(&target.url)
-        )),
-        outcome => Ok(outcome?),
-    }
+    Ok(round_trip(target)
+        .await
+        .or_else(|failure| match &*failure.problem {
+            rejection @ CheckError::Refused { .. } if args.accept_rejection => Ok(format!(
+                "{} is reachable: {rejection}",
+                redacted(&target.url)
+            )),
+            _ => Err(failure),
+        }))
 }
 
 pub(super) fn read_token(path: &str) -> Result<String, CheckCommandError> {
@@ -154,7 +157,7 @@ pub(super) fn read_token(path: &str) -> Result<String, CheckCommandError> {
         wrong: format!("`{path}` {wrong}"),
         right: "a file with a client token".to_owned(),
     };
-    let token = crate::config::text::read(Path::new(path)).map_err(invalid_flag)?;
+    let token = roomcast_platform::files::text::read(Path::new(path)).map_err(invalid_flag)?;
     match credential_lines(&token).map_err(invalid_flag)?.first() {
         None => Err(invalid_flag("is empty".to_owned())),
         Some((token, _)) => Ok((*token).to_owned()),

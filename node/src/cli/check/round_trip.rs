@@ -7,7 +7,7 @@ use roomcast_platform::https::redacted;
 use serde_json::Value;
 
 use super::EVENT;
-use super::target::{CheckClient, CheckError, Target, random_name};
+use super::target::{CheckClient, CheckError, CheckFailure, Target, random_name};
 
 /// The time allowed from the acknowledgement of a publish to the delivery of its event.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -17,7 +17,7 @@ const EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// Returns the first problem found.
-pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
+pub(crate) async fn round_trip(target: &Target) -> Result<String, CheckFailure> {
     let started = Instant::now();
     let mut polling = target.connect(Transports::Polling).await?;
     let mut websocket = target.connect(Transports::WebSocket).await?;
@@ -26,7 +26,7 @@ pub async fn round_trip(target: &Target) -> Result<String, CheckError> {
     if outcome
         .as_ref()
         .err()
-        .is_none_or(|error| error.denial().is_some())
+        .is_none_or(|error| error.denial.is_some())
     {
         websocket.client.close().await;
         polling.client.close().await;
@@ -43,11 +43,11 @@ async fn exchange(
     target: &Target,
     polling: &mut CheckClient,
     websocket: &mut CheckClient,
-) -> Result<(), CheckError> {
+) -> Result<(), CheckFailure> {
     let room = target.room.as_str();
     for client in [&*polling, &*websocket] {
         let joined = client.socket.pubsub().join(room).await;
-        joined.map_err(|error| client.broken(error))?;
+        joined.map_err(|error| client.failed(error))?;
     }
     deliver(
         room,
@@ -71,14 +71,14 @@ async fn deliver(
     from: &CheckClient,
     to: &mut CheckClient,
     what: &'static str,
-) -> Result<(), CheckError> {
+) -> Result<(), CheckFailure> {
     let text = Value::from(random_name());
     let published = from
         .socket
         .pubsub()
         .publish(room, EVENT, text.clone())
         .await;
-    published.map_err(|error| from.broken(error))?;
+    published.map_err(|error| from.failed(error))?;
     let received = async {
         loop {
             match to.inbox.recv().await {
@@ -91,7 +91,6 @@ async fn deliver(
     };
     let within = EVENT_TIMEOUT;
     let timed_out = |_| CheckError::Late { what, within };
-    tokio::time::timeout(within, received)
-        .await
-        .map_err(timed_out)?
+    let received = tokio::time::timeout(within, received).await;
+    Ok(received.map_err(timed_out)??)
 }

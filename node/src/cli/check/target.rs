@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use rand::Rng;
 use roomcast_client::{
-    Client, ClientError, ConnectionState, Inbox, Notice, Socket, SocketOptions, Transports,
+    Client, ClientError, ConnectionState, ErrorCode, Inbox, Notice, PubsubError, Socket,
+    SocketOptions, Transports,
 };
 use roomcast_platform::https::redacted;
 use serde_json::{Value, json};
@@ -13,9 +14,6 @@ use super::tally::Tally;
 
 /// The time allowed for one connect. A namespace without its backend delays a connect by 10 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// How the text of a forbidden join or publish starts, on both transports.
-const FORBIDDEN: &str = "forbidden: ";
 
 /// The cluster, namespace and room to check, and the client's credentials.
 #[derive(Debug, Clone)]
@@ -76,17 +74,6 @@ impl From<ClientError> for CheckError {
 }
 
 impl CheckError {
-    /// The server's message, if the policy forbade the join or the first publish. This released
-    /// enum cannot gain a variant for that case, so the error code is read from the text.
-    pub(super) fn denial(&self) -> Option<&str> {
-        let text = match self {
-            Self::Broken { why, .. } => why,
-            Self::Wrong(tally) if tally.published == 0 => tally.failure.as_ref()?,
-            _ => return None,
-        };
-        text.strip_prefix(FORBIDDEN)
-    }
-
     pub(super) fn websocket(why: impl ToString) -> Self {
         Self::broken(Transports::WebSocket, why)
     }
@@ -103,6 +90,31 @@ impl CheckError {
     }
 }
 
+/// Why a check in one room failed.
+#[derive(Debug)]
+pub(crate) struct CheckFailure {
+    pub(crate) problem: Box<CheckError>,
+    /// The server's message, if the policy forbids the room. Another room may work.
+    pub(super) denial: Option<String>,
+}
+
+impl CheckFailure {
+    /// `cause` is the error of the join or the first publish that failed, if one did.
+    pub(super) fn new(problem: CheckError, cause: Option<PubsubError>) -> Self {
+        let denial = cause.filter(|cause| cause.code == ErrorCode::Forbidden);
+        Self {
+            problem: Box::new(problem),
+            denial: denial.map(|denial| denial.message),
+        }
+    }
+}
+
+impl From<CheckError> for CheckFailure {
+    fn from(problem: CheckError) -> Self {
+        Self::new(problem, None)
+    }
+}
+
 /// A client that is connected to the namespace.
 pub(super) struct CheckClient {
     transports: Transports,
@@ -116,6 +128,11 @@ impl CheckClient {
     /// An error that names this client's transport.
     pub(super) fn broken(&self, why: impl ToString) -> CheckError {
         CheckError::broken(self.transports, why)
+    }
+
+    /// The failure of this client's join or publish.
+    pub(super) fn failed(&self, error: PubsubError) -> CheckFailure {
+        CheckFailure::new(self.broken(&error), Some(error))
     }
 }
 

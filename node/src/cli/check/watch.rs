@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
-use roomcast_client::{Event, Notice, Publish, Socket, Transports};
+use roomcast_client::{Event, Notice, Publish, PubsubError, Socket, Transports};
 use serde_json::Value;
 use tokio::sync::watch::{self, Receiver};
 use tokio::task::JoinSet;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::EVENT;
 use super::tally::{Sequence, Tally};
-use super::target::{CheckClient, CheckError, Target, random_name};
+use super::target::{CheckClient, CheckError, CheckFailure, Target, random_name};
 
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -52,11 +52,11 @@ impl Run {
 /// # Errors
 /// A client cannot connect initially. Returns [`CheckError::Wrong`] if publishing failed
 /// permanently, an event was lost, duplicated or reordered, or a session was not recovered.
-pub async fn watch(
+pub(crate) async fn watch(
     target: &Target,
     clients: u64,
     end: impl Future<Output = ()>,
-) -> Result<Tally, CheckError> {
+) -> Result<Tally, CheckFailure> {
     let run = Arc::new(Run {
         id: random_name(),
         started: AtomicU64::new(0),
@@ -71,16 +71,18 @@ pub async fn watch(
         let room = target.room.as_str();
         let joined = websocket.socket.pubsub().join(room).await;
         if let Err(error) = joined {
+            let failure = websocket.failed(error.clone());
             if !error.is_temporary() {
                 websocket.client.close().await;
                 publisher.client.close().await;
             }
-            return Err(CheckError::websocket(error));
+            return Err(failure);
         }
         let run = Arc::clone(&run);
         listeners.spawn(listen(target.clone(), run, websocket, last.clone()));
     }
-    let mut tally = publish(target, &run, &publisher.socket, end).await;
+    let (mut tally, error) = publish(target, &run, &publisher.socket, end).await;
+    let first_error = error.filter(|_| tally.published == 0);
     set_last.send_replace(Some(tally.published));
     while let Some(ended) = listeners.join_next().await {
         tally.add(&ended.map_err(CheckError::websocket)??);
@@ -88,16 +90,17 @@ pub async fn watch(
     publisher.client.close().await;
     match tally.is_exact() {
         true => Ok(tally),
-        false => Err(CheckError::Wrong(tally)),
+        false => Err(CheckFailure::new(CheckError::Wrong(tally), first_error)),
     }
 }
 
+/// Also returns the error of the publish that failed, if one did.
 async fn publish(
     target: &Target,
     run: &Run,
     socket: &Socket,
     end: impl Future<Output = ()>,
-) -> Tally {
+) -> (Tally, Option<PubsubError>) {
     let end = end.fuse();
     tokio::pin!(end);
     let mut tally = Tally::default();
@@ -105,11 +108,11 @@ async fn publish(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         if end.is_terminated() {
-            return tally;
+            return (tally, None);
         }
         tokio::select! {
             biased;
-            () = &mut end => return tally,
+            () = &mut end => return (tally, None),
             _ = ticks.tick() => {}
         }
         let number = tally.published + 1;
@@ -119,7 +122,10 @@ async fn publish(
         };
         let published = tokio::select! {
             published = publish_one(target, run, socket, number) => published,
-            () = too_late => Err("the last event was not acknowledged in time".to_owned()),
+            () = too_late => {
+                tally.failure = Some("the last event was not acknowledged in time".to_owned());
+                return (tally, None);
+            }
         };
         match published {
             Ok(is_retried) => {
@@ -128,8 +134,8 @@ async fn publish(
             }
             Err(error) => {
                 // The counts so far are still worth reporting.
-                tally.failure = Some(error);
-                return tally;
+                tally.failure = Some(error.to_string());
+                return (tally, Some(error));
             }
         }
     }
@@ -141,7 +147,7 @@ async fn publish_one(
     run: &Run,
     socket: &Socket,
     number: u64,
-) -> Result<bool, String> {
+) -> Result<bool, PubsubError> {
     run.started.store(number, Ordering::SeqCst);
     let pubsub = socket.pubsub();
     let options = Publish::to(&target.room).key(format!("{} {number}", run.id));
@@ -150,7 +156,7 @@ async fn publish_one(
     let mut is_retried = false;
     while let Err(error) = pubsub.publish(options.clone(), EVENT, args.clone()).await {
         if !error.is_temporary() || Instant::now() > give_up {
-            return Err(error.to_string());
+            return Err(error);
         }
         is_retried = true;
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -163,7 +169,7 @@ async fn listen(
     run: Arc<Run>,
     mut websocket: CheckClient,
     mut last: Receiver<Option<u64>>,
-) -> Result<Tally, CheckError> {
+) -> Result<Tally, CheckFailure> {
     let mut numbers = Sequence::default();
     let mut tally = Tally {
         clients: 1,
@@ -206,12 +212,12 @@ async fn listen(
                 if !now.recovered {
                     tally.anew += 1;
                     let joined = websocket.socket.pubsub().join(&target.room).await;
-                    joined.map_err(CheckError::websocket)?;
+                    joined.map_err(|error| websocket.failed(error))?;
                 }
             }
-            Some(Notice::ConnectError { data }) => return Err(target.rejection(&data)),
+            Some(Notice::ConnectError { data }) => return Err(target.rejection(&data).into()),
             Some(_) => {}
-            None => return Err(CheckError::websocket("the client stopped unexpectedly")),
+            None => return Err(CheckError::websocket("the client stopped unexpectedly").into()),
         }
     }
     tally.lost = numbers.lost(last.borrow().unwrap_or_default());

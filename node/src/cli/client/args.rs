@@ -81,7 +81,7 @@ impl Args {
         });
         if let Some(path) = &self.ca_file {
             let invalid = |wrong: String| format!("flag --ca-file `{}` {wrong}", path.display());
-            let pem = crate::config::text::read(path).map_err(invalid)?;
+            let pem = roomcast_platform::files::text::read(path).map_err(invalid)?;
             let tls = Tls::new().with_authorities(pem);
             builder = builder.tls(tls.map_err(|error| invalid(format!("is {error}")))?);
         }

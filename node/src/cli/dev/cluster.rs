@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::{self, Write};
-use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use super::files::Files;
 use super::login;
 use super::plan::{NodePlan, Plan, url};
 use super::supervisor::{ChildEvent, Stop, Supervisor};
-use crate::config::{DevConfig, parse};
+use crate::config::{DevSettings, parse};
 
 /// How often each node's `/readyz` is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -72,24 +71,16 @@ pub enum DevError {
     AllDown,
 }
 
-/// Runs a development cluster on loopback until SIGINT or SIGTERM.
-///
-/// # Errors
-/// When it cannot start, or none of its nodes stays up.
-pub async fn run_cluster(config: DevConfig) -> Result<(), DevError> {
-    run_on(config, Ipv4Addr::LOCALHOST.into()).await
-}
-
-/// Runs a development cluster whose load balancer and login server listen on `bind`.
-pub(super) async fn run_on(config: DevConfig, bind: IpAddr) -> Result<(), DevError> {
+/// Runs a development cluster until SIGINT or SIGTERM.
+pub(crate) async fn run_cluster(config: DevSettings) -> Result<(), DevError> {
     let system = |what| move |source| DevError::System { what, source };
     let program =
         std::env::current_exe().map_err(system("cannot determine the path of this executable"))?;
     let mut signals = EndSignals::take().map_err(system("cannot install the signal handlers"))?;
     // Without this check, a foreign address would be reported as a port that is in use.
-    std::net::TcpListener::bind((bind, 0))
+    std::net::TcpListener::bind((config.bind, 0))
         .map_err(system("--bind is not an IP address of this machine"))?;
-    let plan = Plan::new(&config, bind);
+    let plan = Plan::new(&config);
     let taken = plan.taken_ports();
     if !taken.is_empty() {
         return Err(DevError::PortsTaken(taken));
@@ -131,7 +122,7 @@ pub(super) async fn run_on(config: DevConfig, bind: IpAddr) -> Result<(), DevErr
 /// Opens the login server's port in production mode, and returns the future that serves it.
 async fn logins(
     plan: &Plan,
-    config: &DevConfig,
+    config: &DevSettings,
     stop: &Stop,
 ) -> Result<impl Future<Output = ()>, DevError> {
     let listener = match plan.login {
@@ -153,7 +144,7 @@ async fn logins(
 
 fn start(
     plan: &Plan,
-    config: &DevConfig,
+    config: &DevSettings,
     program: &Path,
     stop: &Stop,
     events: &mpsc::Sender<(NodeId, ChildEvent)>,
@@ -176,7 +167,7 @@ fn start(
 /// waits for a signal, because nodes that are started manually still need the load balancer.
 async fn wait_for_nodes(
     mut supervisors: JoinSet<()>,
-    config: &DevConfig,
+    config: &DevSettings,
     stop: &Stop,
 ) -> Result<(), DevError> {
     while let Some(ended) = supervisors.join_next().await {
@@ -209,7 +200,7 @@ async fn end(signals: &mut EndSignals, stop: &Stop) -> Infallible {
 }
 
 /// Creates the data directory and rotates the logs of the previous run.
-fn prepare(plan: &Plan, config: &DevConfig) -> Result<(), DevError> {
+fn prepare(plan: &Plan, config: &DevSettings) -> Result<(), DevError> {
     let data_dir = &config.data_dir;
     let unusable = |source| DevError::DataDir {
         data_dir: data_dir.clone(),
@@ -272,7 +263,7 @@ async fn is_ready(backend: &Backend) -> bool {
 #[derive(Debug)]
 struct Console<'a> {
     plan: &'a Plan,
-    config: &'a DevConfig,
+    config: &'a DevSettings,
     program: PathBuf,
     /// Nodes whose first start has not been reported yet.
     starting: BTreeSet<NodeId>,
@@ -281,7 +272,7 @@ struct Console<'a> {
 }
 
 impl<'a> Console<'a> {
-    fn new(plan: &'a Plan, config: &'a DevConfig, program: PathBuf) -> Self {
+    fn new(plan: &'a Plan, config: &'a DevSettings, program: PathBuf) -> Self {
         let starting = plan.nodes.iter().map(|node| node.id).collect();
         Self {
             plan,

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::files::Files;
 use crate::app;
 use crate::auth::jwt::{self, Keys, SignatureCheck, UnverifiedToken};
-use crate::config::{jwt_secrets, jwt_signing_secret};
+use crate::auth::tokens::{jwt_secrets, jwt_signing_secret};
 
 /// The lifetime of a login token. The page requests a new one for each connect.
 const LOGIN_TTL: Duration = Duration::from_secs(600);

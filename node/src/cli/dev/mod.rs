@@ -22,14 +22,15 @@ mod supervisor;
 
 pub use balancer::{Backend, Balancer};
 use clap::{Arg, ArgAction};
-pub use cluster::{DevError, run_cluster};
+pub use cluster::DevError;
+pub(crate) use cluster::run_cluster;
 use roomcast_platform::process;
 
 use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
 use crate::app::logging::start_log;
 use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
-use crate::config::{DevConfig, is_passed};
+use crate::config::{DevSettings, is_passed};
 
 /// Run a development cluster and a load balancer on this machine
 #[derive(Debug, clap::Args)]
@@ -70,11 +71,11 @@ fn flags() -> Vec<Arg> {
 }
 
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
-    let (config, bind) = DevConfig::check_with_bind(args.settings.sources())?;
+    let config = DevSettings::check(args.settings.sources())?;
     start_log()?;
     process::end_with_parent()?;
     // This is for the load balancer. Each node raises its own limit.
     let open_files_max = process::raise_open_files();
     tracing::debug!(open_files_max, "raised the open-file limit");
-    run_service(cluster::run_on(config, bind))
+    run_service(run_cluster(config))
 }

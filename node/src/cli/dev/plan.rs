@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use roomcast_types::ids::NodeId;
 
 use super::files::Files;
-use crate::config::{DevConfig, Mode};
+use crate::config::{DevSettings, Mode};
 
 /// The default drain timeout. It is short because a user is waiting at the terminal.
 const DRAIN_TIMEOUT: &str = "5s";
@@ -59,9 +59,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new(config: &DevConfig, bind: IpAddr) -> Self {
+    pub(crate) fn new(config: &DevSettings) -> Self {
         let at = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let bound = |port: u16| SocketAddr::new(bind, port);
+        let bound = |port: u16| SocketAddr::new(config.bind, port);
         let ids = 1..=config.node_count;
         let cluster: Vec<_> = ids
             .clone()
@@ -77,7 +77,7 @@ impl Plan {
                 log: config.data_dir.join(format!("node-{id}.log")),
                 arguments: Vec::new(),
             };
-            node.arguments = arguments(config, &node, &cluster, bind);
+            node.arguments = arguments(config, &node, &cluster);
             node
         });
         Self {
@@ -151,7 +151,7 @@ fn page_origins(bind: IpAddr, port: u16) -> String {
     }
 }
 
-fn arguments(config: &DevConfig, node: &NodePlan, cluster: &str, bind: IpAddr) -> Vec<String> {
+fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String> {
     let data_dir = config.data_dir.join(format!("node-{}", node.id));
     let is_passed = |flag| config.passed.iter().any(|(passed, _)| *passed == flag);
     let mode = match config.mode {
@@ -170,7 +170,7 @@ fn arguments(config: &DevConfig, node: &NodePlan, cluster: &str, bind: IpAddr) -
     match (config.mode, &config.page_dir) {
         (Mode::Production, _) => {
             let files = Files::in_dir(&config.data_dir);
-            let origins = page_origins(bind, config.port + LOGIN_PORT);
+            let origins = page_origins(config.bind, config.port + LOGIN_PORT);
             flags.push(("jwt-secret-file", files.secret.display().to_string()));
             flags.push(("policy-file", files.policy.display().to_string()));
             if !is_passed("cors-origins") {
@@ -212,10 +212,11 @@ mod tests {
 
     const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-    fn config(node_count: u16, port: u16) -> DevConfig {
-        DevConfig {
+    fn config(node_count: u16, port: u16) -> DevSettings {
+        DevSettings {
             node_count,
             port,
+            bind: LOCAL,
             data_dir: "it's data".into(),
             page_dir: None,
             mode: Mode::Development,
@@ -226,7 +227,7 @@ mod tests {
 
     #[test]
     fn ports_follow_the_contract_and_settings_are_passed_on() {
-        let plan = Plan::new(&config(2, 3000), LOCAL);
+        let plan = Plan::new(&config(2, 3000));
         let node = &plan.nodes[1];
         assert_eq!(plan.balancer.port(), 3000);
         assert_eq!(
@@ -243,11 +244,12 @@ mod tests {
 
     #[test]
     fn bind_moves_only_the_load_balancer_and_the_login_server() {
-        let production = DevConfig {
+        let mut production = DevSettings {
+            bind: Ipv4Addr::UNSPECIFIED.into(),
             mode: Mode::Production,
             ..config(1, 3000)
         };
-        let plan = Plan::new(&production, Ipv4Addr::UNSPECIFIED.into());
+        let plan = Plan::new(&production);
         assert_eq!(plan.balancer.to_string(), "0.0.0.0:3000");
         assert_eq!(plan.login.unwrap().to_string(), "0.0.0.0:3010");
         let line = plan.nodes[0].command_line(Path::new("roomcast"));
@@ -255,7 +257,8 @@ mod tests {
         assert!(line.contains("--cors-origins '*'"), "{line}");
         assert!(plan.is_exposed());
 
-        let plan = Plan::new(&production, LOCAL);
+        production.bind = LOCAL;
+        let plan = Plan::new(&production);
         let line = plan.nodes[0].command_line(Path::new("roomcast"));
         assert!(line.contains("--cors-origins http://127.0.0.1:3010,http://localhost:3010 "));
         assert!(!plan.is_exposed());
@@ -263,7 +266,7 @@ mod tests {
 
     #[test]
     fn production_mode_retains_a_day_unless_a_retention_is_given() {
-        let line = |config: &DevConfig| Plan::new(config, LOCAL).nodes[0].arguments.join(" ");
+        let line = |config: &DevSettings| Plan::new(config).nodes[0].arguments.join(" ");
         let mut production = config(1, 3000);
         production.mode = Mode::Production;
         assert!(!line(&production).contains("1d"));
@@ -286,7 +289,7 @@ mod tests {
     fn a_taken_port_is_named_with_its_use() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
-        let mut plan = Plan::new(&config(1, 1), LOCAL);
+        let mut plan = Plan::new(&config(1, 1));
         let free = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         (plan.balancer, plan.nodes[0].client, plan.nodes[0].peer) = (free, free, free);
         plan.nodes[0].api.set_port(port);
@@ -301,16 +304,10 @@ mod tests {
     #[test]
     fn a_cluster_of_another_size_is_not_touched() {
         let dir = tempfile::tempdir().unwrap();
+        assert_eq!(Plan::new(&config(3, 1)).claim(dir.path()).unwrap(), Ok(()));
+        assert_eq!(Plan::new(&config(3, 9)).claim(dir.path()).unwrap(), Ok(()));
         assert_eq!(
-            Plan::new(&config(3, 1), LOCAL).claim(dir.path()).unwrap(),
-            Ok(())
-        );
-        assert_eq!(
-            Plan::new(&config(3, 9), LOCAL).claim(dir.path()).unwrap(),
-            Ok(())
-        );
-        assert_eq!(
-            Plan::new(&config(5, 1), LOCAL).claim(dir.path()).unwrap(),
+            Plan::new(&config(5, 1)).claim(dir.path()).unwrap(),
             Err("3".to_owned())
         );
     }

@@ -14,7 +14,7 @@ use roomcast_types::ids::{Entropy, NodeId};
 use super::Failure;
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::backup::{self, BackupError, NewCluster, Restored};
-use crate::config::{InitialCluster, NodeIdentity, host_port};
+use crate::config::{Member, NodeIdentity, host_port};
 
 /// The settings of `serve` that identify the node and its cluster.
 const SETTINGS: [&str; 7] = [
@@ -125,9 +125,9 @@ fn new_membership(node: &NodeIdentity) -> Result<(NodeId, Vec<PeerAddress>), Fai
     Ok((own.id, founders))
 }
 
-pub(super) fn members(cluster: &InitialCluster) -> Vec<PeerAddress> {
-    let members = cluster.members().iter();
-    let member = |of: &crate::config::Member| PeerAddress {
+pub(super) fn members(cluster: &[Member]) -> Vec<PeerAddress> {
+    let members = cluster.iter();
+    let member = |of: &Member| PeerAddress {
         id: of.id,
         address: of.address.clone(),
     };

@@ -11,7 +11,7 @@ use super::polling::{answer, begin, begin_get, get, post, reply};
 use super::upgrade::{expect_closed, hear, probed, say, upgraded, websocket};
 use super::*;
 use crate::client_port::Addresses;
-use crate::config::{CountedAddresses, RatesConfig, ServeConfig};
+use crate::config::{CountedAddresses, NodeConfig, RatesSection, ServeConfig};
 
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
 const BAD_REQUEST: &str = r#"{"code":3,"message":"Bad request"}"#;
@@ -266,10 +266,10 @@ async fn the_transport_closes_if_the_new_node_cannot_adopt_the_session() {
 #[tokio::test]
 async fn an_address_over_its_limit_gets_429_even_from_a_full_node() {
     let (owner, elsewhere, other) = two_of(Upper::default(), Upper::default());
-    let rates = RatesConfig {
+    let rates = RatesSection {
         counted_addresses: CountedAddresses::All,
         sessions_per_address: Some(2),
-        ..ServeConfig::single_node("").rates
+        ..NodeConfig::from(ServeConfig::single_node("")).rates
     };
     let addresses = Addresses::from(&rates);
     let _taken = [(); 2].map(|()| addresses.session([127, 0, 0, 1].into()).unwrap());

@@ -6,7 +6,7 @@ use roomcast_engine::Denied;
 use super::polling::{POLLING, answer, begin, begin_post, get, post};
 use super::*;
 use crate::client_port::Addresses;
-use crate::config::{CountedAddresses, RatesConfig, TrustedProxies};
+use crate::config::{CountedAddresses, RatesSection, TrustedProxies};
 use crate::socketio::{Door, Gate};
 
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
@@ -94,7 +94,7 @@ async fn the_method_proxy_is_not_a_proxy_header() {
 async fn a_connection_over_the_limit_of_its_address_gets_429() {
     steady_clock();
     let http = HttpSettings {
-        addresses: Addresses::from(&RatesConfig {
+        addresses: Addresses::from(&RatesSection {
             counted_addresses: CountedAddresses::All,
             sessions_per_address: Some(1),
             handshakes_per_address: None,

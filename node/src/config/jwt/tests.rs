@@ -1,13 +1,13 @@
 //! Tests the syntax of issuers and audiences, and the keys that depend on each other.
 
 use super::*;
-use crate::config::{ProviderConfig, ServeConfig, Sources};
+use crate::config::{NodeConfig, ServeConfig, Sources};
 
-fn check(flags: &[(&'static str, &str)]) -> Result<JwtConfig, String> {
+fn check(flags: &[(&'static str, &str)]) -> Result<JwtSettings, String> {
     serve(flags).map(|config| config.jwt)
 }
 
-fn serve(flags: &[(&'static str, &str)]) -> Result<ServeConfig, String> {
+fn serve(flags: &[(&'static str, &str)]) -> Result<NodeConfig, String> {
     let node = [
         ("node-id", "1"),
         ("data-dir", "roomcast-test-data"),
@@ -15,13 +15,13 @@ fn serve(flags: &[(&'static str, &str)]) -> Result<ServeConfig, String> {
     ];
     let flags = node.iter().chain(flags);
     let flags: Vec<_> = flags.map(|(k, v)| (*k, (*v).to_owned())).collect();
-    let config = ServeConfig::check(Sources::collect(&flags, &|_| None));
+    let config = NodeConfig::check(Sources::collect(&flags, &|_| None));
     config.map_err(|errors| errors.to_string())
 }
 
 #[test]
 fn a_provider_is_reached_by_tls_or_on_this_machine() {
-    let issuers = |text| ProviderConfig::default().issuers(text);
+    let issuers = |text| issuers::issuers(text, &[]);
     for issuer in [
         "https://acme.eu.auth0.com/",
         "https://id.acme.example:8443/realms/acme",
@@ -105,8 +105,8 @@ fn a_key_set_url_belongs_to_exactly_one_issuer() {
             ("jwt-audience", "r"),
             ("jwt-jwks-urls", urls),
         ])?;
-        assert_eq!(config.providers().jwks_url("https://b.example"), None);
-        Ok::<_, String>(config.providers().jwks_url("a").unwrap().to_string())
+        assert_eq!(config.jwt.jwks_url("https://b.example"), None);
+        Ok::<_, String>(config.jwt.jwks_url("a").unwrap().to_string())
     };
     let two = "a,https://b.example";
     assert_eq!(read("a", url).unwrap(), url);
@@ -132,6 +132,7 @@ fn neither_errors_nor_debug_output_show_the_credentials_of_a_url() {
             ("webhooks", &format!("/={url}?code=hunter2")),
         ]);
         assert_eq!(config.is_ok(), is_valid);
+        let config = (config.clone().map(ServeConfig::from), config);
         assert!(!format!("{config:?}").contains("hunter2"), "{config:?}");
     }
 }

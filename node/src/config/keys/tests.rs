@@ -40,11 +40,17 @@ fn every_value_of_the_configuration_is_read_by_something() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut sources = Vec::new();
     read_sources(&root, &mut sources);
-    let is_config = |path: &Path| path.starts_with(root.join("config"));
+    // The conversion copies every released field, which is not a use.
+    sources.retain(|(path, _)| !path.starts_with(root.join("config/compat")));
+    // This file describes unknown variables, not settings.
+    sources.retain(|(path, _)| *path != root.join("config/variables.rs"));
+    let places = ["config", "auth/tokens/settings.rs"].map(|place| root.join(place));
+    let is_config = |path: &Path| places.iter().any(|place| path.starts_with(place));
     let configuration = sources.iter().filter(|(path, _)| is_config(path));
     let lines = configuration.flat_map(|(_, text)| text.lines());
     let fields = lines.filter_map(|line| {
-        let (name, _) = line.strip_prefix("    pub ")?.split_once(": ")?;
+        let (_, field) = line.strip_prefix("    pub")?.split_once(' ')?;
+        let (name, _) = field.split_once(": ")?;
         let is_name = name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
         is_name.then_some(name)
     });

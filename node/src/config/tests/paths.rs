@@ -13,9 +13,9 @@ fn collect(dir: &Path, text: &str, flags: Pairs<'_>) -> Sources {
     Sources::collect(&flags, &|_| None)
 }
 
-fn serve(dir: &Path, text: &str) -> Result<ServeConfig, String> {
+fn serve(dir: &Path, text: &str) -> Result<NodeConfig, String> {
     let text = format!("node_id = 1\ninitial_cluster = \"1=127.0.0.1:1\"\n{text}");
-    ServeConfig::check(collect(dir, &text, &[])).map_err(|errors| errors.to_string())
+    NodeConfig::check(collect(dir, &text, &[])).map_err(|errors| errors.to_string())
 }
 
 #[test]
@@ -77,12 +77,18 @@ fn a_new_data_directory_stays_in_the_working_directory_and_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let text = "data_dir = \"new\"";
     let reported = || collect(dir.path(), text, &[]).new_data_dir_in_working_directory();
-    assert_eq!(serve(dir.path(), text).unwrap().data_dir, Path::new("new"));
+    assert_eq!(
+        serve(dir.path(), text).unwrap().identity.data_dir,
+        Path::new("new")
+    );
     assert_eq!(reported(), std::path::absolute("new").ok());
 
     // It may belong to another node that shares the file.
     std::fs::create_dir(dir.path().join("new")).unwrap();
-    assert_eq!(serve(dir.path(), text).unwrap().data_dir, Path::new("new"));
+    assert_eq!(
+        serve(dir.path(), text).unwrap().identity.data_dir,
+        Path::new("new")
+    );
     assert_eq!(reported(), std::path::absolute("new").ok());
 
     let existing = collect(dir.path(), "data_dir = \"src\"", &[]);

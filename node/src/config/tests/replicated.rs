@@ -4,7 +4,7 @@ use roomcast_cluster::SETTINGS;
 use roomcast_proto::command::Settings;
 
 use crate::config::keys::{KEYS, Section};
-use crate::config::{ServeConfig, Sources};
+use crate::config::{NodeConfig, Sources};
 
 fn settings(flags: &[(&'static str, &str)]) -> Settings {
     let node = [
@@ -16,7 +16,7 @@ fn settings(flags: &[(&'static str, &str)]) -> Settings {
     let all: Vec<_> = all
         .map(|(flag, text)| (*flag, (*text).to_owned()))
         .collect();
-    let config = ServeConfig::check(Sources::collect(&all, &|_| None)).unwrap();
+    let config = NodeConfig::check(Sources::collect(&all, &|_| None)).unwrap();
     config.cluster.to_proto()
 }
 

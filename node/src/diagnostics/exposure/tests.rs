@@ -3,7 +3,7 @@ use roomcast_platform::tls::testing::{Authority, member};
 use super::*;
 use crate::config::Sources;
 
-fn config(flags: &[(&'static str, &str)]) -> ServeConfig {
+fn config(flags: &[(&'static str, &str)]) -> NodeConfig {
     let needed = [
         ("node-id", "1"),
         ("data-dir", "data"),
@@ -14,10 +14,10 @@ fn config(flags: &[(&'static str, &str)]) -> ServeConfig {
         .into_iter()
         .map(|(flag, text)| (*flag, (*text).to_owned()))
         .collect();
-    ServeConfig::check(Sources::collect(&flags, &|_| None)).unwrap()
+    NodeConfig::check(Sources::collect(&flags, &|_| None)).unwrap()
 }
 
-fn text(config: &ServeConfig) -> String {
+fn text(config: &NodeConfig) -> String {
     let permissions = config.policy_file.as_deref().map(Permissions::read);
     let permissions = permissions.transpose().unwrap().unwrap_or_default();
     let ports = ports(config, &permissions).map(|access| {
@@ -54,7 +54,7 @@ peer 127.0.0.1:5000, TLS no: anyone who can reach it
 "
     );
     let tokens = "0123456789abcdef\nbilling publish 0123456789abcdef0\n";
-    production.api_tokens = Some(ApiTokens::parse(tokens).unwrap());
+    production.api.tokens = Some(ApiTokens::parse(tokens).unwrap());
     let said = text(&production);
     for words in [
         "in all other namespaces: clients that a backend or this application admits;",
@@ -63,7 +63,7 @@ peer 127.0.0.1:5000, TLS no: anyone who can reach it
     ] {
         assert!(said.contains(words), "{said}");
     }
-    production.api_open = ApiOpen::NONE;
+    production.api.open = ApiOpen::NONE;
     let said = text(&production);
     assert!(said.contains("without a token: nothing\n"), "{said}");
 }

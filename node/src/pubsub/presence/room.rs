@@ -12,7 +12,7 @@ use roomcast_types::json_object::JsonObject;
 
 use super::diff::{Diff, diff_fields};
 use super::responses::{Listing, Responses, Start};
-use crate::auth::policy::Right;
+use crate::auth::policy::Rights;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::reply::{Code, Refusal, reply};
 use crate::socketio::{Ack, Io, MoveNotice, OperationError, Socket};
@@ -154,7 +154,7 @@ impl Room {
         };
         let (name, ended) = (&self.name, &mut self.ended);
         self.subscribers.retain(|connection_id, subscriber| {
-            let may = authorizer.may_read(&subscriber.socket, name, Right::Presence);
+            let may = authorizer.may_read(&subscriber.socket, name, Rights::PRESENCE);
             if !may {
                 ended.push(*connection_id);
             }

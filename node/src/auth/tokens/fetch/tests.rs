@@ -57,7 +57,9 @@ fn good(path: &str, base: &str) -> (&'static str, String) {
 
 async fn keys(site: Site, path: &str) -> Result<Keys, String> {
     let issuer = provider(site).await + path;
-    let client = Client::new(std::slice::from_ref(&issuer), &ProviderConfig::default()).unwrap();
+    let mut config = crate::config::NodeConfig::defaults().jwt;
+    config.issuers.push(issuer.clone());
+    let client = Client::new(&config, None).unwrap();
     client.keys(&issuer).await.map(|(keys, _)| keys)
 }
 

@@ -1,7 +1,26 @@
-//! The `api-open` setting: the API endpoints that need no token.
+//! Access to the API port: its tokens, and the endpoints that need none.
 
+use super::error::Invalid;
 use super::pairs;
-use super::reader::{Invalid, Reader};
+use super::reader::Reader;
+use super::tokens::ApiTokens;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ApiSection {
+    /// Without tokens, development mode opens the whole API, and production mode opens only the
+    /// operator endpoints.
+    pub(crate) tokens: Option<ApiTokens>,
+    pub(crate) open: ApiOpen,
+}
+
+impl ApiSection {
+    pub(super) fn read(reader: &mut Reader) -> Self {
+        Self {
+            tokens: reader.optional("api-token-file", ApiTokens::read),
+            open: ApiOpen::read(reader),
+        }
+    }
+}
 
 /// The API endpoints that stay open without a token when API tokens are configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,73 +1,68 @@
-//! The `[cluster]` and `[engine]` sections as typed values.
+//! The `[cluster]` section.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use roomcast_proto::command;
-use roomcast_proto::socketio::Parser;
-use roomcast_types::limits;
 
-use super::overrides::RetentionByNamespace;
-use super::reader::{Invalid, Reader, bytes};
+use super::error::Invalid;
+use super::overrides::{NamespaceRetentions, RETENTION};
+use super::reader::Reader;
 
 const DAY: Duration = Duration::from_secs(86_400);
-
-/// The allowed range of a retention time.
-pub(super) const RETENTION: RangeInclusive<Duration> =
-    Duration::from_secs(1)..=Duration::from_secs(365 * 86_400);
 
 /// The replicated settings that this node proposes. The state machine never reads them from here
 /// (docs/internals/design.md, "Settings").
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClusterSettings {
+pub(crate) struct ClusterSection {
     /// How long each namespace retains events, in log time.
-    pub retention: Duration,
+    pub(crate) retention: Duration,
     /// Overrides of the retention for specific namespaces.
-    pub retention_by_namespace: RetentionByNamespace,
+    pub(crate) retention_by_namespace: NamespaceRetentions,
+    /// Longer retention for specific rooms.
+    pub(crate) retention_by_room: Vec<command::RoomRetention>,
     /// How long events are retained even if every session has acknowledged them, in log time.
-    pub retention_min: Duration,
+    pub(crate) retention_min: Duration,
     /// The maximum bytes of events retained per namespace.
-    pub retention_bytes: u64,
+    pub(crate) retention_bytes: u64,
     /// The maximum number of events retained per namespace.
-    pub retention_count: u64,
+    pub(crate) retention_count: u64,
     /// How long a disconnected session can be recovered, in log time.
-    pub resume_window: Duration,
+    pub(crate) resume_window: Duration,
     /// How long an idempotency key is remembered, in log time.
-    pub key_window: Duration,
+    pub(crate) key_window: Duration,
     /// The maximum number of idempotency keys per namespace. The oldest is evicted first.
-    pub keys_max: u32,
+    pub(crate) keys_max: u32,
     /// Largest event with its attachments, in bytes; at most 4,000,000
     /// (docs/internals/design.md, "P11: bounded").
-    pub event_bytes_max: u32,
+    pub(crate) event_bytes_max: u32,
     /// The maximum number of rooms per socket, including the room named after its ID.
-    pub rooms_per_socket_max: u32,
+    pub(crate) rooms_per_socket_max: u32,
     /// The longest room name, in bytes. It is at least 22, because a socket ID is a room name.
-    pub room_name_bytes_max: u32,
+    pub(crate) room_name_bytes_max: u32,
     /// The maximum number of namespaces per group that have a session, a retained event or a key.
-    pub namespaces_max: u32,
+    pub(crate) namespaces_max: u32,
     /// How long a durable subscriber can stay disconnected, in log time.
-    pub subscriber_window: Duration,
+    pub(crate) subscriber_window: Duration,
     /// The maximum number of events retained for one durable subscriber beyond the retention.
-    pub subscriber_events: u64,
+    pub(crate) subscriber_events: u64,
     /// The maximum bytes of events retained for one durable subscriber.
-    pub subscriber_bytes: u64,
+    pub(crate) subscriber_bytes: u64,
     /// The maximum number of durable subscribers per namespace.
-    pub subscribers_max: u32,
+    pub(crate) subscribers_max: u32,
     /// The maximum number of sessions per identity and namespace; 0 means unlimited.
-    pub sessions_per_identity_max: u32,
+    pub(crate) sessions_per_identity_max: u32,
     /// What happens when an identity exceeds `sessions_per_identity_max`.
-    pub sessions_per_identity_policy: command::CrowdPolicy,
+    pub(crate) sessions_per_identity_policy: command::CrowdPolicy,
     /// The number of session lifecycle records that a group retains.
-    pub lifecycle_records: u32,
+    pub(crate) lifecycle_records: u32,
     /// How long an unresponsive incarnation keeps its sessions
     /// (docs/internals/design.md, "Leases").
-    pub lease: Duration,
+    pub(crate) lease: Duration,
 }
 
-impl ClusterSettings {
+impl ClusterSection {
     /// Converts the settings to the form that is proposed to the Raft log.
-    #[must_use]
-    pub fn to_proto(&self) -> command::Settings {
+    pub(crate) fn to_proto(&self) -> command::Settings {
         let ms = |value: Duration| {
             u64::try_from(value.as_millis()).expect("every duration here has an upper bound")
         };
@@ -93,21 +88,20 @@ impl ClusterSettings {
             lifecycle_records: Some(self.lifecycle_records),
             retention_overrides: Some(self.retention_by_namespace.to_proto()),
             room_retentions: Some(command::RoomRetentions {
-                rules: self.retention_by_namespace.rooms.clone(),
+                rules: self.retention_by_room.clone(),
             }),
         }
     }
 
     pub(crate) fn read(reader: &mut Reader) -> Self {
         let second = Duration::from_secs(1);
-        let by_namespace = reader.optional("retention-by-namespace", RetentionByNamespace::parse);
-        let mut overrides = by_namespace.unwrap_or(RetentionByNamespace::NONE);
+        let by_namespace = reader.optional("retention-by-namespace", NamespaceRetentions::parse);
         let by_room = reader.optional("retention-by-room", super::room_rules::parse);
-        overrides.rooms = by_room.unwrap_or_default();
         let event_bytes_max = reader.bytes("event-bytes-max", 1 << 10..=4_000_000);
         Self {
             retention: reader.duration("retention", RETENTION),
-            retention_by_namespace: overrides,
+            retention_by_namespace: by_namespace.unwrap_or_default(),
+            retention_by_room: by_room.unwrap_or_default(),
             retention_min: reader.duration("retention-min", second..=365 * DAY),
             retention_bytes: reader.bytes("retention-bytes", 1 << 10..=1 << 40),
             retention_count: reader.number("retention-count", 1..=100_000_000),
@@ -138,66 +132,6 @@ fn crowd_policy(text: &str) -> Result<command::CrowdPolicy, Invalid> {
         _ => Err((
             format!("`{text}` is not a valid policy"),
             "oldest-out or refuse".to_owned(),
-        )),
-    }
-}
-
-/// Limits and timings of this node's sessions and connections.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EngineConfig {
-    /// The packet encoding that all clients of this node use.
-    pub parser: Parser,
-    /// The time from a pong to the next ping.
-    pub ping_interval: Duration,
-    /// The time that a client has to respond to a ping.
-    pub ping_timeout: Duration,
-    /// The largest message from a client, in bytes. A larger one closes the connection.
-    pub max_payload: usize,
-    /// Unsent bytes at which a session counts as a slow consumer.
-    pub outbox_bytes_max: usize,
-    /// Unsent frames at which a session counts as a slow consumer.
-    pub outbox_frames_max: usize,
-    /// The maximum number of Engine.IO sessions on this node. Further handshakes get HTTP 503.
-    pub sessions_max: usize,
-    /// How long a session may live without joining a namespace.
-    pub connect_timeout: Duration,
-    /// Sessions closed per second while draining.
-    pub drain_pace: u32,
-    /// How long draining may take.
-    pub drain_timeout: Duration,
-}
-
-impl EngineConfig {
-    /// Reads the section. By default, `max-payload` is large enough for the largest event.
-    pub(crate) fn read(reader: &mut Reader, event_bytes_max: u32) -> Self {
-        let seconds = |from, to| Duration::from_secs(from)..=Duration::from_secs(to);
-        let size = |bytes: u64| usize::try_from(bytes).expect("the size is at most 1 GiB");
-        let max_payload = reader.optional("max-payload", |text| {
-            bytes(text, &(1 << 10..=16 << 20)).map(size)
-        });
-        let fits_events = event_bytes_max as usize + limits::MESSAGE_FRAMING_BYTES;
-        Self {
-            parser: reader.value("parser", parser),
-            ping_interval: Duration::from_millis(reader.number("ping-interval-ms", 100..=600_000)),
-            ping_timeout: Duration::from_millis(reader.number("ping-timeout-ms", 100..=600_000)),
-            max_payload: max_payload.unwrap_or(fits_events),
-            outbox_bytes_max: size(reader.bytes("outbox-bytes-max", 16 << 10..=1 << 30)),
-            outbox_frames_max: reader.count("outbox-frames-max", 16..=1_000_000),
-            sessions_max: reader.count("sessions-max", 1..=10_000_000),
-            connect_timeout: reader.duration("connect-timeout", seconds(1, 600)),
-            drain_pace: reader.small("drain-pace", 1..=1_000_000),
-            drain_timeout: reader.duration("drain-timeout", seconds(1, 3_600)),
-        }
-    }
-}
-
-fn parser(text: &str) -> Result<Parser, Invalid> {
-    let named = |parser: &Parser| parser.name() == text;
-    match Parser::ALL.into_iter().find(named) {
-        Some(parser) => Ok(parser),
-        None => Err((
-            format!("`{text}` is not a valid parser"),
-            "json or msgpack".to_owned(),
         )),
     }
 }

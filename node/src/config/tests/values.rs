@@ -1,4 +1,4 @@
-//! Invalid values for every key, and the errors that they cause.
+//! Valid and invalid values for every key.
 
 /// Each line is `flag | value | problem => start of the expected value`.
 pub(super) const INVALID_VALUES: &str = "\
@@ -140,6 +140,73 @@ trace-endpoint | collector | `collector` is not a valid URL => the address of a 
 trace-one-in | 0 | `0` is out of range => 1 to 1000000000
 admin-ui | admin | `admin` is not a valid namespace => a name that starts with a slash
 drain-timeout | 2h | `2h` is out of range => 1s to 1h";
+
+/// Each line is a flag and a value other than its default. A key whose default starts with a number
+/// needs no line. `@` stands for a folder with files.
+pub(super) const VALID_VALUES: &str = "\
+node-id 2
+data-dir @/data
+client-addr 127.0.0.1:1
+api-addr 127.0.0.1:2
+peer-addr 127.0.0.1:3
+feature-level-max 5
+initial-cluster 1=a.example:1,2=b.example:1
+role core
+advertise-peer c.example:1
+zone west
+mode development
+api-token-file @/secret
+jwt-issuers https://a.example
+jwt-jwks-urls https://a.example/keys
+jwt-identity-claim user
+jwt-audience rooms
+jwt-secret-file @/secret
+jwt-key-file testdata/jwt/set.json
+jwt-cookie token
+api-open none
+client-tls-cert-file @/certificate
+client-tls-key-file @/private
+api-tls-cert-file @/certificate
+api-tls-key-file @/private
+peer-tls-cert-file @/certificate
+peer-tls-key-file @/private
+peer-tls-ca-file @/authority
+peer-tls optional
+trusted-proxies 10.0.0.0/8
+forwarded-header none
+seeds a.example:1,b.example:1
+bootstrap-expect 1
+policy-file @/policy
+page-dir @
+webhooks /a=https://a.example
+webhook-secret-file @/secret
+backend-policies /b=refuse
+outgoing-ca-file @/authority
+trace-endpoint https://b.example
+admin-ui /admin
+retention-by-namespace /a=1h
+retention-by-room /#a=last:1
+sessions-per-identity-policy refuse
+parser msgpack
+max-payload 3MB
+path /rooms/
+path-slash optional
+cors-origins *
+cors-max-age 1h
+cookie io
+client-bundle-dir @
+websocket-compression 3KiB
+allow-eio3 on
+offsets all
+counted-addresses all
+sessions-per-address 1
+handshakes-per-address 2
+connects-per-connection 3
+events-per-connection 4
+bytes-per-connection 5KiB
+publishes-per-identity 6
+publishes-per-namespace 7
+rooms-per-namespace 8";
 
 #[test]
 fn socket_io_2_requires_the_json_parser() {

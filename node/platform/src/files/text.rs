@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
-use roomcast_platform::files::read_limited;
+use super::read::read_limited;
 
 /// Reads a file, removes its byte-order mark and normalizes its line endings to `\n`.
 ///
 /// # Errors
 /// Returns the problem as the end of a sentence that starts with the file's name.
-pub(crate) fn read(path: &Path) -> Result<String, String> {
+pub fn read(path: &Path) -> Result<String, String> {
     decode(&read_limited(path)?)
 }
 

@@ -1,0 +1,72 @@
+//! The settings for verifying client tokens. `config::jwt` reads them.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use http::Uri;
+use roomcast_platform::https::{is_http, is_loopback, redacted, uses_tls};
+
+use crate::auth::jwt::Expected;
+
+/// The sources of verification keys for client tokens, and the claims that tokens must have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct JwtSettings {
+    /// The identity providers, each written as the `iss` claim of its tokens.
+    pub(crate) issuers: Vec<String>,
+    /// The key sets that replace OpenID discovery.
+    pub(crate) jwks_urls: Vec<JwksUrl>,
+    /// The claim that identifies the user.
+    pub(crate) identity_claim: String,
+    /// The accepted audiences. A token must match one of them, unless the list is empty.
+    pub(crate) audience: Vec<Expected>,
+    /// The file with the secrets that the application's server signs tokens with.
+    pub(crate) secret_file: Option<PathBuf>,
+    /// The file with public keys that verify tokens.
+    pub(crate) key_file: Option<PathBuf>,
+    /// The cookie that may carry a token.
+    pub(crate) cookie: Option<TokenCookie>,
+    /// The minimum lifetime of a connection before token expiry closes it. With `None`, expiry
+    /// never closes a connection.
+    pub(crate) recheck: Option<Duration>,
+}
+
+impl JwtSettings {
+    /// Whether any source of keys is configured. Without one, tokens are disabled.
+    pub(crate) fn is_given(&self) -> bool {
+        !self.issuers.is_empty() || self.secret_file.is_some() || self.key_file.is_some()
+    }
+
+    /// The URL that replaces OpenID discovery for an issuer.
+    pub(crate) fn jwks_url(&self, issuer: &str) -> Option<&Uri> {
+        let found = self.jwks_urls.iter().find(|it| it.issuer == issuer);
+        found.map(|it| &it.url)
+    }
+}
+
+/// A cookie that carries a token. Browsers attach it to requests from any page, so the origin must
+/// be checked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenCookie {
+    /// The cookie's name.
+    pub name: String,
+    /// The other origins that may use the cookie. `None` allows all, in development mode.
+    pub origins: Option<Vec<String>>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct JwksUrl {
+    pub(crate) issuer: String,
+    pub(crate) url: Uri,
+}
+
+impl fmt::Debug for JwksUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}", self.issuer, redacted(&self.url))
+    }
+}
+
+/// Whether keys can be fetched from `url` without risk of tampering: over TLS or from loopback.
+pub(crate) fn is_safe_source(url: &Uri) -> bool {
+    is_http(url) && (uses_tls(url) || is_loopback(url))
+}
