@@ -89,7 +89,7 @@ class Guard(unittest.TestCase):
 
     def test_comments_tests_and_the_readme_may_change(self) -> None:
         self.replace(SEGMENT, "const VERSION", "// A comment.\nconst VERSION")
-        self.replace(SEGMENT, "mod tests {", "mod tests {\n    fn new() {}")
+        self.replace("node/raft/src/wal/segment_id.rs", "mod tests {", "mod tests {\n    fn new() {}")
         self.replace("proto/proto/command.proto", ";\n", "; // A comment.\n")
         self.replace("node/state/src/versions.rs", "pub const FEATURE", "fn new() {}\npub const FEATURE")
         self.replace("helm/README.md", "Roomcast", "roomcast")

@@ -29,6 +29,7 @@ VERSIONS = {
 ENCODINGS = {
     "node/raft/src/storage/identity.rs": "the identity file",
     "node/raft/src/wal/segment.rs": "the log segment",
+    "node/raft/src/wal/segment_id.rs": "the log segment",
     "node/raft/src/wal/frame.rs": "the log segment",
     "node/raft/src/wal/sync_marker.rs": "the log's sync marker",
     "node/raft/src/storage/snapshot.rs": "the snapshot",

@@ -207,7 +207,7 @@ function onDisconnect(reason) {
   view.status("away", null, absence.since);
   view.banner(
     "away",
-    `Connection${node ? ` to node ${node}` : ""} lost (${reason}). The client comes back by itself.`,
+    `Connection${node ? ` to node ${node}` : ""} lost (${reason}). The client reconnects automatically.`,
   );
   for (const room of rooms.values()) view.note(room, "away", `Connection lost: ${reason}`);
 }

@@ -13,7 +13,7 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
 use roomcast_proto::engineio::base64;
 use roomcast_testkit::proxy::{Proxy, Route};
-use roomcast_testkit::wait::until;
+use roomcast_testkit::wait::until_within;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -148,7 +148,7 @@ async fn token_expiry_causes_a_reconnect_and_loses_no_event() {
         assert!(count < 2000, "it never came back: {:?}", ada.state());
         sleep(Duration::from_millis(20)).await;
     }
-    until("all lines", || seen.lock().len() >= count).await;
+    until_within(SOON, "all lines", || seen.lock().len() >= count).await;
     let lines: Vec<Value> = (0..count).map(Value::from).collect();
     assert_eq!(*seen.lock(), lines);
 }
@@ -178,7 +178,7 @@ async fn the_policy_determines_the_permissions_of_each_client() {
         let answer = ask(client, event, args.clone()).await;
         assert_eq!(answer["ok"], is_allowed, "{event} {args}: {answer}");
     }
-    until("a private message", || !heard.lock().is_empty()).await;
+    until_within(SOON, "a private message", || !heard.lock().is_empty()).await;
     assert_eq!(*heard.lock(), [json!("psst")]);
 }
 
@@ -231,7 +231,10 @@ async fn a_resumed_client_gets_no_events_from_rooms_that_it_may_no_longer_join()
         .await;
     ask(&bob, "publish", json!(["team:red", "line", "later"])).await;
     ask(&bob, "publish", json!(["lobby", "line", "end"])).await;
-    until("the end", || seen.lock().last() == Some(&json!("end"))).await;
+    until_within(SOON, "the end", || {
+        seen.lock().last() == Some(&json!("end"))
+    })
+    .await;
     let left = json!(["team:red"]);
     assert_eq!(*seen.lock(), [json!("open"), left, json!("end")]);
 }

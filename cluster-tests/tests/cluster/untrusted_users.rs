@@ -17,7 +17,7 @@ use crate::tokens::{SECRET, sign};
 
 const SOON: Duration = Duration::from_secs(20);
 /// The deadline of a retried call. Without a leader, each attempt can take seconds.
-const LATER: Duration = Duration::from_secs(300);
+const LATER: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 const GATEWAY: usize = 3;
 /// No rule of the policy mentions these rooms.

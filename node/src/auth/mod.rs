@@ -22,7 +22,7 @@
 //!    resulting [`policy::Grants`] decide the client's rooms, and authorize each later event.
 //! 6. `socketio::connect` writes the session to the log, with the token's `jti` and `iat`. The
 //!    state machine rejects a revoked token there.
-//! 7. The socket holds a [`SessionToken`]. `socketio::token_renewal` closes the connection when the
+//! 7. The socket holds a [`SessionToken`]. `socketio::connection` closes the connection when the
 //!    token expires or is revoked, and accepts fresh tokens before that. A fresh token passes
 //!    steps 3, 5 and 6 too.
 

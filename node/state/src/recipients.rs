@@ -1,5 +1,7 @@
 //! The connected recipients of an event, captured without visiting them.
 
+use std::sync::Arc;
+
 use imbl::OrdSet;
 use roomcast_types::ids::SocketId;
 
@@ -8,30 +10,45 @@ use crate::members::Members;
 /// The sockets that are in any of some sets and in none of some others. The sets share their memory
 /// with the state, so capturing them costs the same for rooms of any size.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Recipients {
-    pub(super) targets: Vec<Members>,
-    pub(super) except: Vec<Members>,
+pub struct Recipients(Arc<Sets>);
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Sets {
+    targets: Vec<Members>,
+    except: Vec<Members>,
     /// Sessions that have no connection.
-    pub(super) absent: Vec<OrdSet<SocketId>>,
+    absent: Vec<OrdSet<SocketId>>,
 }
 
 impl Recipients {
+    pub(crate) fn new(
+        targets: Vec<Members>,
+        except: Vec<Members>,
+        absent: Vec<OrdSet<SocketId>>,
+    ) -> Self {
+        Self(Arc::new(Sets {
+            targets,
+            except,
+            absent,
+        }))
+    }
+
     /// Whether a socket is a recipient.
     #[must_use]
     pub fn contains(&self, id: &SocketId) -> bool {
-        self.targets.iter().any(|room| room.contains(id)) && !self.is_excluded(id)
+        self.0.targets.iter().any(|room| room.contains(id)) && !self.is_excluded(id)
     }
 
     /// Iterates over the recipients. A socket occurs once for each of its target rooms.
     pub fn iter(&self) -> impl Iterator<Item = &SocketId> {
-        let all = self.targets.iter().flat_map(Members::iter);
+        let all = self.0.targets.iter().flat_map(Members::iter);
         all.filter(|id| !self.is_excluded(id))
     }
 
     /// Counts the sockets that [`Self::iter`] visits, including those that it skips.
     #[must_use]
     pub fn candidate_count(&self) -> usize {
-        self.targets.iter().map(Members::len).sum()
+        self.0.targets.iter().map(Members::len).sum()
     }
 
     /// Lists the recipients, sorted by id and without duplicates.
@@ -44,8 +61,8 @@ impl Recipients {
     }
 
     fn is_excluded(&self, id: &SocketId) -> bool {
-        self.absent.iter().any(|set| set.contains(id))
-            || self.except.iter().any(|room| room.contains(id))
+        self.0.absent.iter().any(|set| set.contains(id))
+            || self.0.except.iter().any(|room| room.contains(id))
     }
 }
 
@@ -53,9 +70,6 @@ impl FromIterator<SocketId> for Recipients {
     fn from_iter<I: IntoIterator<Item = SocketId>>(sockets: I) -> Self {
         let mut members = Members::default();
         sockets.into_iter().for_each(|id| members.insert(id));
-        Self {
-            targets: vec![members],
-            ..Self::default()
-        }
+        Self::new(vec![members], Vec::new(), Vec::new())
     }
 }

@@ -164,7 +164,7 @@ mod tests {
                 "roomcast_cluster::fanout::catch_up",
             ),
             ("roomcast::adapter::log", "roomcast_cluster::tasks::renewal"),
-            ("roomcast::api::gate", "roomcast::api::auth"),
+            ("roomcast::api::gate", "roomcast::api::http::auth"),
             ("roomcast::app", "roomcast::diagnostics::exposure"),
             ("roomcast::tokens", "roomcast::auth::tokens::provider"),
         ] {

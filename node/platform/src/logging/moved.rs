@@ -28,7 +28,7 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
         "roomcast::diagnostics::admin_ui::updates",
     ),
     ("api", "roomcast::api::http"),
-    ("api::gate", "roomcast::api::auth"),
+    ("api::gate", "roomcast::api::http::auth"),
     ("app::exposure", "roomcast::diagnostics::exposure"),
     ("backend::answering", "roomcast::backend::acks"),
     ("backend::other_nodes", "roomcast::backend::discovery"),
@@ -144,6 +144,7 @@ const AFTER_THIRD_RELEASE: &[(&str, &str)] = &[
         "roomcast::adapter::thin::queries",
         "roomcast_cluster::replica::queries",
     ),
+    ("roomcast::backend::hub", "roomcast::backend::backends"),
     ("roomcast_base", "roomcast_platform"),
     ("roomcast_core", "roomcast_types"),
     (
@@ -280,7 +281,8 @@ mod tests {
             module.is_dir() || module.with_extension("rs").exists()
         };
         for (_, path) in AFTER_SECOND_RELEASE {
-            let current = with_current_paths(&[path]);
+            let mut current = translate(path, "", AFTER_THIRD_RELEASE);
+            current.push(path.to_string());
             assert!(current.iter().any(exists), "{path} has no current path");
         }
         for (_, path) in AFTER_THIRD_RELEASE {

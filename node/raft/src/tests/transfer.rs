@@ -53,9 +53,18 @@ fn byte_limit(limit: usize) -> Filter {
 async fn a_snapshot_transfer_resumes_across_broken_connections() {
     let (mut cluster, links) = linked().await;
     let behind = left_behind(&mut cluster, 60, 100_000).await;
+    let cuts = std::sync::Arc::new(parking_lot::Mutex::new(0));
     for ((_, to), link) in &links.0 {
         if *to == behind {
-            link.filter(|| byte_limit(2_000_000));
+            let cuts = cuts.clone();
+            link.filter(move || {
+                let (cuts, mut limit) = (cuts.clone(), byte_limit(2_000_000));
+                Box::new(move |chunk| {
+                    let verdict = limit(chunk);
+                    *cuts.lock() += u32::from(!matches!(verdict, Verdict::Forward));
+                    verdict
+                })
+            });
         }
     }
     let leader = cluster.leader(0).await;
@@ -75,6 +84,7 @@ async fn a_snapshot_transfer_resumes_across_broken_connections() {
     cluster.applied(0, 61 + meanwhile).await;
     cluster.assert_equal(0);
     assert_eq!(*cluster.node(behind).states[0].restored.lock(), 1);
+    assert!(*cuts.lock() >= 2, "the transfer was not interrupted");
     assert!(meanwhile > 0, "no newer snapshot came meanwhile");
     let sent = cluster.node(leader).consensus.bulk_bytes() - before;
     // Chunks that were in flight when a connection broke are sent again.

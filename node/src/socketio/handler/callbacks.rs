@@ -95,7 +95,7 @@ impl Callbacks for HandlerCallbacks {
         self.0.on_server_event(io, event)
     }
 
-    fn on_channel_ack<'a>(&'a self, _: &'a Socket, _: u64, _: Answer) -> BoxFuture<'a, ()> {
-        Box::pin(async {})
+    fn on_channel_ack<'a>(&'a self, socket: &'a Socket, id: u64, ack: Answer) -> BoxFuture<'a, ()> {
+        self.0.on_channel_ack(socket, id, ack)
     }
 }

@@ -74,6 +74,9 @@ pub trait Handler: Send + Sync + 'static {
         compat::admit(self, request).await
     }
 
+    #[doc(hidden)]
+    async fn on_channel_ack(&self, _socket: &Socket, _id: u64, _ack: super::Answer) {}
+
     /// Called after the client has sent a fresh token, so [`Socket::claims`] may have changed. The
     /// default does nothing.
     async fn on_renewed(&self, socket: &Socket) {

@@ -74,7 +74,7 @@ use crate::versions::{
 };
 use crate::wire::wire_struct;
 
-/// The most target and excluded rooms that the server may name from [`LEVEL_OF_CHANNELS`] on. Part
+/// The most target and excluded rooms that the server may name from `LEVEL_OF_CHANNELS` on. Part
 /// of the format.
 pub const SERVER_TARGETS_MAX: usize = 16_384;
 

@@ -117,14 +117,12 @@ impl GroupState {
         let everyone = rooms.is_empty().then(|| namespace.sessions.clone());
         let targets = rooms.iter().filter_map(|room| members(room.as_ref()));
         let orphans = self.backlog.detached.values().map(|(_, of)| &of.sessions);
-        Recipients {
-            targets: targets.chain(everyone).collect(),
-            except: except
-                .iter()
-                .filter_map(|it| members(it.as_ref()))
-                .collect(),
-            absent: orphans.chain([&namespace.away]).cloned().collect(),
-        }
+        let except = except.iter().filter_map(|it| members(it.as_ref()));
+        Recipients::new(
+            targets.chain(everyone).collect(),
+            except.collect(),
+            orphans.chain([&namespace.away]).cloned().collect(),
+        )
     }
 
     /// Returns the connected sockets among [`GroupState::targets`].
