@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use roomcast_platform::edge::TcpListener;
+use roomcast_platform::edge::{self, TcpListener};
 use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{Outside, PeerAddress};
@@ -91,7 +91,7 @@ impl Cluster {
         let cluster = joining.await?;
         if start.propose_settings {
             let local = Arc::clone(&cluster.local);
-            tokio::spawn(async move { propose_all(&local, &start.settings).await });
+            edge::spawn(async move { propose_all(&local, &start.settings).await });
         }
         Ok(cluster)
     }

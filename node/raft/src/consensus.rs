@@ -193,11 +193,11 @@ impl Consensus {
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
         catch_up::allow_elections(&generations.barrier, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
-        tokio::spawn(other_cluster::watch(local.clone(), token.clone()));
-        tokio::spawn(space::watch(wal.clone(), token.clone()));
-        tokio::spawn(catch_up::watch(local.clone(), wal.clone(), token.clone()));
-        tokio::spawn(members::watch(local.clone(), token.clone()));
-        tokio::spawn(ticker::run(groups.clone(), config.timings, token.clone()));
+        edge::spawn(other_cluster::watch(local.clone(), token.clone()));
+        edge::spawn(space::watch(wal.clone(), token.clone()));
+        edge::spawn(catch_up::watch(local.clone(), wal.clone(), token.clone()));
+        edge::spawn(members::watch(local.clone(), token.clone()));
+        edge::spawn(ticker::run(groups.clone(), config.timings, token.clone()));
         let first = groups[0].clone();
         let watch = Prober {
             peers,
@@ -205,7 +205,7 @@ impl Consensus {
             advertised: outside.advertised,
             data_dir: Some(config.data_dir),
         };
-        tokio::spawn(watch.run(token));
+        edge::spawn(watch.run(token));
         let state = MemberState {
             local,
             groups,

@@ -151,7 +151,7 @@ impl Group {
             stopping: stopping.clone(),
             on_fatal: config.on_fatal.clone(),
         };
-        tokio::spawn(publisher.run(raft.metrics(), raft.server_metrics()));
+        edge::spawn(publisher.run(raft.metrics(), raft.server_metrics()));
         let snapshot_timeout = config.timings.install_snapshot;
         Ok(Self {
             id,
@@ -315,7 +315,7 @@ impl Group {
     /// caller is cancelled.
     pub(crate) async fn install(&self, vote: Vote, file: SnapshotFile) -> Result<Vote, String> {
         let (raft, installs) = (self.raft.clone(), self.installs.clone());
-        let installed = tokio::spawn(async move {
+        let installed = edge::spawn(async move {
             let _guard = installs.lock().await;
             install::install(&raft, vote, file).await
         });

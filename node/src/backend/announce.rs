@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
+use roomcast_platform::edge;
 use roomcast_proto::peer::{AnnouncedBackend, BackendsList, BackendsSeen};
 use roomcast_raft::peers::BackendsStream;
 use roomcast_types::ids::NodeId;
@@ -110,7 +111,7 @@ impl Announcement {
         seen: BoxStream<'static, Result<BackendsSeen, Status>>,
     ) -> BackendsStream {
         let (out, lists) = mpsc::channel(1);
-        tokio::spawn(Arc::clone(self).serve_subscriber(from, seen, out));
+        edge::spawn(Arc::clone(self).serve_subscriber(from, seen, out));
         ReceiverStream::new(lists).map(Ok).boxed()
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use roomcast_cluster::{BackendPeers, Cluster};
+use roomcast_platform::edge;
 use roomcast_types::limits;
 use tokio::time::timeout;
 
@@ -30,9 +31,9 @@ impl Backends {
         let hub = Hub::new(cluster, settings, is_listed);
         let peers: Arc<dyn BackendPeers> = Arc::<Hub>::clone(&hub);
         hub.cluster.serve_backends(peers);
-        tokio::spawn(discovery::run(Arc::clone(&hub)));
-        tokio::spawn(rebind_on_changes(Arc::clone(&hub)));
-        tokio::spawn(active_namespaces::learn(Arc::clone(&hub)));
+        edge::spawn(discovery::run(Arc::clone(&hub)));
+        edge::spawn(rebind_on_changes(Arc::clone(&hub)));
+        edge::spawn(active_namespaces::learn(Arc::clone(&hub)));
         Self(hub)
     }
 

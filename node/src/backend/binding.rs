@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use parking_lot::Mutex;
+use roomcast_platform::edge;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
 use roomcast_proto::api::{Connected, done, from_backend, to_backend};
@@ -172,7 +173,7 @@ impl LockedSocket<'_> {
                         socket.disconnect(false);
                     }
                     Some(done::Outcome::Reconnect(_)) if channel.is_some() => {
-                        tokio::spawn(socket.clone().reconnect_when_idle());
+                        edge::spawn(socket.clone().reconnect_when_idle());
                     }
                     Some(done::Outcome::Reconnect(_)) => {
                         socket.close_for_retry();

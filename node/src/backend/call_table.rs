@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
+use roomcast_platform::edge;
 use roomcast_proto::api::{Done, done, from_backend, to_backend};
 use roomcast_types::limits;
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
@@ -184,7 +185,7 @@ impl CallTable {
             inner.open.drain().map(|(_, pending)| pending).collect()
         };
         self.closed.notify_waiters();
-        tokio::spawn(async move {
+        edge::spawn(async move {
             for pending in lost {
                 let (call, written) = (pending.call, pending.written);
                 let what = ReplyKind::Lost { written };

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use roomcast_cluster::{ChangedChannels, offset};
 use roomcast_engine::WriteScope;
+use roomcast_platform::edge;
 use roomcast_proto::api::{Channel, Packet, Report, Reports, to_backend};
 use roomcast_proto::offset::Offset;
 use roomcast_types::ids::SocketId;
@@ -70,7 +71,7 @@ pub(super) fn open(
     channels.sockets.lock().insert(key, socket.clone());
     let report = report(socket);
     if report.as_ref().is_some_and(|report| !report.websocket) {
-        tokio::spawn(report_upgrade(socket.downgrade()));
+        edge::spawn(report_upgrade(socket.downgrade()));
     }
     let channel = Channel {
         route: hub.route.id,
@@ -210,7 +211,7 @@ pub(super) fn start(hub: &Arc<Hub>, backend: &Arc<Backend>) {
         return;
     };
     let (hub, backend) = (Arc::clone(hub), Arc::clone(backend));
-    tokio::spawn(async move {
+    edge::spawn(async move {
         let serving = async {
             tokio::join!(
                 channels.keep_route(&hub, &backend),

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use prost::Message as _;
+use roomcast_platform::edge;
 use roomcast_proto::api::Hello;
 use roomcast_proto::peer::BackendsList;
 use roomcast_types::ids::NodeId;
@@ -26,7 +27,7 @@ pub(super) async fn run(hub: Arc<Hub>) {
         every.tick().await;
         followed.retain(|_, task| !task.is_finished());
         for node in hub.cluster.other_nodes() {
-            let start = || tokio::spawn(follow(Arc::clone(&hub), node));
+            let start = || edge::spawn(follow(Arc::clone(&hub), node));
             followed.entry(node).or_insert_with(start);
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
+use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_proto::api::backend_server::{Backend as BackendService, BackendServer};
 use roomcast_proto::api::{
@@ -71,7 +72,7 @@ impl BackendService for Service {
         let hub = self.0.hub().filter(|hub| !hub.is_draining());
         let hub = hub.ok_or_else(|| Status::unavailable("this node is starting or draining"))?;
         let (stream, sent) = BackendStream::new();
-        tokio::spawn(run(Arc::clone(hub), stream, request.into_inner()));
+        edge::spawn(run(Arc::clone(hub), stream, request.into_inner()));
         Ok(Response::new(sent))
     }
 }
@@ -139,7 +140,7 @@ async fn serve(
     stream.send(Ok(welcome)).await;
     stream.open_window(window);
     if backend.channels.is_some() {
-        tokio::spawn(send_limits(Arc::clone(hub), Arc::clone(&backend), limits));
+        edge::spawn(send_limits(Arc::clone(hub), Arc::clone(&backend), limits));
     }
     let ended = listen(hub, stream, &backend, incoming).await;
     hub.leave(&backend.id);
@@ -199,7 +200,7 @@ async fn listen(
             }
             Some(from_backend::Message::Goodbye(_)) => {
                 hub.leave(&backend.id);
-                tokio::spawn(finish(Arc::clone(hub), Arc::clone(stream)));
+                edge::spawn(finish(Arc::clone(hub), Arc::clone(stream)));
             }
             Some(from_backend::Message::Packets(sent)) => match &backend.channels {
                 Some(channels) if sent.route == hub.route.id => {
@@ -260,7 +261,7 @@ async fn operate(
         let version = register(hub, backend, hello).map_err(Refusal::invalid);
         let (hub, backend, number) = (Arc::clone(hub), Arc::clone(backend), operation.number);
         // A node that hangs must not block the stream.
-        tokio::spawn(async move {
+        edge::spawn(async move {
             if let Ok(version) = version {
                 hub.announcement.wait_until_acked(version).await;
             }

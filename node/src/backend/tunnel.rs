@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use prost::Message as _;
+use roomcast_platform::edge;
 use roomcast_proto::api::{FromBackend, ToBackend, from_backend, to_backend};
 use roomcast_proto::peer::{BackendRequest, BackendResponse, backend_request, backend_response};
 use roomcast_types::ids::NodeId;
@@ -145,7 +146,7 @@ impl OpenTunnel {
         );
         let answers = answers.await?;
         let tunnel = Arc::new(Self { steps, calls });
-        tokio::spawn(read(
+        edge::spawn(read(
             answers,
             Arc::clone(&tunnel.calls),
             backend.channels.clone(),
@@ -185,7 +186,7 @@ impl OpenTunnel {
             return;
         }
         let steps = self.steps.clone();
-        tokio::spawn(async move {
+        edge::spawn(async move {
             let closed = backend_request::Step::Closed(number);
             if steps.send(Step::without_call(closed)).await.is_err() {
                 tracing::trace!("the tunnel ended before a call was closed");

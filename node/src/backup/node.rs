@@ -36,7 +36,7 @@ pub(crate) async fn stream(
         encoder: Encoder::default(),
         parts,
     };
-    tokio::spawn(sender.run(held));
+    edge::spawn(sender.run(held));
     Ok(ReceiverStream::new(receiver).map(Ok))
 }
 

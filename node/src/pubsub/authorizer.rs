@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_platform::edge;
 use roomcast_platform::files::Watched;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_types::ids::SocketId;
@@ -234,7 +235,7 @@ impl Authorizer {
         self.sync_rooms_once(socket);
         if !operations_completed {
             let (authorizer, socket) = (self.clone(), socket.clone());
-            tokio::spawn(async move {
+            edge::spawn(async move {
                 let completed = async {
                     while !socket.operations_completed() {
                         sleep(POLL_INTERVAL).await;
@@ -270,7 +271,7 @@ impl Authorizer {
         gone.retain(is_gone);
         if !gone.is_empty() {
             let (left, socket) = (socket.leave(gone.clone()).start(), socket.clone());
-            tokio::spawn(async move {
+            edge::spawn(async move {
                 match left.await {
                     Ok(_) => notify_left(&socket, gone),
                     Err(_) => socket.close_for_retry(),
@@ -286,7 +287,7 @@ impl Authorizer {
         let new: Vec<String> = grants.joined().filter(is_new).map(str::to_owned).collect();
         if !new.is_empty() {
             let (joined, socket) = (socket.join_by_right(new.clone()).start(), socket.clone());
-            tokio::spawn(async move {
+            edge::spawn(async move {
                 match joined.await {
                     Ok(_) => {}
                     // The client's own joins have used up `rooms_per_socket_max`.
@@ -302,7 +303,7 @@ impl Authorizer {
             return;
         };
         let (authorizer, weak) = (self.clone(), socket.downgrade());
-        let task = tokio::spawn(async move {
+        let task = edge::spawn(async move {
             sleep(wait.min(EXPIRY_WAIT_MAX)).await;
             if let Some(socket) = weak.upgrade() {
                 authorizer.sync_rooms_once(&socket);

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_engine::Engine;
+use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::shares::User;
@@ -84,7 +85,7 @@ impl Cluster {
     pub fn keep_settings(self: &Arc<Self>, own: OwnSettings, memory: SettingsMemory) {
         let tracker = Arc::new(SettingsTracker::new(own, memory));
         if self.settings.set(Arc::clone(&tracker)) {
-            tokio::spawn(tracker.run(Arc::clone(&self.local)));
+            edge::spawn(tracker.run(Arc::clone(&self.local)));
         }
     }
 
@@ -184,7 +185,7 @@ impl Cluster {
     /// Starts the task that records in the Raft log which events this node's clients have received.
     /// `every` is the ping interval.
     pub fn acknowledge(self: &Arc<Self>, every: Duration) {
-        tokio::spawn(acknowledge::run(Arc::clone(&self.local), every));
+        edge::spawn(acknowledge::run(Arc::clone(&self.local), every));
     }
 
     /// Reserves a slot for a stream consumer; `None` at the limit.

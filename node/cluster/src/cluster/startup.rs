@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use roomcast_platform::edge::TcpListener;
+use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::late::Late;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::Settings;
@@ -150,7 +150,7 @@ impl Cluster {
     ) {
         let (local, balancer) = (|| Arc::clone(&self.local), || Arc::clone(&self.leaders));
         let (cluster, renewing) = (Arc::clone(self), renewal::run(local(), balancer()));
-        tokio::spawn(async move {
+        edge::spawn(async move {
             // A node that renews its leases must also serve its peers, even if the caller drops it.
             let _serving = cluster;
             renewing.await;
@@ -159,15 +159,15 @@ impl Cluster {
         if !self.consensus().is_gateway()
             && let Some(replicas) = replicas.collect::<Option<Vec<_>>>()
         {
-            tokio::spawn(retention::run(
+            edge::spawn(retention::run(
                 self.consensus().clone(),
                 replicas.clone(),
                 Arc::clone(&self.pinned),
                 snapshot_every_entries,
             ));
-            tokio::spawn(backfill::run(local(), replicas));
-            tokio::spawn(leaders::run(local(), balancer()));
+            edge::spawn(backfill::run(local(), replicas));
+            edge::spawn(leaders::run(local(), balancer()));
         }
-        tokio::spawn(expiries::run(Arc::downgrade(&self.server_events), expired));
+        edge::spawn(expiries::run(Arc::downgrade(&self.server_events), expired));
     }
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use roomcast_platform::edge;
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::shares::{Shares, User};
 use roomcast_proto::command::{Settings, op::Kind};
@@ -170,11 +171,11 @@ impl Group {
             live: roomcast_platform::metrics::sockets(),
             latency: FanoutLatency::new(),
         };
-        tokio::spawn(fanout.run(applied, inbox_receiver));
+        edge::spawn(fanout.run(applied, inbox_receiver));
         replica.listen();
-        tokio::spawn(proposer.at(setup.address.clone()).run());
+        edge::spawn(proposer.at(setup.address.clone()).run());
         if let Some(leadership) = leadership.clone() {
-            tokio::spawn(leadership.run());
+            edge::spawn(leadership.run());
         }
         Arc::new(Self {
             id,
@@ -409,7 +410,7 @@ impl CatchUps for Starter {
             submissions: Weak::clone(&self.submissions),
             socket,
         };
-        tokio::spawn(catch_up.run(start));
+        edge::spawn(catch_up.run(start));
     }
 }
 

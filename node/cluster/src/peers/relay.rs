@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use roomcast_platform::edge;
 use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
 use roomcast_raft::Consensus;
@@ -198,7 +199,7 @@ impl Relay {
         let peers = self.consensus.peers();
         let mut client = peers.client(to, peers::Class::Traffic)?;
         let (link, requests) = Link::new();
-        tokio::spawn(async move {
+        edge::spawn(async move {
             if let Err(status) = client.relay(requests).await {
                 tracing::debug!(to, %status, "relay stream ended");
             }

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::metrics;
 use roomcast_state::ExpiredSession;
@@ -84,7 +85,7 @@ impl ServerEvents {
             metrics::relay_dropped("server_event").increment(1);
             return;
         };
-        tokio::spawn(async move {
+        edge::spawn(async move {
             after(application.on_server_event(event).await);
             drop(permit);
         });

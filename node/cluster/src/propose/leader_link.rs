@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_platform::edge;
 use roomcast_proto::peer::ProposeRequest;
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
@@ -101,7 +102,7 @@ impl LeaderLink {
         let (requests, receiver) = mpsc::channel(limits::PROPOSE_STREAM_MAX);
         let failed = Arc::clone(&self.failed);
         let group = self.group;
-        tokio::spawn(async move {
+        edge::spawn(async move {
             match client.propose(ReceiverStream::new(receiver)).await {
                 Ok(response) => {
                     let mut responses = response.into_inner();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use prost::Message;
+use roomcast_platform::edge;
 use roomcast_platform::shares::Shares;
 use roomcast_proto::command::{Op, op::Kind};
 use roomcast_raft::ENTRY_BYTES_MAX;
@@ -108,7 +109,7 @@ impl Submissions {
         let submission = Submission::without_completion(kind);
         if let Err(mpsc::error::TrySendError::Full(submission)) = self.queue.try_send(submission) {
             let queue = self.queue.clone();
-            tokio::spawn(async move {
+            edge::spawn(async move {
                 if queue.send(submission).await.is_err() {
                     tracing::debug!(
                         "the proposer has stopped: lease expiry will disconnect the session"

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_platform::edge;
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use tokio::time::timeout;
@@ -84,7 +85,7 @@ impl LocalSocket {
         self.open_gate();
         let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
         match self.stop_with_backlog(&disconnect) {
-            Some(backlog) => drop(tokio::spawn(Arc::clone(self).flush(backlog, kick))),
+            Some(backlog) => drop(edge::spawn(Arc::clone(self).flush(backlog, kick))),
             None => {
                 let last = (!self.is_stopped()).then_some(disconnect);
                 self.stop();
@@ -104,9 +105,7 @@ impl LocalSocket {
         backlog.acks.extend(last.into_iter().skip_while(is_sent));
         match backlog.acks.is_empty() {
             true => drop(self.notify_kicked(kick)),
-            false => drop(tokio::spawn(
-                Arc::clone(self).flush(Box::new(backlog), kick),
-            )),
+            false => drop(edge::spawn(Arc::clone(self).flush(Box::new(backlog), kick))),
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_platform::edge;
 use roomcast_platform::metrics;
 use roomcast_proto::api::Packet;
 use roomcast_proto::api::packet::Kind;
@@ -84,11 +85,11 @@ impl LocalSocket {
             Kind::Close => match &mut delivery.mode {
                 Mode::CatchingUp(backlog) => {
                     backlog.early.end_at(position);
-                    tokio::spawn(Arc::clone(self).close_after_backlog());
+                    edge::spawn(Arc::clone(self).close_after_backlog());
                 }
                 _ => self.session.close(CloseReason::ServerClosed),
             },
-            Kind::Reconnect => drop(tokio::spawn(Arc::clone(self).reconnect_after_backlog())),
+            Kind::Reconnect => drop(edge::spawn(Arc::clone(self).reconnect_after_backlog())),
             Kind::VolatileEvent if !delivery.is_live() || !self.session.is_writable() => {
                 metrics::volatile_dropped().increment(1);
             }

@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, Weak};
 
+use roomcast_platform::edge;
 use roomcast_platform::metrics;
 use roomcast_state::ExpiredSession;
 use roomcast_types::limits;
@@ -26,7 +27,7 @@ pub(crate) async fn run(events: Weak<ServerEvents>, mut expired: mpsc::Receiver<
             metrics::expiries_dropped().increment(1);
             continue;
         };
-        tokio::spawn(async move {
+        edge::spawn(async move {
             application.on_expired(session).await;
             drop(permit);
         });

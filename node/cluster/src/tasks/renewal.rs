@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_platform::edge;
 use roomcast_proto::peer::{self, RenewRequest};
 use roomcast_raft::peers::Class;
 use roomcast_types::ids::NodeId;
@@ -81,7 +82,7 @@ fn renew_all(local: &Arc<LocalNode>, balancer: &Arc<LeaderBalancer>) {
         }
     }
     for (leader, groups) in by_leader {
-        tokio::spawn(renew_at(
+        edge::spawn(renew_at(
             Arc::clone(local),
             Arc::clone(balancer),
             leader,

@@ -20,6 +20,15 @@ pub use real::*;
 #[cfg(feature = "simulation")]
 pub use simulated::*;
 
+/// Like `tokio::spawn`, for one more allocation. The compiler then generates tokio's task code once
+/// for each type of result, not for each future. Paths that run for every event use `tokio::spawn`.
+pub fn spawn<T: Send + 'static>(
+    task: impl Future<Output = T> + Send + 'static,
+) -> tokio::task::JoinHandle<T> {
+    let task: std::pin::Pin<Box<dyn Future<Output = T> + Send>> = Box::pin(task);
+    tokio::spawn(task)
+}
+
 /// Counts that the simulation reached a rare situation. Real nodes never evaluate the condition.
 #[macro_export]
 macro_rules! probe {

@@ -14,7 +14,7 @@ use roomcast_types::limits;
 use tokio::net::TcpSocket;
 pub use tokio::net::{TcpListener, TcpStream, lookup_host};
 pub use tokio::signal::unix::{Signal, signal};
-pub use tokio::task::spawn_blocking;
+use tokio::task::JoinHandle;
 
 use crate::metrics::Metrics;
 
@@ -61,6 +61,14 @@ pub fn connector(timeout: Duration) -> HttpConnector {
     connector.set_nodelay(true);
     connector.set_connect_timeout(Some(timeout));
     connector
+}
+
+/// Runs blocking work on tokio's thread pool. The work is boxed for the same reason as in `spawn`.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
+    tokio::task::spawn_blocking(work)
 }
 
 /// Starts a named thread.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use roomcast_platform::edge::TcpListener;
+use roomcast_platform::edge::{self, TcpListener};
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{Entropy, GroupId, NodeId};
 use tokio::time::{sleep, timeout};
@@ -64,7 +64,7 @@ impl Gateway {
         groups.lock().clone_from(&followed);
         for group in &followed {
             let pull = pull::run(Arc::clone(group), Arc::clone(&peers));
-            tokio::spawn(port.stop.clone().run_until_cancelled_owned(pull));
+            edge::spawn(port.stop.clone().run_until_cancelled_owned(pull));
         }
         let replaced = replaced::watch(
             config.seeds,
@@ -72,7 +72,7 @@ impl Gateway {
             followed.clone(),
             config.on_fatal,
         );
-        tokio::spawn(port.stop.clone().run_until_cancelled_owned(replaced));
+        edge::spawn(port.stop.clone().run_until_cancelled_owned(replaced));
         let (first, known) = (Arc::clone(&followed[0]), Arc::clone(&peers));
         let prober = Prober {
             peers: Arc::clone(&peers),
@@ -80,7 +80,7 @@ impl Gateway {
             advertised: outside.advertised,
             data_dir: None,
         };
-        tokio::spawn(prober.run(port.stop.clone()));
+        edge::spawn(prober.run(port.stop.clone()));
         for group in &followed {
             let what = || {
                 let (id, has, all) = (group.id, group.status().applied, group.source().applied);

@@ -358,7 +358,7 @@ fn connector(
                 let (address, tls) = (address.clone(), tls.clone());
                 let attempt =
                     async move { (connect(&address, tls.as_ref()).await, Instant::now()) };
-                match AbortOnDropHandle::new(tokio::spawn(attempt)).await? {
+                match AbortOnDropHandle::new(edge::spawn(attempt)).await? {
                     (Err(_), failed) if failed.elapsed() > FAILURE_STALE_AFTER => {}
                     // No ping has checked this connection since.
                     (Ok(_), opened) if opened.elapsed() > KEEPALIVE_INTERVAL => {}

@@ -12,7 +12,7 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
-use roomcast_platform::edge::TcpListener;
+use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::listener::accept;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::tls::MaybeTlsStream;
@@ -70,7 +70,7 @@ impl PeerPort {
     /// Starts serving in a background task.
     pub(crate) fn start(self, listener: TcpListener) -> PortHandle {
         let stop = CancellationToken::new();
-        let server = tokio::spawn(self.serve(listener, stop.clone()));
+        let server = edge::spawn(self.serve(listener, stop.clone()));
         PortHandle {
             _stop_on_drop: stop.clone().drop_guard(),
             stop,

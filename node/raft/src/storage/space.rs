@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use roomcast_platform::edge;
 use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Batch, Command};
@@ -45,7 +46,7 @@ pub(crate) async fn watch(wal: Wal, stop: CancellationToken) {
         }
         // On a hanging disk even this check may never return.
         if checking.as_ref().is_none_or(JoinHandle::is_finished) {
-            checking = Some(tokio::spawn(check_space(wal.clone())));
+            checking = Some(edge::spawn(check_space(wal.clone())));
         }
         if wal.check_stall(limits::LOG_WRITE_MAX) != stalled {
             stalled = !stalled;

@@ -10,6 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
+use roomcast_platform::edge;
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,7 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
         let router = Extension(ConnectInfo(remote)).layer(router.clone());
         let router = TowerToHyperService::new(router);
         let (tls, watcher) = (tls.clone(), connections.watcher());
-        tokio::spawn(async move {
+        edge::spawn(async move {
             let served = match tls {
                 None => serve_connection(stream, router, watcher).await,
                 Some(tls) => match tls.accept(stream).await {

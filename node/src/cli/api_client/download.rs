@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use roomcast_platform::edge;
 use roomcast_platform::request::{ApiRequest, RequestError, broken, start};
 use roomcast_platform::tls::Trust;
 use tokio::time::timeout;
@@ -31,7 +32,7 @@ impl Download {
         let started = async {
             let (connection, response) = start(address, trust, request).await?;
             // The connection task ends when the response is complete or dropped.
-            tokio::spawn(connection);
+            edge::spawn(connection);
             response.await.map_err(|error| broken(address, error))
         };
         let response = timeout(idle_timeout, started).await;

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 pub(super) use args::Args;
 use roomcast_client::{Socket, Subscription};
+use roomcast_platform::edge;
 use roomcast_platform::process::EndSignals;
 use tokio::time::{sleep, timeout};
 
@@ -31,7 +32,7 @@ pub(super) async fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut signals = EndSignals::take()?;
     let client = args.client()?;
     let (socket, events) = args.subscription(&client)?.open().await?;
-    let states = tokio::spawn(output::report_states(socket.state()));
+    let states = edge::spawn(output::report_states(socket.state()));
     let outcome = exchange(args, &socket, events, &mut signals).await;
     states.abort();
     match args.state_file {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use roomcast_platform::edge;
 use serde_json::{Value, json};
 
 use super::updates::Updates;
@@ -78,7 +79,7 @@ impl Handler for AdminUi {
         let is_authorized = move || is_granted(password(page.auth()), Scope::Operate);
         let updates = Updates::new(socket, Arc::clone(&self.diagnostics));
         updates.send("config", vec![features]);
-        tokio::spawn(updates.run(is_authorized));
+        edge::spawn(updates.run(is_authorized));
     }
 
     async fn on_event(&self, socket: &Socket, event: Event, _: Option<Ack>) {

@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use quota::Quota;
 use responses::{Responses, Start};
 use room::{Audience, Request, Room, Subscribe};
+use roomcast_platform::edge;
 use roomcast_platform::metrics;
 use roomcast_platform::shares::{Charge, Shares};
 use roomcast_types::ids::SocketId;
@@ -183,7 +184,7 @@ impl Presence {
     fn spawn(&self, key: Key, io: Io) -> mpsc::Sender<Queued> {
         let (sender, requests) = mpsc::channel(limits::PRESENCE_REQUESTS_MAX);
         let presence = self.clone();
-        tokio::spawn(async move { presence.serve(key, io, requests).await });
+        edge::spawn(async move { presence.serve(key, io, requests).await });
         sender
     }
 

@@ -30,7 +30,7 @@ use roomcast_cluster::{
 };
 use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
-use roomcast_platform::edge::is_planted;
+use roomcast_platform::edge::{self, is_planted};
 use roomcast_platform::metrics;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
@@ -425,7 +425,7 @@ impl Connecting {
         self.session.mark_in_namespace();
         let slot = Arc::downgrade(&self.slot);
         if let Some(session_token) = connection.session_token.clone() {
-            tokio::spawn(enforce_expiry(
+            edge::spawn(enforce_expiry(
                 session_token,
                 self.session.clone(),
                 slot.clone(),

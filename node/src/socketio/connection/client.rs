@@ -14,6 +14,7 @@ use roomcast_engine::moving::{Adopted, Departed};
 use roomcast_engine::{
     Acceptor, CloseReason, Denied, Handler, Handshake, Message, Refused, SessionHandle,
 };
+use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
@@ -448,7 +449,7 @@ impl Client {
                 return self.reject(namespace, &rejection);
             }
         };
-        tokio::spawn(async move {
+        edge::spawn(async move {
             connecting.run(auth).await;
             drop(permit);
         });

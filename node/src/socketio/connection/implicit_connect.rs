@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roomcast_engine::{CloseReason, Frames};
+use roomcast_platform::edge;
 use tokio::time::timeout;
 
 use super::client::{Client, MAIN};
@@ -37,7 +38,7 @@ impl Client {
         self.is_main_deferred = true;
         let (clients, slots) = (Arc::clone(&self.clients), Arc::clone(&self.slots));
         let session = self.session.clone();
-        tokio::spawn(async move {
+        edge::spawn(async move {
             let mut interval = CHECK_INTERVALS.0;
             while timeout(interval, session.closed()).await.is_err() && slots.get(MAIN).is_none() {
                 if clients.namespaces.is_in_use(MAIN) {

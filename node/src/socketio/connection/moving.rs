@@ -15,6 +15,7 @@ use prost::Message as _;
 use roomcast_cluster::{Attached, Disconnection, Frozen, Opening, PendingAck};
 use roomcast_engine::moving::{Adopted, Departed, Left};
 use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
+use roomcast_platform::edge;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{self, Resume, resume};
 use roomcast_proto::engineio::Messages;
@@ -142,7 +143,7 @@ impl Clients {
             let connecting = client.connecting(&socket.namespace, handler);
             let (report, is_attached) = oneshot::channel();
             reports.push(is_attached);
-            tokio::spawn(connecting.arrive(socket, report));
+            edge::spawn(connecting.arrive(socket, report));
         }
         let in_place = async move {
             for is_attached in reports {

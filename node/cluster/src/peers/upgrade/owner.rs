@@ -7,6 +7,7 @@ use futures_util::stream::BoxStream;
 use roomcast_engine::moving::{Confirmed, Left, MovingSession, RemoteProbe};
 use roomcast_engine::wire::Deflate;
 use roomcast_engine::{Engine, Sid};
+use roomcast_platform::edge;
 use roomcast_proto::peer::{
     ForwardOutcome, UpgradeRequest, UpgradeResponse, upgrade_request, upgrade_response,
 };
@@ -35,7 +36,7 @@ pub(crate) fn serve(
     let begun = |outcome: ForwardOutcome| upgrade_response::Step::Begun(outcome.into());
     match engine.probe_from_elsewhere(&sid) {
         Ok(probe) => {
-            tokio::spawn(async move {
+            edge::spawn(async move {
                 if respond(&responses, begun(ForwardOutcome::Done)).await {
                     run(probe, steps, responses).await;
                 }
