@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use crate::backend::{BackendHandler, Backends, Routed};
 use crate::socketio::{
     Ack, Answer, Callbacks, ConnectAttempt, Decision, Event, ExpiredSession, Io, Namespaces,
-    Outcome, Resolver, SharedCallbacks, Socket, Unadmitted,
+    Outcome, Refusal, Resolver, SharedCallbacks, Socket, Unadmitted,
 };
 
 /// The handler of every namespace that the built-in handler or a backend serves.
@@ -97,7 +97,7 @@ impl Callbacks for Dispatcher {
     }
 
     fn on_server_event<'a>(&'a self, _: &'a Io, event: Event) -> BoxFuture<'a, Outcome> {
-        Box::pin(async move { Err(event.unknown()) })
+        Box::pin(async move { Err(Refusal::unknown_event(&event.name)) })
     }
 }
 

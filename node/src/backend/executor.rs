@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
-use roomcast_platform::edge;
 use roomcast_proto::api::operation::{Ask, Emit, What};
 use roomcast_proto::api::{
     self, PublishResponse, Result as Outcome, Target, from_backend, result, to_backend,
@@ -165,7 +164,7 @@ impl Executor {
         let permit = permits.acquire_owned().await;
         let permit = permit.expect("the semaphore is never closed");
         let backend = Arc::clone(&self.backend);
-        edge::spawn(async move {
+        tokio::spawn(async move {
             report(&backend, number, outcome.await).await;
             drop(permit);
         });

@@ -12,7 +12,6 @@ use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use prost::Message as _;
 use roomcast_cluster::BackendPeers;
-use roomcast_platform::edge;
 use roomcast_proto::api::{FromBackend, Route, ToBackend, to_backend};
 use roomcast_proto::peer::{
     BackendLost, BackendRequest, BackendResponse, BackendsSeen, backend_request, backend_response,
@@ -181,7 +180,7 @@ async fn take(
                         let opening = Arc::clone(&calls).open(message, call, replies.clone());
                         let mut opening = Box::pin(opening);
                         if poll_fn(|cx| Poll::Ready(opening.as_mut().poll(cx).is_pending())).await {
-                            edge::spawn(opening);
+                            tokio::spawn(opening);
                         }
                     }
                     None => break,

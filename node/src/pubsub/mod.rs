@@ -48,7 +48,7 @@ pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
 pub(crate) use join::{requests_replay, retries_by_reconnect};
 pub use presence::Presence;
-use reply::{Code, Refusal, error_ack, ok_offset, reply};
+use reply::{Refusal, error_ack, ok_offset, reply};
 use request::Publish;
 pub(crate) use request::rooms_named;
 use roomcast_platform::edge::is_planted;
@@ -226,10 +226,7 @@ impl Handler for Pubsub {
                 }
                 Err(refusal) => reply(ack, Err(refusal)),
             },
-            name => {
-                let message = format!("unknown event {name:?}");
-                reply(ack, Err(Refusal::new(Code::UnknownEvent, message)));
-            }
+            name => reply(ack, Err(Refusal::unknown_event(name))),
         }
     }
 

@@ -106,6 +106,11 @@ impl Refusal {
         Self::new(Code::Forbidden, message)
     }
 
+    /// The error for an event that has no handler.
+    pub(crate) fn unknown_event(name: &str) -> Self {
+        Self::new(Code::UnknownEvent, format!("unknown event {name:?}"))
+    }
+
     /// The error for a handler that failed internally. It reveals no details.
     pub(crate) fn internal() -> Self {
         Self::new(Code::Internal, "the handler failed")

@@ -26,7 +26,7 @@ use serde_json::Value;
 use super::arguments::{self, ArgumentError};
 use super::io::Io;
 use super::namespace::Outcome;
-use super::refusal::{Code, Refusal};
+use super::refusal::Refusal;
 use super::socket::Socket;
 use super::socket::ack::Ack;
 use crate::auth::jwt::Claims;
@@ -110,7 +110,7 @@ pub trait Handler: Send + Sync + 'static {
     /// The error to send back. The default rejects every event with `unknown_event`.
     async fn on_server_event(&self, io: &Io, event: Event) -> Outcome {
         let _: &Io = io;
-        Err(event.unknown())
+        Err(Refusal::unknown_event(&event.name))
     }
 }
 
@@ -316,11 +316,6 @@ impl Event {
     /// If the arguments do not match `T`. The message is suitable for the client.
     pub fn read<T: DeserializeOwned>(&self) -> Result<T, ArgumentError> {
         arguments::read(&self.args, &self.attachments)
-    }
-
-    /// The error for an event that has no handler.
-    pub(crate) fn unknown(&self) -> Refusal {
-        Refusal::new(Code::UnknownEvent, format!("unknown event {:?}", self.name))
     }
 
     /// Encodes the event as a JSON array with a different name.

@@ -103,7 +103,7 @@ impl Routes {
                         call.socket.take_acknowledgement(&call.event, ack);
                         Ok(None)
                     }
-                    None => Err(unknown(&call.event.name)),
+                    None => Err(Refusal::unknown_event(&call.event.name)),
                 }
             }
         });
@@ -170,11 +170,7 @@ impl Handler for Routes {
     async fn on_server_event(&self, io: &Io, event: Event) -> Outcome {
         match self.server_events.get(&event.name) {
             Some(route) => route(io.clone(), event).await,
-            None => Err(unknown(&event.name)),
+            None => Err(Refusal::unknown_event(&event.name)),
         }
     }
-}
-
-fn unknown(name: &str) -> Refusal {
-    Refusal::new(Code::UnknownEvent, format!("unknown event {name:?}"))
 }
