@@ -327,9 +327,13 @@ impl StateMachine for Replica {
         self.epoch
             .store(state.epoch().unwrap_or(0), Ordering::Release);
         let index = state.position().index;
-        self.changes.restored(state.current_settings());
         let updates = self.updates.restored(&state);
-        let former = std::mem::replace(&mut *self.state.write(), state.into());
+        let former = {
+            let mut current = self.state.write();
+            // Under the lock, so that a task that this wakes reads the new settings.
+            self.changes.restored(state.current_settings());
+            std::mem::replace(&mut *current, state.into())
+        };
         // Freeing a large state is slow too, and must not hold a lock.
         drop(edge::spawn_blocking(move || drop((former, updates))));
         self.applied.send_replace(index);

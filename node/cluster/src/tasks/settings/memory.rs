@@ -54,6 +54,14 @@ impl InForce {
             since_ms: change.map(|change| change.at_ms),
         }
     }
+
+    /// An unchanged value that came from a snapshot keeps its recorded origin.
+    pub(super) fn or_origin_of(self, recorded: Option<&Self>) -> Self {
+        match recorded {
+            Some(known) if known.value == self.value && self.since_ms.is_none() => known.clone(),
+            _ => self,
+        }
+    }
 }
 
 impl SettingsMemory {

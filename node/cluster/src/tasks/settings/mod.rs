@@ -22,6 +22,7 @@ use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::group::Group;
 use crate::local::LocalNode;
 use crate::settings::{SETTINGS, Setting};
 
@@ -87,6 +88,20 @@ impl OwnSettings {
             (None, None) => false,
         };
         SETTINGS.iter().filter(is_changed).collect()
+    }
+
+    /// Describes a setting in effect. The recorded value may be older than `now`.
+    fn report(&self, key: &Setting, now: InForce, recorded: Option<&InForce>) -> SettingInForce {
+        let now = now.or_origin_of(recorded);
+        let here = key.text(&self.settings);
+        let differs = self.given.contains(&key.flag) && here != now.value;
+        SettingInForce {
+            key: key.flag.to_owned(),
+            value: now.value,
+            node: now.node,
+            since_ms: now.since_ms,
+            here: differs.then_some(here),
+        }
     }
 }
 
@@ -170,15 +185,13 @@ impl SettingsTracker {
 
     /// Records the settings in effect, and logs those that changed.
     async fn refresh(&self, local: &LocalNode) {
-        let present = propose::in_force(&local.groups[0]);
-        let changes = local.groups[0].setting_changes();
         self.update(|content| {
-            for key in SETTINGS {
-                let now = InForce::new(key.text(&present), changes.last(key.flag));
+            for (key, now) in applied(&local.groups[0]) {
                 remember(content, key.flag, now);
             }
         })
         .await;
+        let present = propose::in_force(&local.groups[0]);
         for (key, now) in SETTINGS.iter().zip(self.in_force(local)) {
             metrics::setting(key.flag).set(key.number(&present) as f64);
             metrics::setting_node(key.flag).set(now.node.unwrap_or_default() as f64);
@@ -216,23 +229,12 @@ impl SettingsTracker {
 
     /// The settings in effect, in the order of their keys.
     pub(crate) fn in_force(&self, local: &LocalNode) -> Vec<SettingInForce> {
-        let present = propose::in_force(&local.groups[0]);
         let known = self.memory.lock().content.in_force.clone();
         let own = self.own.borrow().clone();
-        let one = |key: &Setting| {
-            let value = key.text(&present);
-            let known = known.get(key.flag).filter(|known| known.value == value);
-            let here = key.text(&own.settings);
-            let differs = own.given.contains(&key.flag) && here != value;
-            SettingInForce {
-                key: key.flag.to_owned(),
-                node: known.and_then(|known| known.node),
-                since_ms: known.and_then(|known| known.since_ms),
-                here: differs.then_some(here),
-                value,
-            }
-        };
-        SETTINGS.iter().map(one).collect()
+        let applied = applied(&local.groups[0]).into_iter();
+        applied
+            .map(|(key, now)| own.report(key, now, known.get(key.flag)))
+            .collect()
     }
 
     /// Modifies the record, and stores it if it changed.
@@ -254,22 +256,29 @@ impl SettingsTracker {
     }
 }
 
-/// Records a value. An unchanged value that came from a snapshot keeps its known origin.
+/// Each setting's value and origin. Both change under the state's lock, so they match.
+fn applied(group: &Group) -> Vec<(&'static Setting, InForce)> {
+    let changes = group.setting_changes();
+    group.with_state(|state| {
+        let values = state.settings().to_command();
+        let now = |key: &Setting| InForce::new(key.text(&values), changes.last(key.flag));
+        SETTINGS.iter().map(|key| (key, now(key))).collect()
+    })
+}
+
+/// Records a value, and logs it if it has changed.
 fn remember(content: &mut Content, flag: &'static str, now: InForce) {
-    match content.in_force.get(flag) {
-        Some(known) if known.value == now.value && now.since_ms.is_none() => return,
-        Some(known) if known.value != now.value => {
-            let (old, new) = (&known.value, &now.value);
-            tracing::info!(
-                key = flag,
-                old,
-                new,
-                node = now.node,
-                "a cluster setting has changed"
-            );
-        }
-        _ => {}
+    let known = content.in_force.get(flag);
+    if let Some(known) = known.filter(|known| known.value != now.value) {
+        tracing::info!(
+            key = flag,
+            old = known.value,
+            new = now.value,
+            node = now.node,
+            "a cluster setting has changed"
+        );
     }
+    let now = now.or_origin_of(known);
     content.in_force.insert(flag.to_owned(), now);
 }
 
@@ -287,6 +296,24 @@ mod tests {
     fn changed(own: &OwnSettings, proposed: &OwnSettings) -> Vec<&'static str> {
         let changed = own.changed(&proposed.texts());
         changed.iter().map(|key| key.flag).collect()
+    }
+
+    #[test]
+    fn a_new_value_is_reported_with_its_origin_before_it_is_recorded() {
+        let own = own(roomcast_state::Settings::DEFAULT.to_command(), &[]);
+        let set = |value: &str, node: Option<NodeId>| InForce {
+            value: value.to_owned(),
+            node,
+            since_ms: node.map(|node| 1000 + node),
+        };
+        let origin = |now| {
+            let report = own.report(&SETTINGS[0], now, Some(&set("30m", Some(2))));
+            report.node.zip(report.since_ms)
+        };
+        assert_eq!(origin(set("1h", Some(1))), Some((1, 1001)));
+        // A value from a snapshot has no origin.
+        assert_eq!(origin(set("30m", None)), Some((2, 1002)));
+        assert_eq!(origin(set("1h", None)), None);
     }
 
     #[test]
