@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use roomcast_proto::peer as pb;
 use roomcast_types::limits::COUNTER_MAX;
@@ -108,6 +108,9 @@ pub(crate) fn membership_from_wire(membership: pb::Membership) -> Result<RaftMem
     if configs.is_empty() && nodes.is_empty() {
         return Ok(RaftMembership::default());
     }
+    if configs.iter().any(BTreeSet::is_empty) {
+        return Err(Status::invalid_argument("a set of voters is empty"));
+    }
     RaftMembership::new(configs, nodes).map_err(|e| Status::invalid_argument(e.to_string()))
 }
 
@@ -115,6 +118,7 @@ pub(crate) fn membership_from_wire(membership: pb::Membership) -> Result<RaftMem
 pub(crate) fn entry_to_wire(entry: &LogEntry) -> pb::Entry {
     let payload = match &entry.content {
         Content::Blank => None,
+        Content::Queued => unreachable!("only the state machine receives queued commands"),
         Content::Command(command) => Some(pb::entry::Payload::Command(command.clone())),
         Content::Membership(membership) => Some(pb::entry::Payload::Membership(
             membership_to_wire(membership),
@@ -196,12 +200,12 @@ pub(crate) fn check_leader(vote: &Vote, last: Option<LogId>) -> Result<(), Statu
     }
 }
 
-pub(crate) fn outcome_to_wire(result: StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub(crate) fn outcome_to_wire(result: AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Outcome;
     let (outcome, matching, vote) = match result {
         Ok(matching) => (Outcome::Success, matching, None),
-        Err(StreamAppendError::Conflict(at)) => (Outcome::Conflict, Some(at), None),
-        Err(StreamAppendError::HigherVote(vote)) => (Outcome::HigherVote, None, Some(vote)),
+        Err(AppendError::Conflict { log_id, hint: _ }) => (Outcome::Conflict, Some(log_id), None),
+        Err(AppendError::HigherVote(vote)) => (Outcome::HigherVote, None, Some(vote)),
     };
     pb::AppendResponse {
         outcome: outcome.into(),
@@ -212,28 +216,25 @@ pub(crate) fn outcome_to_wire(result: StreamAppendResult<TypeConfig>) -> pb::App
 
 pub(crate) fn outcome_from_wire(
     response: &pb::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, Status> {
+) -> Result<AppendResult<TypeConfig>, Status> {
     use pb::append_response::Outcome;
     let matching = log_id_from_wire(response.matching)?;
     match response.outcome() {
         Outcome::Success | Outcome::PartialSuccess => Ok(Ok(matching)),
         Outcome::Conflict => {
-            let at = matching.ok_or_else(|| missing("conflicting log_id"))?;
-            Ok(Err(StreamAppendError::Conflict(at)))
+            let log_id = matching.ok_or_else(|| missing("conflicting log_id"))?;
+            Ok(Err(AppendError::Conflict { log_id, hint: None }))
         }
-        Outcome::HigherVote => Ok(Err(StreamAppendError::HigherVote(vote_from_wire(
-            response.vote,
-        )?))),
+        Outcome::HigherVote => Ok(Err(AppendError::HigherVote(vote_from_wire(response.vote)?))),
     }
 }
 
+/// Omits the leadership transfer, whose conversion needs the recipient's vote.
 pub(crate) fn vote_request_from_wire(
     request: &pb::VoteRequest,
 ) -> Result<VoteRequest<TypeConfig>, Status> {
     let last = log_id_from_wire(request.last_log_id)?;
-    let mut vote = VoteRequest::new(vote_from_wire(request.vote)?, last);
-    vote.leadership_transfer = request.leadership_transfer;
-    Ok(vote)
+    Ok(VoteRequest::new(vote_from_wire(request.vote)?, last))
 }
 
 pub(crate) fn vote_response_to_wire(
@@ -317,6 +318,16 @@ mod tests {
             let back = entry_from_wire(entry_to_wire(&entry)).unwrap();
             assert!(back.log_id == entry.log_id && back.content == entry.content);
         }
+    }
+
+    #[test]
+    fn a_membership_with_an_empty_set_of_voters_is_rejected() {
+        let config = |voters| pb::membership::Config { voters };
+        let membership = pb::Membership {
+            configs: vec![config(vec![7]), config(Vec::new())],
+            nodes: [(7, pb::Node::default())].into(),
+        };
+        assert!(membership_from_wire(membership).is_err());
     }
 
     #[test]

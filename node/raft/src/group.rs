@@ -11,10 +11,11 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
-use openraft::raft::ClientWriteResult;
+use openraft::raft::{AppendEntriesRequest, AppendError, ClientWriteResult};
+use openraft::storage::Snapshot;
 use openraft::{Instant as _, Raft, ServerState};
 use parking_lot::Mutex;
-use roomcast_platform::edge;
+use roomcast_platform::{edge, probe};
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -32,7 +33,6 @@ use crate::settings::{ENTRY_BYTES_MAX, raft_config, vote_timeout};
 use crate::status::StatusPublisher;
 use crate::storage::blocking::blocking;
 use crate::storage::identity::{create_durably, group_dir};
-use crate::storage::install;
 use crate::storage::log_store::LogStore;
 use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
@@ -64,8 +64,6 @@ pub(crate) struct Group {
     barrier: Arc<VoteBarrier>,
     /// Held during a membership change of this group.
     pub(super) change_lock: tokio::sync::Mutex<()>,
-    /// Serializes snapshot installs.
-    installs: Arc<tokio::sync::Mutex<()>>,
     /// The last applied index. It can be ahead of `status`.
     applied: Arc<AtomicU64>,
     /// Derived from openraft's metrics.
@@ -115,6 +113,7 @@ impl Group {
         let transfers = Arc::new(OutgoingSnapshots::default());
         let machine = Machine::new(
             state.clone(),
+            log.clone(),
             snapshots.clone(),
             transfers.clone(),
             divergence.clone(),
@@ -151,7 +150,7 @@ impl Group {
             stopping: stopping.clone(),
             on_fatal: config.on_fatal.clone(),
         };
-        edge::spawn(publisher.run(raft.metrics(), raft.server_metrics()));
+        edge::spawn(publisher.run(raft.metrics()));
         let snapshot_timeout = config.timings.install_snapshot;
         Ok(Self {
             id,
@@ -168,7 +167,6 @@ impl Group {
             heard: Arc::default(),
             barrier: generations.barrier.clone(),
             change_lock: tokio::sync::Mutex::default(),
-            installs: Arc::default(),
             status,
             stopping,
             snapshot_timeout,
@@ -313,22 +311,46 @@ impl Group {
 
     /// Installs a leader's snapshot and returns this node's vote. The install continues if the
     /// caller is cancelled.
-    pub(crate) async fn install(&self, vote: Vote, file: SnapshotFile) -> Result<Vote, String> {
-        let (raft, installs) = (self.raft.clone(), self.installs.clone());
+    pub(crate) async fn install(
+        self: &Arc<Self>,
+        vote: Vote,
+        snapshot: SnapshotFile,
+    ) -> Result<Vote, String> {
+        let group = Arc::clone(self);
         let installed = edge::spawn(async move {
-            let _guard = installs.lock().await;
-            install::install(&raft, vote, file).await
+            let meta = snapshot.meta.clone();
+            // An install would skip the effects of entries that this node can still apply.
+            if let Some(vote) = group.commit(vote, meta.last_log_id).await? {
+                probe!("snapshot skipped because the log has its last entry");
+                tracing::debug!("skipping a snapshot whose last entry is already in the log");
+                return Ok(vote);
+            }
+            let snapshot = Snapshot { meta, snapshot };
+            let response = group.raft.install_full_snapshot(vote, snapshot).await;
+            Ok(response.map_err(|fatal| fatal.to_string())?.vote)
         });
         installed.await.map_err(|e| e.to_string())?
     }
 
-    /// Commits the last entry of a leader's snapshot; see [`install::commit`].
+    /// Commits the last entry of a leader's snapshot. Returns this node's vote, which may be for a
+    /// newer leader, or `None` if the log does not have the entry.
     pub(crate) async fn commit(
         &self,
         vote: Vote,
         last: Option<LogId>,
     ) -> Result<Option<Vote>, String> {
-        install::commit(&self.raft, vote, last).await
+        let request = AppendEntriesRequest {
+            vote,
+            prev_log_id: last,
+            entries: Vec::new(),
+            leader_commit: last,
+        };
+        match self.raft.append_entries(request).await {
+            Ok(Ok(_)) => Ok(Some(vote)),
+            Ok(Err(AppendError::HigherVote(higher))) => Ok(Some(higher)),
+            Ok(Err(AppendError::Conflict { .. })) => Ok(None),
+            Err(fatal) => Err(fatal.to_string()),
+        }
     }
 
     /// Purges the log up to an index.
@@ -479,6 +501,12 @@ impl Group {
         may_follow
     }
 
+    /// This node's vote, which may not be on disk yet.
+    pub(crate) async fn vote(&self) -> Result<Vote, String> {
+        let vote = self.raft.with_raft_state(|state| *state.vote_ref()).await;
+        vote.map_err(|fatal| fatal.to_string())
+    }
+
     /// The highest term in which this node has voted or followed.
     pub(crate) fn term(&self) -> u64 {
         self.log.end().0
@@ -498,9 +526,6 @@ impl std::fmt::Debug for Group {
 #[derive(Debug, Default)]
 pub(crate) struct LeaderContact {
     last: Mutex<Option<Instant>>,
-    /// Set by a test to stop the group's heartbeats and elections.
-    #[cfg(test)]
-    pub(crate) has_no_timers: Mutex<bool>,
 }
 
 impl LeaderContact {

@@ -4,7 +4,7 @@
 //! - `consensus`: [`Consensus`], the handle to all groups.
 //! - `group`: one Raft group.
 //! - `status`: derives a group's status from openraft's metrics.
-//! - `ticker`: one timer for all groups.
+//! - `ticker`: triggers the heartbeats of all groups together.
 //! - `history`: reads and backfills entries from other members.
 //! - `local`: this node's identity and shared state.
 //! - `settings`: limits, timeouts and openraft's configuration.

@@ -19,6 +19,7 @@ use crate::gateways::Feed;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
+use crate::network::heartbeat::respond_after_flush;
 use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
@@ -79,7 +80,9 @@ impl RaftHandler for LocalNode {
         let (id, at_input) = (group.id, fault.clone());
         let (generations, follower) = (self.generations.clone(), group.clone());
         let heard = group.heard.clone();
-        let mut last_ack = first.only_news.then(LastAck::default);
+        // Only a stream of entries allows the follower to omit responses.
+        let has_entries = first.only_news;
+        let mut last_ack = has_entries.then(LastAck::default);
         let requests = stream::once(async { Ok(first) }).chain(rest);
         let requests = tokio_stream::StreamExt::map_while(requests, move |item| {
             let request = item.and_then(|request: pb::AppendRequest| {
@@ -122,7 +125,11 @@ impl RaftHandler for LocalNode {
             });
         let fault = stream::once(async move { fault.lock().take().map(Err) });
         let fault = fault.filter_map(std::future::ready);
-        Ok(responses.chain(fault).boxed())
+        let responses = responses.chain(fault).boxed();
+        Ok(match has_entries {
+            true => responses,
+            false => respond_after_flush(responses, group.log.clone()),
+        })
     }
 
     async fn on_vote(
@@ -146,12 +153,19 @@ impl RaftHandler for LocalNode {
                 lives: Some(generations.for_peer(from)),
             });
         }
-        let request = vote_request_from_wire(&message)?;
+        let mut request = vote_request_from_wire(&message)?;
         if !generations
             .barrier
             .may_vote_for(group.id, request.last_log_id.as_ref())
         {
             return Err(in_doubt());
+        }
+        if message.leadership_transfer {
+            // The message does not name the former leader. A successor stands in the term after
+            // that leader's, and a term has one leader.
+            let own = group.vote().await.map_err(Status::unavailable)?;
+            let is_successor = own.leader_id.term + 1 == request.vote.leader_id.term;
+            request.leadership_transfer_from = is_successor.then_some(own);
         }
         let response = match message.pre_vote {
             true => group.raft.pre_vote(request).await,

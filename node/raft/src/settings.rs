@@ -54,7 +54,7 @@ const _: () = assert!(
     "the largest entry must be transferred before its receiver times out"
 );
 
-/// How long a candidate waits for the response to a vote request: as long as openraft allows.
+/// How long a candidate waits for the response to a vote request: the shortest election timeout.
 pub(crate) fn vote_timeout(timings: &Timings) -> Duration {
     timings.election_min
 }
@@ -66,12 +66,14 @@ pub(crate) fn raft_config(timings: &Timings) -> Result<Arc<openraft::Config>, St
     let config = openraft::Config {
         cluster_name: "roomcast".to_owned(),
         heartbeat_interval: heartbeat,
+        // `ticker` triggers the heartbeats of all groups together.
+        enable_tick: false,
         // An acknowledged append also serves as a heartbeat, so a busy group sends none.
         heartbeat_min_interval: Some(heartbeat * 2 / 3),
         election_timeout_min: millis(timings.election_min),
         election_timeout_max: election_max,
-        // A leader that lost the unsynced tail of its log and resumed in the same term would reuse
-        // log ids for other entries. It must stand for election. (`None` enables the restore.)
+        // A former leader would stand for election at start-up, before it knows that its disk is
+        // current. (`None` is on.)
         enable_leader_restore: Some(false),
         // A node that rejoins must not depose a healthy leader with a higher term. (`None` is off.)
         enable_pre_vote: Some(true),
@@ -94,12 +96,12 @@ pub(crate) fn raft_config(timings: &Timings) -> Result<Arc<openraft::Config>, St
         max_append_entries: Some(1024),
         // Proposals are already batches and wait for their index. A full channel blocks proposers.
         api_channel_size: Some(4096),
-        api_batch_capacity: 1024,
+        api_batch_capacity: Some(1024),
         notification_channel_size: Some(8192),
         // Apply commands hold ranges, not entries. A full channel blocks the group's core.
         state_machine_channel_size: Some(1024),
         // The retry delays for an unreachable node.
-        backoff: "50ms 100ms 200ms ...1s".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...1s".to_owned()),
         // A node that lost the tail of its log, or returned with an old disk, is sent what it
         // lacks. (With `None`, a leader panics in a debug build, and resends forever in a release
         // build.)

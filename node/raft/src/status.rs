@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::metrics::{RaftMetrics, RaftServerMetrics};
+use openraft::metrics::RaftMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, ServerState};
 use roomcast_types::ids::GroupId;
@@ -23,7 +23,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 /// Publishes a group's status, and reports a failure of openraft as fatal.
 pub(crate) struct StatusPublisher {
     pub(crate) id: GroupId,
-    /// Provides the first index.
+    /// Provides the first index, and announces a new leader.
     pub(crate) log: LogStore,
     pub(crate) publish: watch::Sender<GroupStatus>,
     /// A leader that has not heard from a quorum for this long no longer counts as leading.
@@ -35,13 +35,12 @@ pub(crate) struct StatusPublisher {
 }
 
 impl StatusPublisher {
-    /// Runs until the group stops. `server` changes with the leader and the membership, but not
-    /// with each entry.
+    /// Runs until the group stops.
     pub(crate) async fn run(
         self,
         mut metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
-        mut server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     ) {
+        let mut votes = self.log.vote_changes();
         let mut has_changed = false;
         loop {
             let (status, lease_end, own, failure) = {
@@ -57,12 +56,12 @@ impl StatusPublisher {
             let recheck_at = lease_end.filter(|_| status.leading);
             // Only a leader's first entry can change `leading`.
             let is_settled = status.leading || status.leader.is_some_and(|leader| leader != own);
-            // `server` changes a moment before `metrics` does.
+            // A vote is saved a moment before the metrics show it.
             let may_pause = has_news && !has_changed && failure.is_none() && is_settled;
             has_changed = may_pause && {
                 let pause_until = Instant::now() + CHECK_EVERY;
                 let pause_until = recheck_at.map_or(pause_until, |end| pause_until.min(end));
-                tokio::time::timeout_at(pause_until, server.changed())
+                tokio::time::timeout_at(pause_until, votes.changed())
                     .await
                     .is_ok()
             };

@@ -99,8 +99,7 @@ impl fmt::Display for Payload {
 
 impl RaftPayload for Payload {
     type D = Proposal;
-    type NodeId = NodeId;
-    type Node = PeerNode;
+    type Membership = RaftMembership;
 
     fn blank() -> Self {
         Self::Blank
@@ -129,6 +128,8 @@ pub(crate) enum Content {
     Blank,
     /// An encoded command.
     Command(Bytes),
+    /// A command that is queued for the state machine, which reads it from the log.
+    Queued,
     /// A membership, shared because entries are cloned often.
     Membership(Arc<RaftMembership>),
 }
@@ -137,6 +138,7 @@ impl fmt::Debug for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Blank => f.write_str("blank"),
+            Self::Queued => f.write_str("queued command"),
             Self::Command(command) => write!(f, "command of {} bytes", command.len()),
             Self::Membership(membership) => write!(f, "{membership}"),
         }
@@ -152,11 +154,7 @@ pub(crate) struct LogEntry {
 
 impl fmt::Debug for LogEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.content {
-            Content::Blank => write!(f, "{}:blank", self.log_id),
-            Content::Command(command) => write!(f, "{}:{} bytes", self.log_id, command.len()),
-            Content::Membership(membership) => write!(f, "{}:{membership}", self.log_id),
-        }
+        write!(f, "{}:{:?}", self.log_id, self.content)
     }
 }
 
@@ -190,14 +188,10 @@ impl RaftEntry for LogEntry {
         (&self.log_id.leader_id, self.log_id.index)
     }
 
-    fn set_log_id(&mut self, new: LogId) {
-        self.log_id = new;
-    }
-
     fn get_membership(&self) -> Option<RaftMembership> {
         match &self.content {
             Content::Membership(membership) => Some(membership.as_ref().clone()),
-            Content::Blank | Content::Command(_) => None,
+            Content::Blank | Content::Command(_) | Content::Queued => None,
         }
     }
 }

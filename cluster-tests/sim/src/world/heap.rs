@@ -29,11 +29,6 @@ pub(super) fn uncounted<T>(work: impl FnOnce() -> T) -> T {
     switched_off(&IS_COUNTING, work)
 }
 
-/// openraft's histograms share 26 MB of tables, which would otherwise count for the first node.
-pub(super) fn allocate_shared_tables() {
-    base2histogram::LogScale::get(base2histogram::LogScale::DEFAULT_WIDTH);
-}
-
 fn with_trailer(layout: Layout) -> Layout {
     let size = layout.size() + size_of::<Option<Account>>();
     Layout::from_size_align(size, layout.align()).unwrap_or_else(|_| std::process::abort())

@@ -56,7 +56,6 @@ pub(crate) fn enter(plan: &'static Plan) {
     RNG.set(StdRng::seed_from_u64(plan.seed));
     IS_ACTIVE.set(true);
     system::skip_calibration();
-    heap::allocate_shared_tables();
     clock::start();
     observe::install();
     roomcast_platform::edge::install(&edge::Edge);

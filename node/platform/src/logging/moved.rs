@@ -69,7 +69,7 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
     ("raft::founding", "roomcast_raft::startup::bootstrap"),
     ("raft::handover", "roomcast_raft::group"),
     ("raft::healing", "roomcast_raft::safety::catch_up"),
-    ("raft::install", "roomcast_raft::storage::install"),
+    ("raft::install", "roomcast_raft::group"),
     ("raft::lives", "roomcast_raft::safety::generation"),
     ("raft::meeting", "roomcast_raft::safety::other_cluster"),
     ("raft::members::drive", "roomcast_raft::members::reconcile"),

@@ -23,8 +23,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
-use openraft::{ChangeMembers, Instant as _};
+use openraft::errors::{ClientWriteError, MembershipError, RaftError};
+use openraft::{ChangeMembers, Instant as _, Precondition};
 pub(super) use reconcile::watch;
 pub(super) use removal::check_removed;
 use roomcast_platform::edge::is_planted;
@@ -41,7 +41,7 @@ use crate::peers::{PeerAddress, QUERY_TIMEOUT};
 use crate::rules::change::{Membership, has_vote, is_safe, pending};
 use crate::rules::plan::stands_in_for;
 use crate::storage::space;
-use crate::types::{PeerNode, TypeConfig};
+use crate::types::{Payload, PeerNode, RaftMembership, TypeConfig};
 
 /// How long one group may take to commit one step. After that, the step is reconsidered.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -518,9 +518,41 @@ impl Group {
     }
 
     /// Makes exactly these members voters, without a quorum check. Other voters become learners.
+    ///
+    /// Every change passes through a joint configuration, because [`crate::rules::rejoin`] relies
+    /// on a majority of the former voters having seen it. openraft would add or remove a single
+    /// voter in one step.
     async fn set_voters_unchecked(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
-        let change = ChangeMembers::ReplaceAllVoters(voters);
-        self.change_membership(change).await
+        let after = |last_membership_log_id| {
+            [Precondition::LastMembershipLogId {
+                last_membership_log_id,
+            }]
+        };
+        let raft = &self.raft;
+        let change = async {
+            let stored = raft.with_raft_state(|it| it.membership_state.effective().clone());
+            let stored = stored.await?;
+            let (configs, mut last) = (stored.get_joint_config(), *stored.log_id());
+            if !configs.contains(&voters) {
+                let both = configs
+                    .last()
+                    .into_iter()
+                    .chain([&voters])
+                    .cloned()
+                    .collect();
+                let nodes = stored.nodes().map(|(id, node)| (*id, node.clone()));
+                let joint = RaftMembership::new(both, nodes.collect::<BTreeMap<_, _>>());
+                let joint = joint.map_err(|error| {
+                    let error = MembershipError::from(error).into();
+                    RaftError::APIError(ClientWriteError::ChangeMembershipError(error))
+                })?;
+                let appended = raft.append_membership(joint, Payload::Blank, after(last));
+                last = Some(appended.await?.log_id);
+            }
+            let change = ChangeMembers::ReplaceAllVoters(voters);
+            raft.change_membership_if(change, true, after(last)).await
+        };
+        self.within_timeout(change).await.map(drop)
     }
 
     /// Removes learners from the membership.
@@ -577,6 +609,7 @@ pub(super) mod test {
     /// The leader of group 0 gives up its vote, as when it finishes its own removal.
     pub(crate) async fn demote_leader(at: &Consensus) -> Result<(), ChangeError> {
         let first = at.member_state().expect("the node is a member").group(0);
+        let _guard = first.change_lock.lock().await;
         let mut voters = first.membership().voters;
         voters.remove(&at.node_id());
         first.set_voters_unchecked(voters).await

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use openraft::async_runtime::WatchReceiver;
 use roomcast_platform::probe;
 use roomcast_types::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
@@ -69,13 +68,14 @@ pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
     stop.run_until_cancelled(all).await;
 }
 
-/// Learns each new member's address as soon as group 0 has it. The member may then become ready,
+/// Learns each new member's address after group 0 applies it. The member may then become ready,
 /// and clients expect every node to forward their requests to it.
 async fn learn_addresses(local: &LocalNode) {
     let first = &local.started()[0];
-    let mut changes = first.raft.server_metrics();
+    // openraft's own metrics change with every message from the leader.
+    let mut changes = first.watch();
     loop {
-        let membership = changes.borrow_watched().membership_config.clone();
+        let membership = first.stored_membership();
         for (id, node) in membership.nodes() {
             local.peers.learn(*id, &node.address);
         }

@@ -4,8 +4,12 @@
 //! previous one. A follower omits such responses if its leader allows that. Earlier versions send
 //! them all, so a leader tracks the acknowledged log id and does not count responses.
 
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
-use parking_lot::Mutex;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+use futures_util::{Stream, StreamExt, stream};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
 use crate::settings::APPEND_TIMEOUT;
@@ -20,7 +24,7 @@ pub(crate) struct LastAck(Option<End>);
 
 impl LastAck {
     /// Whether a response differs from the previous one.
-    pub(crate) fn is_new(&mut self, response: &StreamAppendResult<TypeConfig>) -> bool {
+    pub(crate) fn is_new(&mut self, response: &AppendResult<TypeConfig>) -> bool {
         match response {
             Ok(end) => self.0.replace(*end) != Some(*end),
             Err(_) => true,
@@ -29,7 +33,7 @@ impl LastAck {
 }
 
 /// Tracks a leader's unacknowledged appends on one stream. The timeout runs from the last response,
-/// and only while an append is unacknowledged, so an idle stream stays open.
+/// and only while the follower owes one, so an idle stream stays open.
 #[derive(Debug)]
 pub(crate) struct PendingAcks(Mutex<Ends>);
 
@@ -37,8 +41,16 @@ pub(crate) struct PendingAcks(Mutex<Ends>);
 struct Ends {
     sent: Option<End>,
     acknowledged: Option<End>,
-    /// The time of the last response, or of the first append after all were acknowledged.
+    /// Whether the requests have ended. openraft then waits for the follower to end its responses.
+    is_finished: bool,
+    /// The time of the last response, or of the first request after all were acknowledged.
     since: Instant,
+}
+
+impl Ends {
+    fn awaits_follower(&self) -> bool {
+        self.sent > self.acknowledged || self.is_finished
+    }
 }
 
 impl PendingAcks {
@@ -46,17 +58,38 @@ impl PendingAcks {
         Self(Mutex::new(Ends {
             sent: None,
             acknowledged: None,
+            is_finished: false,
             since: Instant::now(),
         }))
     }
 
-    pub(crate) fn sent(&self, append: &AppendEntriesRequest<TypeConfig>) {
+    /// Records each append when the transport takes it, and the end of the stream.
+    pub(crate) fn track<S>(self: Arc<Self>, mut appends: S) -> impl Stream<Item = S::Item>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+    {
+        stream::poll_fn(move |cx| {
+            let append = ready!(appends.poll_next_unpin(cx));
+            match &append {
+                Some(append) => self.sent(append),
+                None => self.start_timeout().is_finished = true,
+            }
+            Poll::Ready(append)
+        })
+    }
+
+    fn sent(&self, append: &AppendEntriesRequest<TypeConfig>) {
         let last = append.entries.last().map(|entry| entry.log_id);
+        self.start_timeout().sent = Some(last.or(append.prev_log_id));
+    }
+
+    /// Starts the timeout, unless it is already running.
+    fn start_timeout(&self) -> MutexGuard<'_, Ends> {
         let mut ends = self.0.lock();
-        if ends.sent <= ends.acknowledged {
+        if !ends.awaits_follower() {
             ends.since = Instant::now();
         }
-        ends.sent = Some(last.or(append.prev_log_id));
+        ends
     }
 
     pub(crate) fn acknowledged(&self, end: End) {
@@ -67,7 +100,7 @@ impl PendingAcks {
 
     fn is_late(&self) -> bool {
         let ends = self.0.lock();
-        ends.sent > ends.acknowledged && ends.since.elapsed() > APPEND_TIMEOUT
+        ends.awaits_follower() && ends.since.elapsed() > APPEND_TIMEOUT
     }
 
     /// Waits for the follower. Returns `None` on a timeout.
@@ -85,7 +118,7 @@ impl PendingAcks {
 
 #[cfg(test)]
 mod tests {
-    use openraft::raft::StreamAppendError;
+    use openraft::raft::AppendError;
     use tokio::time::sleep;
 
     use super::*;
@@ -112,7 +145,10 @@ mod tests {
     #[test]
     fn only_a_success_that_repeats_the_last_one_is_left_out() {
         let (mut last_ack, id) = (LastAck::default(), log_id(1, 5));
-        let conflict = Err(StreamAppendError::Conflict(id));
+        let conflict = Err(AppendError::Conflict {
+            log_id: id,
+            hint: None,
+        });
         let responses = [Ok(None), Ok(None), Ok(Some(id)), Ok(Some(id)), conflict];
         let news = responses.map(|response| last_ack.is_new(&response));
         assert_eq!(news, [true, false, true, false, true]);
@@ -134,5 +170,17 @@ mod tests {
         assert!(gives_up(&pending).await, "entries");
         pending.acknowledged(Some(log_id(1, 7)));
         assert!(!gives_up(&pending).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_does_not_end_a_finished_stream_times_out() {
+        let pending = Arc::new(PendingAcks::new());
+        let mut appends = pending.clone().track(stream::iter([append(5, 7)]));
+        appends.next().await.unwrap();
+        pending.acknowledged(Some(log_id(1, 7)));
+        assert!(!gives_up(&pending).await, "the stream is idle");
+        assert!(appends.next().await.is_none());
+        assert!(!pending.is_late(), "the idle time does not count");
+        assert!(gives_up(&pending).await);
     }
 }

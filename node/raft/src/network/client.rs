@@ -15,7 +15,7 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory};
@@ -65,6 +65,15 @@ pub(crate) struct GroupClient {
     generations: Arc<Generations>,
 }
 
+/// openraft keeps a snapshot's client across retries, and drops it to cancel the transfer.
+impl Drop for GroupClient {
+    fn drop(&mut self) {
+        if self.class == Class::Bulk {
+            self.transfers.ended(self.target);
+        }
+    }
+}
+
 impl Network {
     fn client_for(&self, target: NodeId, node: &PeerNode, class: Class) -> GroupClient {
         self.peers.learn(target, &node.address);
@@ -112,7 +121,7 @@ impl GroupClient {
             group: self.group,
             vote: Some(vote_to_wire(&request.vote)),
             last_log_id: request.last_log_id.as_ref().map(log_id_to_wire),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
             pre_vote,
             lives: Some(self.generations.for_peer(self.target)),
         };
@@ -218,30 +227,28 @@ impl NetTransferLeader<TypeConfig> for GroupClient {
     }
 }
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
+type Outcome = Result<AppendResult<TypeConfig>, RpcError>;
 
 impl GroupClient {
-    async fn open_append<'s, S>(&'s self, input: S) -> Result<BoxStream<'s, AppendResult>, RpcError>
+    async fn open_append<'s, S>(&'s self, input: S) -> Result<BoxStream<'s, Outcome>, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let pending = Arc::new(PendingAcks::new());
         let (header, group) = (self.peers.header(self.target), self.group);
-        let sender = pending.clone();
-        // openraft applies its backoff when it produces a request. A node that is down rejects the
-        // call before it reads one, so without this peek the backoff would never apply.
+        // A stream can end before its first request, and a follower rejects an empty call.
         let mut input = input.peekable();
         if Pin::new(&mut input).peek().await.is_none() {
             return Ok(stream::empty().boxed());
         }
         let (loan, input) = lend(input);
-        let requests = input.map(move |request| {
-            sender.sent(&request);
-            pb::AppendRequest {
+        let requests = pending
+            .clone()
+            .track(input)
+            .map(move |request| pb::AppendRequest {
                 only_news: true,
                 ..append_to_wire(header.clone(), group, &request)
-            }
-        });
+            });
         let mut client = self
             .client(self.class)
             .map_err(|status| self.failed(&status))?;
@@ -265,13 +272,13 @@ impl GroupClient {
     fn send_heartbeat(
         &mut self,
         heartbeat: AppendEntriesRequest<TypeConfig>,
-        patience: Duration,
-    ) -> BoxFuture<'_, AppendResult> {
+        interval: Duration,
+    ) -> BoxFuture<'_, Outcome> {
         let heartbeat = append_to_wire(self.peers.header(self.target), self.group, &heartbeat);
         Box::pin(async move {
             let response = self
                 .heartbeats
-                .send(&self.peers, self.target, heartbeat, patience)
+                .send(&self.peers, self.target, heartbeat, interval)
                 .await;
             let outcome = response.and_then(|response| outcome_from_wire(&response));
             outcome.map_err(|status| self.failed(&status))
@@ -282,7 +289,7 @@ impl GroupClient {
         &self,
         responses: &mut Streaming<pb::AppendResponse>,
         pending: &PendingAcks,
-    ) -> Option<AppendResult> {
+    ) -> Option<Outcome> {
         let Some(response) = pending.wait(responses.message()).await else {
             return Some(Err(unreachable("the append timed out")));
         };
@@ -305,21 +312,21 @@ impl NetStreamAppend<TypeConfig> for GroupClient {
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<RaftStream<'s, AppendResult>, RpcError>>
+    ) -> BoxFuture<'s, Result<RaftStream<'s, Outcome>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             if self.class != Class::Control {
-                let responses: RaftStream<'s, AppendResult> = self.open_append(input).await?;
+                let responses: RaftStream<'s, Outcome> = self.open_append(input).await?;
                 return Ok(responses);
             }
-            let patience = option.hard_ttl() / 2;
+            let interval = option.hard_ttl();
             let outcome = match input.next().await {
-                Some(heartbeat) => Some(Ok(self.send_heartbeat(heartbeat, patience).await?)),
+                Some(heartbeat) => Some(Ok(self.send_heartbeat(heartbeat, interval).await?)),
                 None => None,
             };
-            let responses: RaftStream<'s, AppendResult> = stream::iter(outcome).boxed();
+            let responses: RaftStream<'s, Outcome> = stream::iter(outcome).boxed();
             Ok(responses)
         })
     }
@@ -349,10 +356,7 @@ impl NetSnapshot<TypeConfig> for GroupClient {
         };
         let response = tokio::select! {
             biased;
-            closed = cancel => {
-                self.transfers.ended(self.target);
-                return Err(closed.into());
-            }
+            closed = cancel => return Err(closed.into()),
             response = outgoing.send() => response,
         };
         match response {

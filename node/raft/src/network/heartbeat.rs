@@ -1,9 +1,9 @@
 //! Heartbeats of one group to one node, over one call that stays open: a call for each would cost
 //! several times as much, and an idle cluster does nothing else.
 //!
-//! Openraft sends one heartbeat at a time and abandons it after one interval, so it would never see
-//! a response from a node whose round trip is longer. Here the heartbeats are pipelined: when the
-//! response to the current one is slow, a recent response to an earlier one is reported instead.
+//! openraft sends one heartbeat at a time, so the leader's lease would have to outlast two round
+//! trips and one interval. Here each heartbeat ends after one interval, and they are pipelined: if
+//! the response to the current one is slow, a recent response to an earlier one is reported.
 //! The leader's lease then runs from about the time at which a response arrived. That is safe
 //! because the lease only decides when a leader stops accepting work. Nothing may take the
 //! lease or a heartbeat as proof of leadership, as openraft's linearizable reads do.
@@ -18,11 +18,12 @@ use roomcast_proto::peer as pb;
 use roomcast_proto::peer::append_response::Outcome;
 use roomcast_types::ids::NodeId;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use crate::peers::{Class, Peers};
+use crate::storage::log_store::LogStore;
 
 /// Heartbeats that may be in flight. With more, the call is considered stuck and is replaced.
 const UNANSWERED_MAX: usize = 8;
@@ -49,20 +50,22 @@ struct Sent {
 }
 
 impl HeartbeatStream {
-    /// Sends a heartbeat and waits for its response, or, after `patience`, for the response to any
-    /// recent heartbeat. May be dropped at any time.
+    /// Sends a heartbeat and waits for its response, or, after half of `interval`, for the response
+    /// to any recent heartbeat. Fails after `interval`, and leaves the heartbeat in flight.
     pub(crate) async fn send(
         &mut self,
         peers: &Peers,
         target: NodeId,
         heartbeat: pb::AppendRequest,
-        patience: Duration,
+        interval: Duration,
     ) -> Result<pb::AppendResponse, Status> {
         let call = match self.0.take().filter(Call::is_open) {
             Some(call) => call,
             None => Call::open(peers, target)?,
         };
-        let response = self.0.insert(call).send(heartbeat, patience).await;
+        let response = timeout(interval, self.0.insert(call).send(heartbeat, interval / 2)).await;
+        let response =
+            response.map_err(|_| Status::deadline_exceeded("the heartbeat timed out"))?;
         // After a rejection the other end sends nothing more.
         if !response.as_ref().is_ok_and(is_success) {
             self.0 = None;
@@ -127,6 +130,21 @@ impl Call {
     }
 }
 
+/// On a follower, delays each successful response until the entries before it are on disk. The
+/// leader then treats a node whose disk hangs as silent, and does not transfer leadership to it.
+pub(crate) fn respond_after_flush(responses: Responses, log: LogStore) -> Responses {
+    let delayed = responses.map(move |response| {
+        let flushed = log.flushed();
+        async move {
+            if response.as_ref().is_ok_and(is_success) {
+                flushed.await;
+            }
+            response
+        }
+    });
+    delayed.buffered(UNANSWERED_MAX).boxed()
+}
+
 fn is_success(response: &pb::AppendResponse) -> bool {
     response.outcome() == Outcome::Success
 }
@@ -137,7 +155,7 @@ fn ended() -> Status {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{sleep, timeout};
+    use tokio::time::sleep;
 
     use super::*;
     use crate::convert::log_id_to_wire;
@@ -212,5 +230,17 @@ mod tests {
             rig.respond(Outcome::Conflict);
             assert_eq!(rig.send(index).await, reported);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_to_a_silent_node_time_out_until_the_call_counts_as_stuck() {
+        let (rig, peers) = (Rig::new(), Peers::new(1, &[], 0));
+        let mut stream = HeartbeatStream(Some(rig.call));
+        for _ in 0..UNANSWERED_MAX {
+            let sent = stream.send(&peers, 2, pb::AppendRequest::default(), INTERVAL);
+            let error = timeout(INTERVAL * 2, sent).await.unwrap().unwrap_err();
+            assert_eq!(error.code(), tonic::Code::DeadlineExceeded);
+        }
+        assert!(!stream.0.unwrap().is_open());
     }
 }

@@ -1,8 +1,9 @@
 //! Lends a stream to a gRPC call, and takes it back when the caller gives up the call.
 //!
 //! hyper keeps a request stream for as long as the peer keeps the call open, and stops polling it
-//! while the peer does not read. openraft's stream of appends holds a lock while it waits for
-//! entries. A leader could therefore never start another stream to a follower that had hung.
+//! while the peer does not read. openraft's stream of appends holds a lock while it reads the
+//! log. A leader could therefore never start another stream to a follower that had hung.
+//! If openraft closes such a stream, a purge blocks the group until the append times out.
 
 use std::sync::Arc;
 use std::task::Poll;

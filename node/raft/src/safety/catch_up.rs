@@ -282,7 +282,7 @@ async fn advance_term(group: &Group, furthest: &Furthest) -> Result<(), String> 
     };
     let mut request = VoteRequest::new(vote, group.last().max(furthest.last));
     // Override the lease of a leader that this node may still believe in.
-    request.leadership_transfer = true;
+    request.leadership_transfer_from = Some(group.vote().await?);
     let response = group.raft.vote(request).await;
     let response = response.map_err(|fatal| fatal.to_string())?;
     match response.vote_granted || group.term() >= furthest.term {

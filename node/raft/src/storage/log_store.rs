@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
@@ -16,7 +16,7 @@ use prost::Message;
 use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
 use roomcast_proto::peer as pb;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::api::ReadError;
 use crate::convert::{membership_from_wire, membership_to_wire};
@@ -39,12 +39,36 @@ pub(crate) struct LogStore {
     log: GroupLog,
     /// Notified when a leader replaces applied entries.
     divergence: Arc<Divergence>,
+    /// The number of appends that were started.
+    started_appends: Arc<AtomicU64>,
+    /// The number of appends that the disk has finished.
+    finished_appends: watch::Sender<u64>,
+    /// Notified after a vote was saved.
+    votes: watch::Sender<()>,
 }
 
 impl LogStore {
     /// Wraps a group's part of the node's log.
     pub(crate) fn new(log: GroupLog, divergence: Arc<Divergence>) -> Self {
-        Self { log, divergence }
+        Self {
+            log,
+            divergence,
+            started_appends: Arc::default(),
+            finished_appends: watch::Sender::new(0),
+            votes: watch::Sender::new(()),
+        }
+    }
+
+    /// Completes after the disk has finished the appends that were started before this call.
+    pub(crate) fn flushed(&self) -> impl Future<Output = ()> + use<> {
+        let started = self.started_appends.load(Ordering::Relaxed);
+        let mut finished = self.finished_appends.subscribe();
+        async move { drop(finished.wait_for(|finished| *finished >= started).await) }
+    }
+
+    /// Subscribes to changes of the vote, which include every change of the leader.
+    pub(crate) fn vote_changes(&self) -> watch::Receiver<()> {
+        self.votes.subscribe()
     }
 
     /// The term of the saved vote, and the last entry.
@@ -196,7 +220,7 @@ impl LogStore {
             };
             bytes += match &entry.content {
                 Content::Command(command) => command.len(),
-                Content::Blank | Content::Membership(_) => 0,
+                Content::Blank | Content::Membership(_) | Content::Queued => 0,
             };
             if bytes > ENTRY_BYTES_MAX && !page.is_empty() {
                 break;
@@ -257,7 +281,14 @@ fn bounds<RB: RangeBounds<u64>>(range: &RB) -> (u64, u64) {
     (from, to)
 }
 
-fn missing(index: u64) -> io::Error {
+fn without_command(mut entry: LogEntry) -> LogEntry {
+    if let Content::Command(_) = entry.content {
+        entry.content = Content::Queued;
+    }
+    entry
+}
+
+pub(super) fn missing(index: u64) -> io::Error {
     io::Error::other(format!("entry {index} is missing from the log"))
 }
 
@@ -283,6 +314,7 @@ fn to_entry(record: Record) -> io::Result<LogEntry> {
 pub(crate) fn to_record(entry: LogEntry) -> Record {
     let (kind, payload) = match entry.content {
         Content::Blank => (KIND_BLANK, Bytes::new()),
+        Content::Queued => unreachable!("only the state machine receives queued commands"),
         Content::Command(command) => (KIND_COMMAND, command),
         Content::Membership(membership) => (
             KIND_MEMBERSHIP,
@@ -320,8 +352,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
         blocking(move || store.stored(from, to)).await
     }
 
-    /// Streams entries to apply, page by page, because after a restart the range may be the whole
-    /// log. A missing entry is an error, since skipping it would corrupt the state.
+    /// Streams entries to apply, without their commands: openraft collects the stream, and the
+    /// range may be the whole log. A missing entry is an error, since skipping it would corrupt the
+    /// state.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -340,7 +373,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 }
                 let next = from + page.len() as u64;
                 let more = !page.is_empty();
-                Ok(more.then(|| (stream::iter(page.into_iter().map(Ok)), next)))
+                let entries = page.into_iter().map(without_command).map(Ok);
+                Ok(more.then(|| (stream::iter(entries), next)))
             }
         });
         Box::pin(pages.try_flatten())
@@ -383,7 +417,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             voted_for: vote.leader_id.voted_for,
             committed: vote.committed,
         };
-        self.durably(|done| self.log.save_vote(vote, done)).await
+        self.durably(|done| self.log.save_vote(vote, done)).await?;
+        self.votes.send_replace(());
+        Ok(())
     }
 
     /// Does not wait for the disk. The mark lets a restarted node apply entries without a leader,
@@ -410,7 +446,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(Ok(()));
             return self.log.append(records, Box::new(drop));
         }
-        let done = |result| callback.io_completed(result);
+        self.started_appends.fetch_add(1, Ordering::Relaxed);
+        let finished = self.finished_appends.clone();
+        let done = move |result| {
+            finished.send_modify(|count| *count += 1);
+            callback.io_completed(result);
+        };
         self.log.append(records, Box::new(done))
     }
 

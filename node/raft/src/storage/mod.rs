@@ -5,13 +5,11 @@
 //! - `state_machine`: applies committed entries.
 //! - `snapshot`: the snapshot files.
 //! - `outgoing`: the snapshots and entries that running transfers still need.
-//! - `install`: installs a leader's snapshot.
 //! - `space`: what a node does when its disk is nearly full or slow.
 //! - `blocking`: runs disk I/O on a blocking thread.
 
 pub(crate) mod blocking;
 pub(crate) mod identity;
-pub(crate) mod install;
 pub(crate) mod log_store;
 pub(crate) mod outgoing;
 pub(crate) mod snapshot;

@@ -61,9 +61,10 @@ impl OutgoingSnapshots {
         }
     }
 
-    /// Forgets a transfer, because leadership has changed or the receiver was removed.
+    /// Forgets an unfinished transfer, because leadership has changed or the receiver was removed.
     pub(crate) fn ended(&self, to: NodeId) {
-        self.by_receiver.lock().remove(&to);
+        let mut transfers = self.by_receiver.lock();
+        transfers.retain(|receiver, transfer| *receiver != to || transfer.installed);
     }
 
     /// Forgets all transfers, so that they retain no log. They restart with a newer snapshot.
@@ -143,6 +144,7 @@ mod tests {
 
         // After the install, the receiver needs the following log for as long as it makes progress.
         transfers.installed(2);
+        transfers.ended(2);
         assert_eq!(state(), (None, 7));
         for matched in [20, 40, 60] {
             tokio::time::advance(SNAPSHOT_HOLD * 2 / 3).await;

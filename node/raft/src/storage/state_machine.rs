@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::{FutureExt, Stream, StreamExt};
+use futures_util::{Stream, TryStreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
@@ -16,9 +16,10 @@ use crate::api::{Committed, FrozenState, StateMachine};
 use crate::divergence::Divergence;
 use crate::settings::PAGE_BYTES;
 use crate::storage::blocking::blocking;
+use crate::storage::log_store::{LogStore, missing};
 use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
-use crate::types::{Content, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Content, LogEntry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The maximum number of commands in one call to apply.
 const BATCH_COMMAND_COUNT_MAX: usize = 256;
@@ -30,6 +31,8 @@ pub(crate) type MachineSnapshot =
 /// One group's state machine, owned by openraft's worker.
 pub(crate) struct Machine {
     state: Arc<dyn StateMachine>,
+    /// Provides the commands of queued entries.
+    log: LogStore,
     snapshots: Arc<SnapshotStore>,
     /// The snapshots that are being sent.
     transfers: Arc<OutgoingSnapshots>,
@@ -70,6 +73,7 @@ impl Machine {
     /// Wraps an empty state.
     pub(crate) fn new(
         state: Arc<dyn StateMachine>,
+        log: LogStore,
         snapshots: Arc<SnapshotStore>,
         transfers: Arc<OutgoingSnapshots>,
         divergence: Arc<Divergence>,
@@ -77,6 +81,7 @@ impl Machine {
         let membership = StoredMembership::default();
         Self {
             state,
+            log,
             snapshots,
             transfers,
             applied: None,
@@ -142,17 +147,26 @@ impl RaftStateMachine<TypeConfig> for Machine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        while let Some(entry) = entries.next().await {
-            let mut batch = Batch::default();
-            self.push_entry(&mut batch, entry?);
-            while !batch.is_full() {
-                let Some(Some(entry)) = entries.next().now_or_never() else {
-                    break;
-                };
-                self.push_entry(&mut batch, entry?);
+        let (mut batch, mut page) = (Batch::default(), Vec::new().into_iter());
+        while let Some((mut entry, responder)) = entries.try_next().await? {
+            // The page continues with this entry, unless it is used up.
+            let mut stored = page.next();
+            if entry.content == Content::Queued {
+                let index = entry.log_id.index;
+                if stored.is_none() {
+                    let end = index + 1 + entries.size_hint().0 as u64;
+                    page = self.log.read_page(index, end).await?.into_iter();
+                    stored = page.next();
+                }
+                let stored = stored.filter(|stored: &LogEntry| stored.log_id == entry.log_id);
+                entry = stored.ok_or_else(|| missing(index))?;
             }
-            self.apply_batch(batch).await;
+            self.push_entry(&mut batch, (entry, responder));
+            if batch.is_full() {
+                self.apply_batch(std::mem::take(&mut batch)).await;
+            }
         }
+        self.apply_batch(batch).await;
         Ok(())
     }
 

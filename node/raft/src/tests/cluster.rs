@@ -7,7 +7,10 @@ use roomcast_proto::peer as pb;
 use tokio::time::Instant;
 
 use super::{Cluster, GROUPS, until};
+use crate::convert::{log_id_to_wire, vote_to_wire};
+use crate::peers::RaftHandler;
 use crate::peers::{connect_lazily, peer_client};
+use crate::types::Vote;
 use crate::{ENTRY_BYTES_MAX, ProposeError, ReadError, Timings};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,7 +90,9 @@ async fn a_commit_reaches_idle_followers_at_once() {
     cluster.start_all().await;
     cluster.lasting_leader(0).await;
     for node in cluster.running_nodes() {
-        *node.consensus.group(0).unwrap().heard.has_no_timers.lock() = true;
+        let timers = node.consensus.group(0).unwrap().raft.runtime_config();
+        timers.elect(false);
+        timers.heartbeat(false);
     }
     for round in 0..15 {
         tokio::time::sleep(Duration::from_millis(70)).await;
@@ -214,5 +219,37 @@ async fn messages_with_a_wrong_header_are_rejected() {
             .unwrap_err();
         assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
     }
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_successor_of_the_current_leader_overrides_its_lease() {
+    let mut cluster = Cluster::running(3).await;
+    let leader = cluster.lasting_leader(0).await;
+    let [voter, candidate] = [1, 2].map(|step| (leader + step) % 3);
+    cluster.kill_all().await;
+    // The leader's lease outlasts the test.
+    cluster.timings.election_max = Duration::from_secs(600);
+    cluster.start_one(voter).await.unwrap();
+    let local = &cluster.node(voter).consensus.member_state().unwrap().local;
+    let (group, from) = (local.group(0).unwrap(), cluster.specs[candidate].id);
+    let term = group.term() + 1;
+    let leader = Vote::new_committed(term, cluster.specs[leader].id);
+    assert_eq!(group.commit(leader, None).await, Ok(Some(leader)));
+    let is_granted = async |term, leadership_transfer| {
+        let request = pb::VoteRequest {
+            vote: Some(vote_to_wire(&Vote::new(term, from))),
+            last_log_id: group.last().as_ref().map(log_id_to_wire),
+            leadership_transfer,
+            ..pb::VoteRequest::default()
+        };
+        local.on_vote(from, request).await.unwrap().granted
+    };
+    assert!(!is_granted(term + 1, false).await, "an ordinary election");
+    assert!(
+        !is_granted(term + 2, true).await,
+        "another leader's successor"
+    );
+    assert!(is_granted(term + 1, true).await);
     cluster.kill_all().await;
 }

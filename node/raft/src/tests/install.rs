@@ -1,8 +1,8 @@
 //! Repeated snapshot installs under load.
 //!
 //! A follower is partitioned, and the leader purges the entries that it lacks. The follower returns
-//! while entries are written and leadership moves. Without the workarounds in `install`, openraft
-//! would panic, because a snapshot's purge would reach entries that are not yet applied.
+//! while entries are written and leadership moves. A snapshot's purge must not reach entries that
+//! are still to be applied.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -141,8 +141,7 @@ fn snapshot(
 }
 
 /// The test acts as a leader that considers its first snapshot lost and sends another. The node's
-/// log ends `entries` after the common prefix: before, between or after the snapshots. In the last
-/// case, openraft's debug builds would panic without the check in `install`.
+/// log ends `entries` after the common prefix: before, between or after the snapshots.
 async fn two_snapshots(entries: u64, ends: [u64; 2]) {
     let mut cluster = Cluster::running(3).await;
     cluster.propose(0, "before").await;
@@ -162,7 +161,7 @@ async fn two_snapshots(entries: u64, ends: [u64; 2]) {
         entries: new.collect(),
         leader_commit: Some(log_id(term, last + 2)),
     };
-    group.raft.append_entries(request).await.unwrap();
+    group.raft.append_entries(request).await.unwrap().unwrap();
     cluster.applied(0, 3).await;
 
     *node.states[0].restore_takes.lock() = Duration::from_millis(300);

@@ -8,6 +8,25 @@ use super::{Cluster, GROUPS, LIMIT, NodeSpec, start, until};
 use crate::ChangeError;
 use crate::members::test::{can_become_voter, check_removal, demote_leader, votes};
 use crate::peers::PeerAddress;
+use crate::types::Content;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_removal_of_a_single_voter_passes_through_a_joint_configuration() {
+    let mut cluster = Cluster::running(2).await;
+    cluster.transfer_leader(0, 1).await;
+    let leader = &cluster.node(1).consensus;
+    demote_leader(leader).await.unwrap();
+    let entries = leader.group(0).unwrap().log.read_page(0, u64::MAX).await;
+    let mut voters = Vec::new();
+    for entry in entries.unwrap() {
+        if let Content::Membership(membership) = entry.content {
+            voters.push(format!("{:?}", membership.get_joint_config()));
+        }
+    }
+    voters.dedup();
+    assert_eq!(voters, ["[{1, 2}]", "[{1, 2}, {1}]", "[{1}]"]);
+    cluster.kill_all().await;
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_vote_hands_over_and_every_group_follows() {

@@ -2,19 +2,24 @@
 
 use std::sync::Arc;
 
-use openraft::StorageError;
+use bytes::Bytes;
+use futures_util::{TryStreamExt, stream};
+use openraft::storage::{RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
+use openraft::{RaftLogReader, StorageError};
 use tempfile::TempDir;
 
 use super::Memory;
+use crate::settings::PAGE_BYTES;
 use crate::storage::log_store::LogStore;
 use crate::storage::snapshot::SnapshotStore;
 use crate::storage::state_machine::Machine;
-use crate::types::TypeConfig;
+use crate::types::{Content, LogEntry, TypeConfig, log_id};
 use crate::wal::{self, Wal};
 
-struct Builder;
+#[derive(Default)]
+struct Builder(Option<Arc<Memory>>);
 
 /// Lives as long as a test case. Dropping it stops the writer and then deletes the directory.
 struct Log {
@@ -38,7 +43,8 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, Log> for Builder {
         let log = LogStore::new(wal.group(0), Arc::default());
         let snapshots = SnapshotStore::open(dir.path().join("snapshots")).unwrap();
         let machine = Machine::new(
-            Arc::new(Memory::default()),
+            self.0.clone().unwrap_or_default(),
+            log.clone(),
             Arc::new(snapshots),
             Arc::default(),
             Arc::default(),
@@ -56,5 +62,32 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, Log> for Builder {
 
 #[test]
 fn the_stores_pass_openrafts_suite() {
-    TypeConfig::run(async { Suite::test_all(Builder).await.unwrap() });
+    TypeConfig::run(async { Suite::test_all(Builder::default()).await.unwrap() });
+}
+
+#[tokio::test]
+async fn entries_that_wait_to_be_applied_do_not_hold_their_commands() {
+    let state = Arc::<Memory>::default();
+    let (_files, mut log, mut machine) = Builder(Some(state.clone())).build().await.unwrap();
+    let command = |index: u64| Bytes::from(vec![index as u8; PAGE_BYTES / 3]);
+    let is_command = |index: &u64| !index.is_multiple_of(4);
+    let entry = |index| LogEntry {
+        log_id: log_id(1, index),
+        content: match is_command(&index) {
+            true => Content::Command(command(index)),
+            false => Content::Blank,
+        },
+    };
+    log.blocking_append((0..20).map(entry)).await.unwrap();
+    let queued: Vec<_> = log.entries_stream(0..18).await.try_collect().await.unwrap();
+    let has_command = |entry: &LogEntry| matches!(entry.content, Content::Command(_));
+    assert!(!queued.iter().any(has_command));
+    let queued = queued.into_iter().map(|entry| Ok((entry, None)));
+    machine.apply(stream::iter(queued)).await.unwrap();
+    assert!(
+        state
+            .texts()
+            .into_iter()
+            .eq((0..18).filter(is_command).map(command))
+    );
 }
