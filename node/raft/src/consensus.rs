@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::opaque::Opaque;
@@ -37,6 +38,9 @@ use crate::storage::identity::{self, Identity};
 use crate::storage::space;
 use crate::ticker;
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
+
+/// Creates the state machine of a group.
+type NewMachine<'a> = &'a (dyn Fn(GroupId) -> Arc<dyn StateMachine> + Sync);
 
 /// A handle to a node's Raft groups. Clones share the groups.
 #[derive(Clone)]
@@ -107,6 +111,32 @@ impl Consensus {
         machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send,
         handler: Arc<dyn PeerHandler>,
     ) -> Result<Self, StartError> {
+        // The lock only makes the function `Sync`.
+        let machine = Mutex::new(machine);
+        Self::start_boxed(config, outside, listener, &|id| machine.lock()(id), handler).await
+    }
+
+    /// Boxed and not generic, so that the callers' crates do not compile openraft again.
+    #[inline(never)]
+    fn start_boxed<'a>(
+        config: Config,
+        outside: Outside,
+        listener: TcpListener,
+        machine: NewMachine<'a>,
+        handler: Arc<dyn PeerHandler>,
+    ) -> BoxFuture<'a, Result<Self, StartError>> {
+        Box::pin(Self::start_role(
+            config, outside, listener, machine, handler,
+        ))
+    }
+
+    async fn start_role(
+        config: Config,
+        outside: Outside,
+        listener: TcpListener,
+        machine: NewMachine<'_>,
+        handler: Arc<dyn PeerHandler>,
+    ) -> Result<Self, StartError> {
         if config.is_gateway {
             let gateway = Gateway::start(config, outside, listener, machine, handler).await?;
             let role = Role::Gateway(Arc::new(gateway));
@@ -115,14 +145,14 @@ impl Consensus {
             });
         }
         let Some(seeds) = Seeds::of(&config, &outside)? else {
-            return Self::start_with(config, outside, None, listener, &machine, handler).await;
+            return Self::start_with(config, outside, None, listener, machine, handler).await;
         };
         loop {
             // A failed start closes its listener, so each attempt gets a clone.
             let again = edge::duplicate(&listener).map_err(StartError::Port)?;
             let (config, outside) = (config.clone(), outside.clone());
             let (seeds, handler) = (Some(&seeds), Arc::clone(&handler));
-            match Self::start_with(config, outside, seeds, again, &machine, handler).await {
+            match Self::start_with(config, outside, seeds, again, machine, handler).await {
                 Err(StartError::Removed { dir, node, .. }) => {
                     let kept = set_aside(&dir, node).await?;
                     tracing::warn!(
@@ -142,7 +172,7 @@ impl Consensus {
         outside: Outside,
         seeds: Option<&Seeds>,
         listener: TcpListener,
-        machine: &(impl Fn(GroupId) -> Arc<dyn StateMachine> + Send),
+        machine: NewMachine<'_>,
         handler: Arc<dyn PeerHandler>,
     ) -> Result<Self, StartError> {
         startup::check(&config, seeds)?;
@@ -622,7 +652,7 @@ async fn start_groups(
     identity: &Identity,
     wal: &Wal,
     local: &LocalNode,
-    machine: &(impl Fn(GroupId) -> Arc<dyn StateMachine> + Send),
+    machine: NewMachine<'_>,
 ) -> Result<Vec<Arc<Group>>, StartError> {
     let mut groups = Vec::new();
     for id in 0..identity.groups {

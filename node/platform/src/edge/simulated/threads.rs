@@ -23,7 +23,7 @@ pub fn spawn_blocking<T: Send + 'static>(
 /// The compiler generates this function once for each type of result, not for each closure.
 fn spawn_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     let Some(simulator) = simulator() else {
-        return real::spawn_blocking(work);
+        return tokio::task::spawn_blocking(work);
     };
     let (sender, result) = sync_channel(1);
     let thread = simulator.thread(Box::new(move || drop(sender.send(work()))));
