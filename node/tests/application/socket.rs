@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use roomcast::{Io, Namespace, OperationError, Reply, Socket};
 use roomcast_client::{Args, Notice};
+use roomcast_testkit::wait::{ensure, eventually};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -161,9 +162,18 @@ async fn emit_with_ack_returns_a_typed_response() {
     };
     let (answers, ()) = tokio::join!(asking, answering);
     assert_eq!(answers, (Ok(41), Err(OperationError::Invalid)));
-    let silent = socket.timeout(Duration::from_millis(50));
-    let answer = silent.emit_with_ack::<u8>("age?", "years").await;
-    assert_eq!(answer, Err(OperationError::Unanswered));
+    // The outcome is unknown if the commit itself takes longer than the timeout.
+    eventually(Duration::from_secs(20), Duration::ZERO, || async {
+        let silent = socket.timeout(Duration::from_millis(100));
+        let outcome = silent.emit_with_ack::<u8>("age?", "years").await;
+        ensure(
+            outcome != Err(OperationError::UnknownOutcome),
+            "no timely commit",
+        )?;
+        assert_eq!(outcome, Err(OperationError::Unanswered));
+        Ok(())
+    })
+    .await;
     three.node.end().await;
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use roomcast::socketio::{OperationError, Target};
 use roomcast_proto::socketio::args::RESERVED_EVENT_NAMES;
+use roomcast_testkit::wait::{ensure, eventually};
 use serde_json::json;
 
 use crate::cluster::{Options, end, one_node, three_nodes};
@@ -171,11 +172,18 @@ async fn emit_with_ack_returns_a_binary_ack_or_times_out() {
     let answer = answer.unwrap();
     assert_eq!(&answer.data[..], br#"[{"_placeholder":true,"num":0},7]"#);
     assert_eq!(answer.attachments, [Bytes::from_static(b"\x00\xff")]);
-    let short = Duration::from_millis(100);
-    let silent = socket
-        .timeout(short)
-        .emit_with_ack_raw(numbered("q", 2), Vec::new());
-    assert_eq!(silent.await, Err(OperationError::Unanswered));
+    // The outcome is unknown if the commit itself takes longer than the timeout.
+    eventually(wait, Duration::ZERO, || async {
+        let silent = socket.timeout(Duration::from_millis(100));
+        let outcome = silent.emit_with_ack_raw(numbered("q", 2), Vec::new()).await;
+        ensure(
+            outcome != Err(OperationError::UnknownOutcome),
+            "no timely commit",
+        )?;
+        assert_eq!(outcome, Err(OperationError::Unanswered));
+        Ok(())
+    })
+    .await;
     end(nodes).await;
 }
 
