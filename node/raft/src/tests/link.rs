@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roomcast_testkit::proxy::{Proxy, Route};
 
-use super::{Cluster, PeerAddress, start};
+use super::{Cluster, start};
 
 /// An address without a node.
 const NOWHERE: &str = "127.0.0.1:1";
@@ -13,6 +13,24 @@ const NOWHERE: &str = "127.0.0.1:1";
 pub(super) struct Links(pub(super) BTreeMap<(usize, usize), Proxy>);
 
 impl Links {
+    /// Starts a node that reaches its peers, and is reached by them, over the links only.
+    pub(super) async fn start(&self, cluster: &mut Cluster, from: usize) {
+        // After bootstrap, a node's initial cluster only says where it looks for its peers.
+        let mut members = cluster.members();
+        for (to, member) in members.iter_mut().enumerate() {
+            member.address = match self.0.get(&(from, to)) {
+                Some(link) => link.addr().to_string(),
+                // The advertised address must not let peers bypass the links.
+                None => NOWHERE.to_owned(),
+            };
+        }
+        let node = start(&cluster.specs[from], members, cluster.timings)
+            .await
+            .unwrap();
+        node.consensus.peers().contacts.ignore_hints();
+        cluster.nodes[from] = Some(node);
+    }
+
     /// Cuts or restores every link from and to a node.
     pub(super) fn cut(&self, slot: usize, cut: bool) {
         for ((from, to), link) in &self.0 {
@@ -27,26 +45,14 @@ impl Links {
 pub(super) async fn linked() -> (Cluster, Links) {
     let mut cluster = Cluster::running(3).await;
     cluster.kill_all().await;
-    let mut links = BTreeMap::new();
-    // After bootstrap, a node's initial cluster only says where it looks for its peers.
+    let mut links = Links(BTreeMap::new());
     for from in 0..3 {
-        let mut members = cluster.members();
-        // The advertised address must not let peers bypass the links.
-        NOWHERE.clone_into(&mut members[from].address);
         for to in (0..3).filter(|to| *to != from) {
             let upstream = cluster.specs[to].address.parse().unwrap();
             let link = Proxy::start(vec![upstream], Route::Only(0)).await.unwrap();
-            members[to] = PeerAddress {
-                id: members[to].id,
-                address: link.addr().to_string(),
-            };
-            links.insert((from, to), link);
+            links.0.insert((from, to), link);
         }
-        let node = start(&cluster.specs[from], members, cluster.timings)
-            .await
-            .unwrap();
-        node.consensus.peers().contacts.ignore_hints();
-        cluster.nodes[from] = Some(node);
+        links.start(&mut cluster, from).await;
     }
-    (cluster, Links(links))
+    (cluster, links)
 }

@@ -69,7 +69,7 @@ async fn a_snapshot_transfer_resumes_across_broken_connections() {
     }
     let leader = cluster.leader(0).await;
     let before = cluster.node(leader).consensus.bulk_bytes();
-    cluster.start_one(behind).await.unwrap();
+    links.start(&mut cluster, behind).await;
     let deadline = Instant::now() + LIMIT;
     let mut meanwhile = 0;
     while *cluster.node(behind).states[0].restored.lock() == 0 {
