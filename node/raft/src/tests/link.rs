@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roomcast_testkit::proxy::{Proxy, Route};
 
-use super::{Cluster, start};
+use super::{Cluster, NodeSpec, start};
 
 /// An address without a node.
 const NOWHERE: &str = "127.0.0.1:1";
@@ -45,6 +45,11 @@ impl Links {
 pub(super) async fn linked() -> (Cluster, Links) {
     let mut cluster = Cluster::running(3).await;
     cluster.kill_all().await;
+    // After a failed probe, a node tries the address in the membership, which bypasses the links.
+    // The nodes therefore move to addresses that only the links know.
+    for spec in &mut cluster.specs {
+        *spec = NodeSpec::new(spec.id, spec.dir.clone()).await;
+    }
     let mut links = Links(BTreeMap::new());
     for from in 0..3 {
         for to in (0..3).filter(|to| *to != from) {

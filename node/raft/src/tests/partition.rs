@@ -14,6 +14,13 @@ async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
     let (mut cluster, links) = linked().await;
     cluster.propose(0, "before").await;
     cluster.applied(0, 1).await;
+    until("all probes succeed", || {
+        cluster.running_nodes().all(|node| {
+            let peers = node.consensus.peers();
+            cluster.specs.iter().all(|to| peers.contact(to.id).is_up())
+        })
+    })
+    .await;
 
     let old = cluster.leader(0).await;
     links.cut(old, true);
@@ -35,6 +42,10 @@ async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
     for i in 0..10 {
         cluster.propose(0, &format!("during{i}")).await;
     }
+    // A probe fails only after it has tried every known address of the node.
+    let peers = cluster.node(new).consensus.peers();
+    let old_id = cluster.specs[old].id;
+    until("a failed probe", || peers.contact(old_id).failure.is_some()).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(cluster.node(old).states[0].count(), 1, "it was cut off");
 
