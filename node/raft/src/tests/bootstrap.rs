@@ -167,7 +167,7 @@ async fn foreign_or_locked_data_prevents_a_start_but_another_cluster_does_not() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_count() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     for group in 0..GROUPS {
         cluster.propose(group, "before").await;
     }

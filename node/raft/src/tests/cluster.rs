@@ -11,7 +11,7 @@ use crate::convert::{log_id_to_wire, vote_to_wire};
 use crate::peers::RaftHandler;
 use crate::peers::{connect_lazily, peer_client};
 use crate::types::Vote;
-use crate::{ENTRY_BYTES_MAX, ProposeError, ReadError, Timings};
+use crate::{ENTRY_BYTES_MAX, ProposeError, ReadError};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_apply_a_leaders_proposals_in_their_order() {
@@ -80,14 +80,7 @@ async fn an_entry_of_the_largest_size_is_replicated() {
 /// The test stops the heartbeats, so a follower that waited for one would never apply.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_reaches_idle_followers_at_once() {
-    let mut cluster = Cluster::specs(3).await;
-    cluster.timings = Timings {
-        heartbeat: Duration::from_millis(500),
-        election_min: Duration::from_millis(1500),
-        election_max: Duration::from_millis(3000),
-        ..Timings::regional()
-    };
-    cluster.start_all().await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     cluster.lasting_leader(0).await;
     for node in cluster.running_nodes() {
         let timers = node.consensus.group(0).unwrap().raft.runtime_config();
@@ -126,7 +119,7 @@ async fn another_node_leads_soon_after_the_leader_is_gone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_moves_on_request() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     let old = cluster.leader(1).await;
     let new = (old + 1) % 3;
     let to = cluster.specs[new].id;
@@ -146,7 +139,7 @@ async fn leadership_moves_on_request() {
 /// A leader accepts no proposals during a transfer.
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_handed_only_to_a_node_that_can_take_it() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     let leader = cluster.lasting_leader(0).await;
     let ids = cluster.specs.iter().map(|spec| spec.id);
     let ids: Vec<_> = ids.collect();

@@ -79,6 +79,11 @@ async fn the_new_address_of_a_moved_node_is_discovered_and_persisted() {
     cluster.applied(0, 2).await;
     cluster.assert_equal(0);
 
+    let file = cluster.specs[0].dir.join("addresses.json");
+    until("the address is saved", || {
+        std::fs::read_to_string(&file).is_ok_and(|text| text.contains(&moved))
+    })
+    .await;
     cluster.kill_all().await;
     let alone = start(&cluster.specs[0], before, cluster.timings).await;
     let alone = alone.unwrap();

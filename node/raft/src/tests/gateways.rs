@@ -189,6 +189,7 @@ async fn a_gateway_finds_a_moved_node_while_it_catches_up() {
 async fn a_gateway_finds_the_members_after_the_only_node_that_it_knows_has_died() {
     let mut cluster = Cluster::running(3).await;
     cluster.propose(0, "command").await;
+    cluster.applied(0, 1).await;
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let seeds = vec![
         proxy.local_addr().unwrap().to_string(),

@@ -96,6 +96,8 @@ async fn snapshots_installed_under_load_end_no_group() {
     let (accepted, restored): (usize, u32) = (accepted.iter().sum(), restored.sum());
     println!("{accepted} entries accepted, {restored} snapshots installed");
     assert_ne!(restored, 0, "snapshots were installed");
+    // The backlog can end the leader's lease, and the next leader could discard the last entry.
+    cluster.lasting_leader(0).await;
     cluster.propose(0, "the end").await;
     until("all have everything", || {
         let mut states = cluster.running_nodes().map(|node| &node.states[0]);
@@ -150,8 +152,12 @@ async fn two_snapshots(entries: u64, ends: [u64; 2]) {
     cluster.kill(2).await;
     let node = cluster.node(0);
     let group = node.consensus.group(0).unwrap();
-    let before = group.raft.metrics().borrow_watched().last_applied;
-    let status = node.consensus.status(0);
+    let applied = || group.raft.metrics().borrow_watched().last_applied;
+    until("the metrics are current", || {
+        applied().map(|id| id.index) == Some(node.consensus.status(0).applied)
+    })
+    .await;
+    let (before, status) = (applied(), node.consensus.status(0));
     let (last, term) = (status.applied, status.term + 10);
     let vote = Vote::new_committed(term, 2);
     let new = (last + 1..=last + entries).map(|index| entry(term, index));

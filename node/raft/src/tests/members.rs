@@ -126,7 +126,7 @@ async fn every_group_adopts_the_membership_of_group_0() {
 /// A node exits as soon as it learns of its removal, so no group may still need its vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_group_still_needs_the_vote_of_a_removed_node() {
-    let mut cluster = Cluster::running(2).await;
+    let mut cluster = Cluster::with_long_timeouts(2).await;
     let stays = cluster.lasting_leader(0).await;
     let goes = 1 - stays;
     let (own, gone) = (cluster.specs[stays].id, cluster.specs[goes].id);
@@ -144,7 +144,7 @@ async fn no_group_still_needs_the_vote_of_a_removed_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_change_is_not_mistaken_for_a_lost_majority() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     let old = cluster.lasting_leader(0).await;
     let (new, gone) = ((old + 1) % 3, cluster.specs[(old + 2) % 3].id);
     cluster.transfer_leader(0, new).await;
@@ -163,7 +163,7 @@ async fn a_leader_change_is_not_mistaken_for_a_lost_majority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn adding_a_member_again_does_not_change_its_address() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     let leader = cluster.lasting_leader(0).await;
     let other = crate::PeerAddress {
         id: cluster.specs[(leader + 1) % 3].id,
@@ -179,7 +179,7 @@ async fn adding_a_member_again_does_not_change_its_address() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removal_that_leaves_no_working_majority_is_rejected() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     let leader = cluster.lasting_leader(0).await;
     let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.transfer_leader(1, leader).await;
@@ -199,7 +199,7 @@ async fn a_removal_that_leaves_no_working_majority_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_voter_stays_while_the_others_lack_retained_events() {
-    let mut cluster = Cluster::running(3).await;
+    let mut cluster = Cluster::with_long_timeouts(3).await;
     let leader = cluster.lasting_leader(0).await;
     let (other, leaving) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.transfer_leader(1, leader).await;

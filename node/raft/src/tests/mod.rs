@@ -313,7 +313,23 @@ impl Cluster {
 
     /// A running cluster with a leader in every group.
     pub(super) async fn running(count: u64) -> Self {
+        Self::with_timings(count, Timings::regional()).await
+    }
+
+    /// Like `running`, for a test in which a busy machine must not end a leader's lease.
+    pub(super) async fn with_long_timeouts(count: u64) -> Self {
+        let timings = Timings {
+            heartbeat: Duration::from_millis(500),
+            election_min: Duration::from_millis(1500),
+            election_max: Duration::from_millis(3000),
+            ..Timings::regional()
+        };
+        Self::with_timings(count, timings).await
+    }
+
+    async fn with_timings(count: u64, timings: Timings) -> Self {
         let mut cluster = Self::specs(count).await;
+        cluster.timings = timings;
         cluster.start_all().await;
         for group in 0..GROUPS {
             cluster.leader(group).await;

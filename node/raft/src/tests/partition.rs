@@ -39,6 +39,9 @@ async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
     let new = cluster.leader(0).await;
     println!("a new leader after {:?}", gone.elapsed());
     assert_ne!(new, old);
+    // From here on, only the old leader could depose the new one.
+    let third = cluster.node(3 - old - new).consensus.group(0).unwrap();
+    third.raft.runtime_config().elect(false);
     for i in 0..10 {
         cluster.propose(0, &format!("during{i}")).await;
     }
@@ -55,6 +58,7 @@ async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
     cluster.applied(0, 11).await;
     println!("caught up {:?} after the links came back", healed.elapsed());
     cluster.assert_equal(0);
+    cluster.leader(0).await;
     let status = cluster.node(new).consensus.status(0);
     assert!(
         status.leading && status.term == term,

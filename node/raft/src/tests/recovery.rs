@@ -28,7 +28,7 @@ async fn a_cluster_that_was_stopped_keeps_everything() {
     }
     assert!(*cluster.node(0).states[0].commands.lock() == before);
     assert_eq!(cluster.node(0).consensus.cluster_id(), id);
-    let status = cluster.node(0).consensus.status(0);
+    let status = cluster.node(cluster.leader(0).await).consensus.status(0);
     assert!(
         status.term > term,
         "a restarted leader stands for election again"
