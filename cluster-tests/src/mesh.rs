@@ -15,11 +15,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_testkit::proxy::{Mode, Verdict, pump};
+use roomcast_testkit::proxy::{Mode, Verdict, delayed, pump};
 use tokio::io::split;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
 use tokio_rustls::rustls::pki_types::{PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -46,6 +46,8 @@ struct Node {
     /// The node's real peer address.
     peer: SocketAddr,
     certificate: Vec<u8>,
+    /// The round trip of the routes to this node.
+    round_trip: Duration,
     /// The routes to this node, by caller.
     from: Vec<watch::Sender<Mode>>,
 }
@@ -63,6 +65,17 @@ impl Mesh {
     /// # Errors
     /// As [`Cluster::start`], or when the mesh has no port or certificate.
     pub async fn start(spec: &ClusterSpec) -> io::Result<(Cluster, Self)> {
+        Self::start_delayed(spec, |_| Duration::ZERO).await
+    }
+
+    /// Like [`Self::start`]. `round_trip` gives the delay of calls to the node at an index.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub async fn start_delayed(
+        spec: &ClusterSpec,
+        round_trip: impl Fn(usize) -> Duration,
+    ) -> io::Result<(Cluster, Self)> {
         let mut cluster = Cluster::prepare(spec)?;
         let (own, mut spec) = (Authority::new()?, spec.clone());
         let (mut nodes, mut listeners) = (Vec::new(), Vec::new());
@@ -80,6 +93,7 @@ impl Mesh {
             nodes.push(Node {
                 peer: cluster.addrs[index].peer,
                 certificate: certify(&authority, &own, &directory)?,
+                round_trip: round_trip(index),
                 from: cluster.addrs.iter().map(|_| open()).collect(),
             });
         }
@@ -199,6 +213,9 @@ async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::
     let called = ends.connector.connect(name, stream).await?;
     let (caller_read, caller_write) = split(caller);
     let (called_read, called_write) = split(called);
+    let (delay, mut tasks) = (nodes[to].round_trip / 2, JoinSet::new());
+    let caller_read = delayed(caller_read, delay, &mut tasks);
+    let called_read = delayed(called_read, delay, &mut tasks);
     let there = pump(caller_read, called_write, route, |_| Verdict::Forward);
     let back = pump(called_read, caller_write, route, |_| Verdict::Forward);
     tokio::join!(there, back);

@@ -1,5 +1,5 @@
-//! A TCP proxy whose connections can be cut, frozen, partitioned, delayed or made half-open. With
-//! several upstreams, it is a load balancer without sticky sessions.
+//! A TCP proxy whose connections can be cut, frozen, partitioned or made half-open. With several
+//! upstreams, it is a load balancer without sticky sessions.
 //!
 //! - `stream`: copies one direction of a connection.
 
@@ -21,8 +21,8 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-pub use stream::{Mode, Verdict, pump};
-use stream::{delayed, drain};
+use stream::drain;
+pub use stream::{Mode, Verdict, delayed, pump};
 
 /// A node that does not accept a connection in this time counts as down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +52,6 @@ pub type Filter = Box<dyn FnMut(&[u8]) -> Verdict + Send>;
 struct Shared {
     upstreams: Vec<SocketAddr>,
     route: Mutex<Route>,
-    round_trip: Mutex<Duration>,
     is_partitioned: watch::Sender<bool>,
     new_filter: Mutex<Box<dyn FnMut() -> Filter + Send>>,
     /// Counts round-robin and random choices.
@@ -91,7 +90,6 @@ impl Proxy {
         let shared = Arc::new(Shared {
             upstreams,
             route: Mutex::new(route),
-            round_trip: Mutex::default(),
             is_partitioned: watch::Sender::new(false),
             new_filter: Mutex::new(Box::new(|| Box::new(|_| Verdict::Forward))),
             turn: AtomicUsize::new(0),
@@ -115,11 +113,6 @@ impl Proxy {
     /// Sets the route of new connections. Open connections are unaffected.
     pub fn route(&self, route: Route) {
         *self.shared.route.lock() = route;
-    }
-
-    /// Delays each direction of new connections by half of `round_trip`.
-    pub fn delay(&self, round_trip: Duration) {
-        *self.shared.round_trip.lock() = round_trip;
     }
 
     /// Calls `new_filter` for each direction of new connections.
@@ -235,9 +228,6 @@ async fn serve(number: u64, client: TcpStream, shared: Arc<Shared>) {
         .is_err();
     let (client_read, client_write) = client.into_split();
     let (server_read, server_write) = server.into_split();
-    let (delay, mut tasks) = (*shared.round_trip.lock() / 2, JoinSet::new());
-    let client_read = delayed(client_read, delay, &mut tasks);
-    let server_read = delayed(server_read, delay, &mut tasks);
     let up = pump(client_read, server_write, &mode, filter(&shared));
     let down = pump(server_read, client_write, &mode, filter(&shared));
     let ((client_read, server_write), (mut server_read, client_write)) = tokio::join!(up, down);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use roomcast_client::{Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::mesh::Mesh;
 use roomcast_cluster_tests::process::roomcast_binary;
-use roomcast_testkit::proxy::{Proxy, Route};
 use roomcast_testkit::wait::{ensure, eventually};
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -161,12 +161,8 @@ async fn explain_names_the_node_that_did_not_respond() {
 #[tokio::test]
 async fn round_trips_are_shown_and_those_above_the_setting_are_a_warning() {
     let spec = ClusterSpec::new(3).flag("--peer-round-trip", "10ms");
-    let mut cluster = Cluster::prepare(&spec).unwrap();
-    let upstreams = vec![cluster.addrs[2].peer];
-    let proxy = Proxy::start(upstreams, Route::Only(0)).await.unwrap();
-    proxy.delay(Duration::from_millis(20));
-    cluster.addrs[2].known = proxy.addr();
-    cluster.run(&spec).await.unwrap();
+    let round_trip = |to| Duration::from_millis(if to == 2 { 20 } else { 0 });
+    let (cluster, _mesh) = Mesh::start_delayed(&spec, round_trip).await.unwrap();
     let is_expected = |text: &str, code| {
         let parts = [
             "WARNING  round trips between nodes exceed the peer-round-trip setting",
@@ -177,6 +173,6 @@ async fn round_trips_are_shown_and_those_above_the_setting_are_a_warning() {
         ];
         code == 3 && parts.iter().all(|part| text.contains(part))
     };
-    // Node 3 reaches the others directly, and learns of the delay from them.
+    // Node 3 reaches the others without a delay, and learns of it from them.
     wait_output(cluster.addrs[2].api, &["status", "--check"], is_expected).await;
 }

@@ -96,7 +96,7 @@ async fn wait_first_leads_nothing(cluster: &Cluster) {
     }
 }
 
-/// Retries, because the node that gets the request may just have lost its leadership.
+/// Retries, because the node that gets the request may just have gained or lost its leadership.
 async fn let_first_lead(cluster: &Cluster, group: u32) {
     let deadline = Instant::now() + LATER;
     let body = json!({"group": group, "to": 1}).to_string();
@@ -110,8 +110,9 @@ async fn let_first_lead(cluster: &Cluster, group: u32) {
         if answer.status == 200 {
             return;
         }
+        let is_early = answer.body.contains("does not respond to the leader");
         assert!(
-            answer.status == 503 && Instant::now() < deadline,
+            (answer.status == 503 || is_early) && Instant::now() < deadline,
             "{answer:?}"
         );
         sleep(Duration::from_millis(100)).await;

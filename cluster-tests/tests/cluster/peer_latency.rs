@@ -9,7 +9,6 @@ use roomcast_cluster_tests::mesh::Mesh;
 use roomcast_cluster_tests::operator::command;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_testkit::proxy::{Proxy, Route};
 use tokio::process::Command;
 use tokio::time::sleep;
 
@@ -20,25 +19,15 @@ const IDLE: Duration = Duration::from_secs(3);
 /// More publishes than all publishers have in flight.
 const PUBLISHES: usize = 30;
 
-/// A running cluster, and the proxies between its nodes.
-async fn distant_cluster(spec: ClusterSpec, round_trip_ms: u64) -> (Cluster, Vec<Proxy>) {
-    let mut cluster = Cluster::prepare(&spec).unwrap();
-    let mut proxies = Vec::new();
-    for addrs in &mut cluster.addrs {
-        let proxy = Proxy::start(vec![addrs.peer], Route::Only(0))
-            .await
-            .unwrap();
-        proxy.delay(Duration::from_millis(round_trip_ms));
-        addrs.known = proxy.addr();
-        proxies.push(proxy);
-    }
-    cluster.run(&spec).await.unwrap();
-    (cluster, proxies)
+/// A running cluster, and the network between its nodes.
+async fn distant_cluster(spec: ClusterSpec, round_trip_ms: u64) -> (Cluster, Mesh) {
+    let round_trip = |_| Duration::from_millis(round_trip_ms);
+    Mesh::start_delayed(&spec, round_trip).await.unwrap()
 }
 
 /// The cluster forms, serves after an idle period, and replaces a dead leader without any loss.
 async fn elects_and_serves(spec: ClusterSpec, round_trip_ms: u64) {
-    let (cluster, _proxies) = distant_cluster(spec, round_trip_ms).await;
+    let (cluster, _mesh) = distant_cluster(spec, round_trip_ms).await;
     let mut fixture = Fixture::on(cluster).unwrap();
     sleep(IDLE).await;
     fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
@@ -80,7 +69,7 @@ async fn nodes_with_different_settings_form_one_cluster() {
 /// A busy machine can stretch one transfer beyond the tolerance, so one clean transfer is enough.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_stay_ready_while_leadership_is_transferred() {
-    let (cluster, _proxies) = distant_cluster(three_nodes(), 220).await;
+    let (cluster, _mesh) = distant_cluster(three_nodes(), 220).await;
     for _ in 0..10 {
         cluster.wait_all_ready().await.unwrap();
         let from = cluster.leader(0).await.unwrap();

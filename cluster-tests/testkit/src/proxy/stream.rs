@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
-use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -121,11 +120,11 @@ pub(super) async fn drain(from: &mut (impl AsyncRead + Unpin), mut mode: watch::
 }
 
 /// Delays each chunk without limiting the throughput. A delay of zero adds no buffer.
-pub(super) fn delayed(
-    mut from: OwnedReadHalf,
+pub fn delayed<R: AsyncRead + Send + Unpin + 'static>(
+    mut from: R,
     delay: Duration,
     tasks: &mut JoinSet<()>,
-) -> Either<OwnedReadHalf, DuplexStream> {
+) -> Either<R, DuplexStream> {
     if delay.is_zero() {
         return Either::Left(from);
     }

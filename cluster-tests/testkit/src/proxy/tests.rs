@@ -137,14 +137,12 @@ async fn a_filter_cuts_both_ends_within_a_chunk() {
 }
 
 #[tokio::test]
-async fn a_delayed_connection_delivers_its_bytes_before_its_end() {
-    let proxy = echo_proxy().await;
-    proxy.delay(SILENCE);
-    let (mut stream, _) = dial(&proxy).await;
-    let began = Instant::now();
-    stream.write_all(b"abc").await.unwrap();
-    stream.shutdown().await.unwrap();
-    assert_eq!(read_to_end(stream).await, b"abc");
+async fn a_delayed_stream_delivers_its_bytes_before_its_end() {
+    let (mut tasks, began) = (JoinSet::new(), Instant::now());
+    let mut stream = delayed(&b"late"[..], SILENCE, &mut tasks);
+    let mut received = Vec::new();
+    stream.read_to_end(&mut received).await.unwrap();
+    assert_eq!(received, b"late");
     assert!(began.elapsed() >= SILENCE);
 }
 

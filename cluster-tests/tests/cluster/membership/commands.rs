@@ -60,7 +60,14 @@ async fn commands_that_need_the_leader_work_at_every_node_and_at_a_gateway() {
         // The process that gets the commands is neither the old leader nor the new one.
         let to = site.operator.id((index + 2) % 3);
         let transfer = ["transfer-leader", "--group", "0", "--to", &to.to_string()];
-        site.run(index, &transfer).await;
+        // A new leader has not heard from every node yet.
+        let request = || async {
+            let outcome = command(&site.cluster, index, &transfer).await.unwrap();
+            let is_early = outcome.text.contains("does not respond to the leader");
+            assert!(outcome.success || is_early, "index {index}: {outcome:?}");
+            outcome
+        };
+        wait_observed("the transfer begins", request, |outcome| outcome.success).await;
         let leader = || site.first_leader(index);
         wait_observed("the leader moves", leader, |leader| *leader == Some(to)).await;
         let id = added_id(&site.run(index, &["add-node", &unused]).await).unwrap();
