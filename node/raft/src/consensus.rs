@@ -6,21 +6,24 @@
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
+use roomcast_platform::files::DirectoryWrites;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::watch;
+use tokio::time::timeout_at;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::api::{
     Config, Following, GroupStatus, ProposeError, ReadError, SnapshotError, StartError,
-    StateMachine,
+    StateMachine, Timings,
 };
 use crate::gateways::{Gateway, StatusReports};
 use crate::group::Group;
@@ -33,11 +36,13 @@ use crate::progress;
 use crate::safety::{catch_up, other_cluster};
 use crate::startup::seeds::{Seeds, set_aside};
 use crate::startup::{self, bootstrap};
-use crate::storage::blocking::blocking;
 use crate::storage::identity::{self, Identity};
 use crate::storage::space;
 use crate::ticker;
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
+
+/// How long a shutdown waits for unfinished writes. A hanging disk must not keep the process alive.
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates the state machine of a group.
 type NewMachine<'a> = &'a (dyn Fn(GroupId) -> Arc<dyn StateMachine> + Sync);
@@ -223,17 +228,13 @@ impl Consensus {
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
         catch_up::allow_elections(&generations.barrier, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
-        edge::spawn(other_cluster::watch(local.clone(), token.clone()));
-        edge::spawn(space::watch(wal.clone(), token.clone()));
-        edge::spawn(catch_up::watch(local.clone(), wal.clone(), token.clone()));
-        edge::spawn(members::watch(local.clone(), token.clone()));
-        edge::spawn(ticker::run(groups.clone(), config.timings, token.clone()));
+        spawn_tasks(&local, &wal, config.timings, &token);
         let first = groups[0].clone();
         let watch = Prober {
             peers,
             members: move || first.members(),
             advertised: outside.advertised,
-            data_dir: Some(config.data_dir),
+            data_dir: Some((config.data_dir, local.writes.clone())),
         };
         edge::spawn(watch.run(token));
         let state = MemberState {
@@ -412,7 +413,7 @@ impl Consensus {
             return Ok(Reclaimed::default());
         };
         let wal = state.wal.clone();
-        blocking(move || wal.reclaim(&needs)).await
+        state.local.writes.run(move || wal.reclaim(&needs)).await
     }
 
     /// Bytes of snapshots and history that were sent.
@@ -630,8 +631,23 @@ impl Consensus {
         StatusReports::begin(state.group(group), &state.local.peers, has).await
     }
 
+    /// A token that is cancelled when this member stops, or `None` on a gateway.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stopped(&self) -> Option<CancellationToken> {
+        Some(self.member_state()?.port.stop.child_token())
+    }
+
+    /// The tracker for writes to the data directory, or `None` on a gateway.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn directory_writes(&self) -> Option<&DirectoryWrites> {
+        Some(&self.member_state()?.local.writes)
+    }
+
     /// Stops all groups without transferring leadership, closes the peer connections, and unlocks
-    /// the data directory. All appended entries are on disk afterwards.
+    /// the data directory. All appended entries are on disk afterwards. If another write takes
+    /// longer than two seconds, the directory is unlocked in the background after that write.
     pub async fn shutdown(&self) {
         let state = match &*self.role {
             Role::Member(state) => state,
@@ -639,11 +655,31 @@ impl Consensus {
         };
         stop_groups(&state.groups, &state.wal).await;
         state.port.stop.cancel();
-        catch_up::end(&state.local).await;
+        let (writes, deadline) = (
+            &state.local.writes,
+            tokio::time::Instant::now() + UNLOCK_TIMEOUT,
+        );
+        let lock = state.lock.lock().take();
+        if let Some(lock) = lock {
+            timeout_at(deadline, catch_up::end(&state.local)).await.ok();
+            writes.close(lock);
+        }
         state.local.peers.disconnect();
         state.port.end().await;
-        drop(state.lock.lock().take());
+        if timeout_at(deadline, writes.unlocked()).await.is_err() {
+            tracing::warn!("the data directory stays locked until a slow write has finished");
+        }
     }
+}
+
+/// Starts the background tasks of a member whose groups have started.
+fn spawn_tasks(local: &Arc<LocalNode>, wal: &Wal, timings: Timings, stop: &CancellationToken) {
+    let writes = local.writes.clone();
+    edge::spawn(other_cluster::watch(local.clone(), stop.clone()));
+    edge::spawn(space::watch(wal.clone(), writes, stop.clone()));
+    edge::spawn(catch_up::watch(local.clone(), wal.clone(), stop.clone()));
+    edge::spawn(members::watch(local.clone(), stop.clone()));
+    edge::spawn(ticker::run(local.started().to_vec(), timings, stop.clone()));
 }
 
 /// Starts all groups. If one fails, the others are stopped again.
@@ -657,7 +693,8 @@ async fn start_groups(
     let mut groups = Vec::new();
     for id in 0..identity.groups {
         let (generations, peers) = (local.generations.clone(), local.peers.clone());
-        match Group::start(id, config, wal, generations, peers, machine(id)).await {
+        let writes = local.writes.clone();
+        match Group::start(id, config, wal, writes, generations, peers, machine(id)).await {
             Ok(group) => groups.push(Arc::new(group)),
             Err(e) => {
                 stop_groups(&groups, wal).await;

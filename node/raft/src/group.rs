@@ -1,6 +1,7 @@
 //! One Raft group on this node: openraft's handle, the log and the status.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use openraft::raft::{AppendEntriesRequest, AppendError, ClientWriteResult};
 use openraft::storage::Snapshot;
 use openraft::{Instant as _, Raft, ServerState};
 use parking_lot::Mutex;
+use roomcast_platform::files::DirectoryWrites;
 use roomcast_platform::{edge, probe};
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::{oneshot, watch};
@@ -58,6 +60,7 @@ pub(crate) struct Group {
     pub(crate) divergence: Arc<Divergence>,
     /// The log of all groups, used to check the free disk space.
     pub(crate) wal: Wal,
+    pub(crate) writes: DirectoryWrites,
     /// When this node last heard from the group's leader.
     pub(crate) heard: Arc<LeaderContact>,
     /// Decides whether this node may lead.
@@ -83,6 +86,11 @@ pub(crate) struct Group {
     transfers: Arc<OutgoingSnapshots>,
 }
 
+fn start_error(group: GroupId, error: &dyn Display) -> StartError {
+    let reason = error.to_string();
+    StartError::Group { group, reason }
+}
+
 async fn open_snapshots(data_dir: PathBuf, id: GroupId) -> io::Result<Arc<SnapshotStore>> {
     let dir = group_dir(&data_dir, id).join("snapshots");
     let opened = blocking(move || {
@@ -98,23 +106,24 @@ impl Group {
         id: GroupId,
         config: &Config,
         wal: &Wal,
+        writes: DirectoryWrites,
         generations: Arc<Generations>,
         peers: Arc<Peers>,
         state: Arc<dyn StateMachine>,
     ) -> Result<Self, StartError> {
-        let failed = |reason: String| StartError::Group { group: id, reason };
+        let failed = |error: &dyn Display| start_error(id, error);
         let divergence = Arc::<Divergence>::default();
         let mut log = LogStore::new(wal.group(id), divergence.clone());
         let snapshots = open_snapshots(config.data_dir.clone(), id).await;
-        let snapshots = snapshots.map_err(|e| failed(e.to_string()))?;
+        let snapshots = snapshots.map_err(|e| failed(&e))?;
         let newest = snapshots.current().and_then(|file| file.meta.last_log_id);
-        let begun = log.start_after(newest).await;
-        begun.map_err(|e| failed(e.to_string()))?;
+        log.start_after(newest).await.map_err(|e| failed(&e))?;
         let transfers = Arc::new(OutgoingSnapshots::default());
         let machine = Machine::new(
             state.clone(),
             log.clone(),
             snapshots.clone(),
+            writes.clone(),
             transfers.clone(),
             divergence.clone(),
         );
@@ -136,10 +145,10 @@ impl Group {
         };
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
         let raft = progress::with_progress(&peers.waits, replayed, raft).await;
-        let raft = raft.map_err(|e| failed(e.to_string()))?;
+        let raft = raft.map_err(|e| failed(&e))?;
         // After this call the metrics have the membership of the log.
         let running = raft.with_raft_state(|_| ()).await;
-        running.map_err(|e| failed(e.to_string()))?;
+        running.map_err(|e| failed(&e))?;
         let (publish, status) = watch::channel(GroupStatus::default());
         let stopping = Arc::new(AtomicBool::new(false));
         let publisher = StatusPublisher {
@@ -151,7 +160,6 @@ impl Group {
             on_fatal: config.on_fatal.clone(),
         };
         edge::spawn(publisher.run(raft.metrics()));
-        let snapshot_timeout = config.timings.install_snapshot;
         Ok(Self {
             id,
             state,
@@ -164,12 +172,13 @@ impl Group {
             applied: divergence.applied.clone(),
             divergence,
             wal: wal.clone(),
+            writes,
             heard: Arc::default(),
             barrier: generations.barrier.clone(),
             change_lock: tokio::sync::Mutex::default(),
             status,
             stopping,
-            snapshot_timeout,
+            snapshot_timeout: config.timings.install_snapshot,
             lease: config.timings.election_max,
         })
     }
@@ -284,7 +293,7 @@ impl Group {
                 && made >= wanted
             {
                 let partial_snapshot = self.partial_snapshot.clone();
-                let forgotten = blocking(move || {
+                let forgotten = self.writes.run(move || {
                     partial_snapshot.forget_upto(newest);
                     Ok(())
                 });

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
+use roomcast_platform::files::DirectoryWrites;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
 
@@ -15,7 +16,6 @@ use crate::peers::{Class, QUERY_TIMEOUT};
 use crate::settings::{
     BACKFILL_ENTRY_COUNT_MAX, BACKFILL_STORE_BYTES, BACKFILL_TIMEOUT, PAGE_ENTRY_COUNT_MAX,
 };
-use crate::storage::blocking::blocking;
 use crate::storage::log_store::to_record;
 use crate::types::{Content, LogEntry};
 use crate::wal::{Record, Space, Wal};
@@ -35,6 +35,7 @@ pub struct Backfilled {
 /// Buffers fetched entries and writes them to this node's log.
 struct Backfill {
     wal: Wal,
+    writes: DirectoryWrites,
     group: GroupId,
     /// Entries that are not stored yet.
     waiting: Vec<Record>,
@@ -63,7 +64,8 @@ impl Backfill {
         }
         records.sort_unstable_by_key(|record| record.id.index);
         let (wal, group) = (self.wal.clone(), self.group);
-        let (entries, bytes) = blocking(move || wal.backfill(group, &records)).await?;
+        let stored = self.writes.run(move || wal.backfill(group, &records));
+        let (entries, bytes) = stored.await?;
         self.stored.entries += entries;
         self.stored.bytes += bytes;
         Ok(())
@@ -212,6 +214,7 @@ impl Consensus {
         members.sort_by_key(|&id| Some(id) == leader);
         let mut backfill = Backfill {
             wal: state.wal.clone(),
+            writes: state.local.writes.clone(),
             group,
             waiting: Vec::new(),
             waiting_bytes: 0,

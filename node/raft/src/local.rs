@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_platform::files::DirectoryWrites;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_types::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
@@ -40,6 +41,8 @@ pub(crate) struct LocalNode {
     /// Where other nodes can reach this one, best first.
     pub(super) advertised: Vec<String>,
     pub(super) data_dir: PathBuf,
+    /// Runs the writes to the data directory after start-up, except those of the log's own thread.
+    pub(crate) writes: DirectoryWrites,
     /// The content of `node.json`; `None` while the data directory is empty.
     identity: Mutex<Option<Identity>>,
     /// The number of groups that this node would bootstrap a cluster with.
@@ -84,6 +87,7 @@ impl LocalNode {
             seeds: config.seeds.clone(),
             advertised,
             data_dir: config.data_dir.clone(),
+            writes: DirectoryWrites::default(),
             identity: Mutex::default(),
             bootstrap_groups: config.groups,
             timings: config.timings,

@@ -9,7 +9,6 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use roomcast_cluster::{ApiRequestHandler, Cluster, NodeRequestError};
-use roomcast_platform::edge;
 use roomcast_platform::files::replace_json;
 use roomcast_proto::peer::AskResponse;
 use roomcast_types::limits::ASK_ALL_TIMEOUT;
@@ -50,13 +49,14 @@ impl DiskAndPeers {
     ) -> Option<T> {
         let directory = self.directory.clone()?;
         let name = format!("provider-keys-{:016x}.json", xxh3_64(issuer.as_bytes()));
-        let task = edge::spawn_blocking(move || access(&directory, &name));
+        let writes = self.cluster.consensus().directory_writes()?;
+        let task = writes.run(move || access(&directory, &name));
         let error = match timeout(DISK_TIMEOUT, task).await {
-            Ok(Ok(Ok(value))) => return Some(value),
-            Ok(Ok(Err(error))) => error,
-            _ => io::ErrorKind::TimedOut.into(),
+            Ok(Ok(value)) => return Some(value),
+            Ok(Err(error)) => error,
+            Err(_) => io::ErrorKind::TimedOut.into(),
         };
-        if error.kind() != io::ErrorKind::NotFound {
+        if error.kind() != io::ErrorKind::NotFound && !writes.is_closed() {
             tracing::warn!(issuer, %error, "cannot use the disk copy of a token provider's keys");
         }
         None

@@ -156,16 +156,17 @@ impl Cluster {
             renewing.await;
         });
         let replicas = self.groups().iter().map(|group| group.replica.whole());
-        if !self.consensus().is_gateway()
+        if let Some(stopped) = self.consensus().stopped()
             && let Some(replicas) = replicas.collect::<Option<Vec<_>>>()
         {
-            edge::spawn(retention::run(
+            let retention = retention::run(
                 self.consensus().clone(),
                 replicas.clone(),
                 Arc::clone(&self.pinned),
                 snapshot_every_entries,
-            ));
-            edge::spawn(backfill::run(local(), replicas));
+            );
+            edge::spawn(stopped.clone().run_until_cancelled_owned(retention));
+            edge::spawn(stopped.run_until_cancelled_owned(backfill::run(local(), replicas)));
             edge::spawn(leaders::run(local(), balancer()));
         }
         edge::spawn(expiries::run(Arc::downgrade(&self.server_events), expired));

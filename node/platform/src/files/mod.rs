@@ -6,6 +6,7 @@
 //! - `replace`: atomically replaces the node's own metadata files.
 //! - `text`: decodes files in the encodings that editors save.
 //! - `watched`: reloads files when they change.
+//! - `writes`: tracks the writes to a data directory.
 
 mod credentials;
 pub mod pem;
@@ -13,8 +14,10 @@ mod read;
 mod replace;
 pub mod text;
 mod watched;
+mod writes;
 
 pub use credentials::{credential_lines, credential_warnings, wrapped_credential};
 pub(crate) use read::read_limited;
 pub use replace::{replace_file, replace_json};
 pub use watched::Watched;
+pub use writes::DirectoryWrites;

@@ -6,14 +6,12 @@
 //! node with the expected ID and cluster ID responds there. It is then saved in the data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_platform::edge;
-use roomcast_platform::files::replace_json;
+use roomcast_platform::files::{DirectoryWrites, replace_json};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
@@ -48,7 +46,7 @@ pub(crate) struct Prober<Members> {
     /// The addresses that this node advertises.
     pub(crate) advertised: Vec<String>,
     /// The directory in which addresses of moved nodes are saved. `None` on a diskless node.
-    pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<(PathBuf, DirectoryWrites)>,
 }
 
 impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
@@ -159,13 +157,12 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
     }
 
     async fn save_addresses(&self) {
-        let Some(dir) = self.data_dir.clone() else {
+        let Some((dir, writes)) = self.data_dir.clone() else {
             return;
         };
         let found = self.peers.contacts.all_found();
         let write = move || replace_json(&dir, FILE_NAME, &found);
-        let saved = edge::spawn_blocking(write).await;
-        if let Err(error) = saved.map_err(io::Error::other).flatten() {
+        if let Err(error) = writes.run(write).await {
             tracing::warn!(%error, "cannot save the addresses of moved nodes");
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use openraft::raft::VoteRequest;
 use roomcast_platform::edge::is_planted;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::group::Group;
@@ -22,7 +22,6 @@ use crate::rules::PeerResponses;
 use crate::rules::rejoin::{self, Disk, Needs, SoleVoter};
 use crate::safety::barrier::VoteBarrier;
 use crate::safety::other_cluster;
-use crate::storage::blocking::blocking;
 use crate::types::{LeaderId, LogId, Vote, log_id};
 use crate::wal::Wal;
 
@@ -134,8 +133,7 @@ fn log_ends(local: &LocalNode) -> Vec<Option<LogId>> {
 /// if it is restored over the same files and keeps their inodes.
 pub(crate) async fn end(local: &Arc<LocalNode>) {
     local.generations.advance();
-    // A hanging disk must not keep the process alive.
-    timeout(QUERY_TIMEOUT, store(local)).await.ok();
+    store(local).await;
 }
 
 /// Compares each group's state hashes with those of the peers that responded.
@@ -154,7 +152,7 @@ fn compare(local: &LocalNode, responses: &PeerResponses) {
 
 async fn store(local: &Arc<LocalNode>) {
     let generations = Arc::clone(&local.generations);
-    if let Err(error) = blocking(move || generations.store()).await {
+    if let Err(error) = local.writes.run(move || generations.store()).await {
         tracing::warn!(
             %error,
             "cannot write life.json: until it is written, an old copy of this disk may be \
@@ -192,7 +190,7 @@ async fn catch_up(local: &Arc<LocalNode>, wal: &Wal) {
         }
     }
     let wal = wal.clone();
-    if blocking(move || wal.clear_loss()).await.is_err() || !barrier.open() {
+    if local.writes.run(move || wal.clear_loss()).await.is_err() || !barrier.open() {
         return;
     }
     store(local).await;

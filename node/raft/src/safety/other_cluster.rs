@@ -20,7 +20,6 @@ use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
 use crate::rules::meeting::{Side, yields};
 use crate::rules::rejoin::forked_from;
-use crate::storage::blocking::blocking;
 
 /// Keeps a cluster that has stopped serving from serving again after a restart.
 pub(crate) const FILE_NAME: &str = "superseded.json";
@@ -211,7 +210,8 @@ async fn store(local: &LocalNode, other: &pb::OtherCluster) -> bool {
         address: other.address.clone(),
     };
     let dir = local.data_dir.clone();
-    let written = blocking(move || replace_json(&dir, FILE_NAME, &stored)).await;
+    let write = move || replace_json(&dir, FILE_NAME, &stored);
+    let written = local.writes.run(write).await;
     if let Err(error) = &written {
         tracing::warn!(%error, "{FILE_NAME} was not written; trying again");
     }

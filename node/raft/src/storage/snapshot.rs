@@ -8,7 +8,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,7 +75,11 @@ impl Drop for FileHandle {
     fn drop(&mut self) {
         if *self.temporary.lock() {
             let path = self.path.lock();
-            if let Err(e) = fs::remove_file(&*path) {
+            // After a restart within one process, the name can belong to the next node's file.
+            let inode = |file: io::Result<fs::Metadata>| file.ok().map(|file| file.ino());
+            if inode(fs::metadata(&*path)) == inode(self.file.metadata())
+                && let Err(e) = fs::remove_file(&*path)
+            {
                 tracing::warn!(path = %path.display(), error = %e,
                     "cannot remove a temporary file");
             }
@@ -481,6 +485,18 @@ mod tests {
         let made = store.make(meta(9), &State(b"third")).unwrap();
         assert_eq!((made.meta, store.skipped()), (meta(7), 2));
         assert_eq!(store.current().unwrap().state().unwrap(), "second");
+    }
+
+    #[test]
+    fn a_stopped_node_does_not_delete_the_temporary_file_of_the_next_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || SnapshotStore::open(dir.path().to_owned()).unwrap();
+        let abandoned = open().begin(meta(5)).unwrap();
+        let store = open();
+        let writer = store.begin(meta(7)).unwrap();
+        drop(abandoned);
+        store.keep(&writer.finish().unwrap()).unwrap();
+        assert_eq!(open().current().unwrap().meta, meta(7));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message;
 use roomcast_platform::edge;
+use roomcast_platform::files::DirectoryWrites;
 use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Batch, Command};
@@ -21,7 +22,6 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::storage::blocking::blocking;
 use crate::wal::{Space, Wal};
 
 /// How often the disk is checked. Segments are preallocated, so writes between two checks already
@@ -33,7 +33,7 @@ pub(crate) const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
 const OVERDRAFT_RESERVE_BYTES: u64 = 4 << 20;
 
 /// Checks the disk's space and speed until the node stops.
-pub(crate) async fn watch(wal: Wal, stop: CancellationToken) {
+pub(crate) async fn watch(wal: Wal, writes: DirectoryWrites, stop: CancellationToken) {
     let mut every = interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stalled = false;
@@ -46,7 +46,7 @@ pub(crate) async fn watch(wal: Wal, stop: CancellationToken) {
         }
         // On a hanging disk even this check may never return.
         if checking.as_ref().is_none_or(JoinHandle::is_finished) {
-            checking = Some(edge::spawn(check_space(wal.clone())));
+            checking = Some(edge::spawn(check_space(wal.clone(), writes.clone())));
         }
         if wal.check_stall(limits::LOG_WRITE_MAX) != stalled {
             stalled = !stalled;
@@ -59,8 +59,11 @@ pub(crate) async fn watch(wal: Wal, stop: CancellationToken) {
     }
 }
 
-async fn check_space(wal: Wal) {
-    if let Err(error) = blocking(move || wal.check_space()).await {
+/// The check counts as a write, because it restores the ballast file.
+async fn check_space(wal: Wal, writes: DirectoryWrites) {
+    if let Err(error) = writes.run(move || wal.check_space()).await
+        && !writes.is_closed()
+    {
         tracing::warn!(%error, "cannot determine the free disk space");
     }
 }

@@ -10,12 +10,12 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
+use roomcast_platform::files::DirectoryWrites;
 use tokio::sync::watch;
 
 use crate::api::{Committed, FrozenState, StateMachine};
 use crate::divergence::Divergence;
 use crate::settings::PAGE_BYTES;
-use crate::storage::blocking::blocking;
 use crate::storage::log_store::{LogStore, missing};
 use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
@@ -34,6 +34,7 @@ pub(crate) struct Machine {
     /// Provides the commands of queued entries.
     log: LogStore,
     snapshots: Arc<SnapshotStore>,
+    writes: DirectoryWrites,
     /// The snapshots that are being sent.
     transfers: Arc<OutgoingSnapshots>,
     /// The last applied entry. It is `None` at start-up, because the state lives only in memory.
@@ -75,6 +76,7 @@ impl Machine {
         state: Arc<dyn StateMachine>,
         log: LogStore,
         snapshots: Arc<SnapshotStore>,
+        writes: DirectoryWrites,
         transfers: Arc<OutgoingSnapshots>,
         divergence: Arc<Divergence>,
     ) -> Self {
@@ -83,6 +85,7 @@ impl Machine {
             state,
             log,
             snapshots,
+            writes,
             transfers,
             applied: None,
             applied_index: divergence.applied.clone(),
@@ -182,6 +185,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 last_membership: self.membership.clone(),
             },
             snapshots: self.snapshots.clone(),
+            writes: self.writes.clone(),
         }
     }
 
@@ -193,11 +197,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
         file: SnapshotFile,
     ) -> io::Result<()> {
         let snapshots = self.snapshots.clone();
-        let state = blocking(move || {
+        let kept = self.writes.run(move || {
             snapshots.keep(&file)?;
             file.state()
-        })
-        .await?;
+        });
+        let state = kept.await?;
         self.state.restore(state).await.map_err(io::Error::other)?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -223,6 +227,7 @@ pub(crate) struct Builder {
     frozen: Mutex<Option<Box<dyn FrozenState>>>,
     meta: SnapshotMeta,
     snapshots: Arc<SnapshotStore>,
+    writes: DirectoryWrites,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
@@ -233,7 +238,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         let frozen =
             frozen.ok_or_else(|| io::Error::other("the snapshot builder was already used"))?;
         let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
-        let file = blocking(move || snapshots.make(meta, &*frozen)).await?;
+        let made = self.writes.run(move || snapshots.make(meta, &*frozen));
+        let file = made.await?;
         Ok(Snapshot {
             meta: file.meta.clone(),
             snapshot: file,

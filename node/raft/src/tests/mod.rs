@@ -370,6 +370,8 @@ impl Cluster {
     pub(super) async fn kill(&mut self, slot: usize) {
         if let Some(node) = self.nodes[slot].take() {
             node.consensus.shutdown().await;
+            // A shutdown does not wait long for a slow disk.
+            node.consensus.directory_writes().unwrap().unlocked().await;
             assert_eq!(*node.fatal.lock(), Vec::<String>::new(), "nothing failed");
         }
     }

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::{Cluster, GROUPS, POISON, until};
-use crate::ReadError;
+use crate::storage::identity;
+use crate::{ReadError, StartError};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_was_stopped_keeps_everything() {
@@ -143,4 +144,21 @@ async fn a_state_machine_that_panics_ends_the_node() {
     })
     .await;
     println!("{:?}", cluster.node(0).fatal.lock());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_data_directory_stays_locked_until_an_abandoned_write_has_finished() {
+    let mut cluster = Cluster::running(1).await;
+    let consensus = cluster.nodes[0].take().unwrap().consensus;
+    let (dir, writes) = (&cluster.specs[0].dir, consensus.directory_writes().unwrap());
+    let (finish, finished) = std::sync::mpsc::channel();
+    let mut slow = Box::pin(writes.run(move || Ok(finished.recv())));
+    assert!(futures_util::poll!(&mut slow).is_pending());
+    drop(slow);
+
+    consensus.shutdown().await;
+    assert!(matches!(identity::lock(dir), Err(StartError::Locked(_))));
+    finish.send(()).unwrap();
+    until("the lock is free", || identity::lock(dir).is_ok()).await;
+    assert!(writes.run(|| Ok(())).await.is_err(), "a later write ran");
 }

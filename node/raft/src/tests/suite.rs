@@ -8,6 +8,7 @@ use openraft::storage::{RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 use openraft::{RaftLogReader, StorageError};
+use roomcast_platform::files::DirectoryWrites;
 use tempfile::TempDir;
 
 use super::Memory;
@@ -46,6 +47,7 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, Log> for Builder {
             self.0.clone().unwrap_or_default(),
             log.clone(),
             Arc::new(snapshots),
+            DirectoryWrites::default(),
             Arc::default(),
             Arc::default(),
         );

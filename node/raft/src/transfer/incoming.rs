@@ -13,7 +13,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::partial::{Offered, TransferId};
 use crate::convert::{check_leader, snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
 use crate::group::Group;
-use crate::storage::blocking::blocking;
 use crate::storage::space::has_room_for_snapshot;
 use crate::types::{LogId, Vote};
 
@@ -68,9 +67,8 @@ impl Incoming {
                 checksum: offer.checksum,
             };
             let partial_snapshot = group.partial_snapshot.clone();
-            let (transfer_id, received) = blocking(move || partial_snapshot.begin(offered))
-                .await
-                .map_err(disk)?;
+            let begun = group.writes.run(move || partial_snapshot.begin(offered));
+            let (transfer_id, received) = begun.await.map_err(disk)?;
             let (length, group) = (offer.length, group.id);
             tracing::info!(from, group, last, received, length, "receiving a snapshot");
             Stage::Offered(transfer_id, received, length)
@@ -121,16 +119,16 @@ impl Incoming {
             return Err(Status::data_loss("a snapshot chunk has a wrong checksum"));
         }
         let partial_snapshot = self.group.partial_snapshot.clone();
-        let added = blocking(move || partial_snapshot.add(transfer_id, chunk.offset, &chunk.data));
-        let received = added.await.map_err(disk)?;
+        let add = move || partial_snapshot.add(transfer_id, chunk.offset, &chunk.data);
+        let received = self.group.writes.run(add).await.map_err(disk)?;
         self.stage = Stage::Receiving(transfer_id, received, length);
         Ok(ResponseStep::Received(received))
     }
 
     async fn install(&self, transfer_id: TransferId) -> Result<ResponseStep, Status> {
         let partial_snapshot = self.group.partial_snapshot.clone();
-        let file = blocking(move || partial_snapshot.complete(transfer_id)).await;
-        let file = file.map_err(disk)?;
+        let complete = move || partial_snapshot.complete(transfer_id);
+        let file = self.group.writes.run(complete).await.map_err(disk)?;
         let response = self.group.install(self.vote, file).await;
         let response = response.map_err(Status::unavailable)?;
         Ok(ResponseStep::Installed(vote_to_wire(&response)))

@@ -15,7 +15,6 @@ use std::time::Duration;
 pub use memory::SettingsMemory;
 use memory::{Content, InForce};
 use parking_lot::Mutex;
-use roomcast_platform::edge;
 use roomcast_platform::metrics;
 use roomcast_proto::command::Settings;
 use roomcast_types::ids::NodeId;
@@ -126,7 +125,7 @@ impl SettingsTracker {
         let mut changes = first.setting_changes().subscribe();
         propose::wait_for_lease(first).await;
         if !local.consensus.is_founder() {
-            self.join().await;
+            self.join(&local).await;
         }
         self.refresh(&local).await;
         let follow = async {
@@ -150,8 +149,8 @@ impl SettingsTracker {
 
     /// Treats the initial configuration of a joining node as already proposed. The cluster has its
     /// settings, and a node whose disk was replaced may have an outdated configuration file.
-    async fn join(&self) {
-        self.update(|content| {
+    async fn join(&self, local: &LocalNode) {
+        self.update(local, |content| {
             if content.in_force.is_empty() {
                 content.proposed = None;
             }
@@ -178,14 +177,15 @@ impl SettingsTracker {
             texts.remove(key.flag);
             texts.extend(proposed.as_mut().and_then(|it| it.remove_entry(key.flag)));
         }
-        self.update(|content| content.proposed = Some(texts)).await;
+        self.update(local, |content| content.proposed = Some(texts))
+            .await;
         self.warn(local);
         !deferred.is_empty()
     }
 
     /// Records the settings in effect, and logs those that changed.
     async fn refresh(&self, local: &LocalNode) {
-        self.update(|content| {
+        self.update(local, |content| {
             for (key, now) in applied(&local.groups[0]) {
                 remember(content, key.flag, now);
             }
@@ -238,17 +238,20 @@ impl SettingsTracker {
     }
 
     /// Modifies the record, and stores it if it changed.
-    async fn update(&self, change: impl FnOnce(&mut Content)) {
+    async fn update(&self, local: &LocalNode, change: impl FnOnce(&mut Content)) {
         let is_other = {
             let mut memory = self.memory.lock();
             let before = memory.content.clone();
             change(&mut memory.content);
             memory.content != before
         };
-        if is_other {
+        if is_other && let Some(writes) = local.consensus.directory_writes() {
             let _guard = self.storing.lock().await;
             let memory = self.memory.lock().clone();
-            let stored = edge::spawn_blocking(move || memory.store());
+            let stored = writes.run(move || {
+                memory.store();
+                Ok(())
+            });
             if stored.await.is_err() {
                 tracing::debug!("the settings record was not stored: the node is stopping");
             }
