@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::auth::tokens::{FoundCopies, KeyCopy, KeyStore, TokenVerifier};
-use crate::config::{NodeConfig, Role};
+use crate::config::NodeConfig;
 
 /// The request for a node's copies. Only the peer port serves it.
 const PATH: &str = "/peer/provider-keys";
@@ -29,15 +29,14 @@ const CLUSTER_POLL: Duration = Duration::from_millis(100);
 /// This node's data directory and the cluster's other members.
 pub(super) struct DiskAndPeers {
     cluster: Arc<Cluster>,
-    /// A gateway has no data directory.
-    directory: Option<PathBuf>,
+    directory: PathBuf,
 }
 
 impl DiskAndPeers {
     pub(super) fn new(config: &NodeConfig, cluster: &Arc<Cluster>) -> Self {
         Self {
             cluster: Arc::clone(cluster),
-            directory: (config.role != Role::Gateway).then(|| config.identity.data_dir.clone()),
+            directory: config.identity.data_dir.clone(),
         }
     }
 
@@ -47,9 +46,10 @@ impl DiskAndPeers {
         issuer: &str,
         access: impl FnOnce(&Path, &str) -> io::Result<T> + Send + 'static,
     ) -> Option<T> {
-        let directory = self.directory.clone()?;
-        let name = format!("provider-keys-{:016x}.json", xxh3_64(issuer.as_bytes()));
+        // A gateway has no data directory.
         let writes = self.cluster.consensus().directory_writes()?;
+        let directory = self.directory.clone();
+        let name = format!("provider-keys-{:016x}.json", xxh3_64(issuer.as_bytes()));
         let task = writes.run(move || access(&directory, &name));
         let error = match timeout(DISK_TIMEOUT, task).await {
             Ok(Ok(value)) => return Some(value),

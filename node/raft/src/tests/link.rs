@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roomcast_testkit::proxy::{Proxy, Route};
 
-use super::{Cluster, NodeSpec, start};
+use super::{Cluster, start};
 
 /// An address without a node.
 const NOWHERE: &str = "127.0.0.1:1";
@@ -48,7 +48,7 @@ pub(super) async fn linked() -> (Cluster, Links) {
     // After a failed probe, a node tries the address in the membership, which bypasses the links.
     // The nodes therefore move to addresses that only the links know.
     for spec in &mut cluster.specs {
-        *spec = NodeSpec::new(spec.id, spec.dir.clone()).await;
+        spec.move_away().await;
     }
     let mut links = Links(BTreeMap::new());
     for from in 0..3 {
