@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use roomcast_platform::edge::{self, TcpListener};
+use roomcast_platform::memory::Memory;
 use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{Outside, PeerAddress};
@@ -79,6 +80,7 @@ impl Cluster {
     pub async fn start_seen(start: Start, outside: Outside) -> Result<Arc<Self>, StartError> {
         let joining = Self::join(Startup {
             consensus: start.consensus,
+            memory: Memory::of_machine(),
             peer: start.peer,
             snapshot_every_entries: start.snapshot_every_entries,
             settings: start.settings.clone(),

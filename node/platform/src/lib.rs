@@ -8,6 +8,7 @@
 //! - `late`: a cell that is filled after start-up.
 //! - `listener`: binding and accepting TCP connections.
 //! - `logging`: the server log, its filter and its throttle.
+//! - `memory`: the parts of the memory limit.
 //! - `metrics`: the table of all metrics.
 //! - `opaque`: a shared pointer that shortens compile times.
 //! - `os`: what only Linux has, with fallbacks for other Unix systems.
@@ -31,6 +32,7 @@ pub mod https;
 pub mod late;
 pub mod listener;
 pub mod logging;
+pub mod memory;
 pub mod metrics;
 pub mod opaque;
 pub mod os;

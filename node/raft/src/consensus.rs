@@ -13,6 +13,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::files::DirectoryWrites;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::{GroupId, NodeId};
@@ -118,12 +119,16 @@ impl Consensus {
     ) -> Result<Self, StartError> {
         // The lock only makes the function `Sync`.
         let machine = Mutex::new(machine);
-        Self::start_boxed(config, outside, listener, &|id| machine.lock()(id), handler).await
+        let (machine, memory) = (|id| machine.lock()(id), Memory::of_machine());
+        Self::start_within(memory, config, outside, listener, &machine, handler).await
     }
 
-    /// Boxed and not generic, so that the callers' crates do not compile openraft again.
+    /// Like [`Self::start_seen`], with a memory limit. Boxed and not generic, so that the callers'
+    /// crates do not compile openraft again.
+    #[doc(hidden)]
     #[inline(never)]
-    fn start_boxed<'a>(
+    pub fn start_within<'a>(
+        memory: Arc<Memory>,
         config: Config,
         outside: Outside,
         listener: TcpListener,
@@ -131,11 +136,12 @@ impl Consensus {
         handler: Arc<dyn PeerHandler>,
     ) -> BoxFuture<'a, Result<Self, StartError>> {
         Box::pin(Self::start_role(
-            config, outside, listener, machine, handler,
+            memory, config, outside, listener, machine, handler,
         ))
     }
 
     async fn start_role(
+        memory: Arc<Memory>,
         config: Config,
         outside: Outside,
         listener: TcpListener,
@@ -143,21 +149,23 @@ impl Consensus {
         handler: Arc<dyn PeerHandler>,
     ) -> Result<Self, StartError> {
         if config.is_gateway {
-            let gateway = Gateway::start(config, outside, listener, machine, handler).await?;
+            let gateway =
+                Gateway::start(memory, config, outside, listener, machine, handler).await?;
             let role = Role::Gateway(Arc::new(gateway));
             return Ok(Self {
                 role: Opaque::new(role),
             });
         }
         let Some(seeds) = Seeds::of(&config, &outside)? else {
-            return Self::start_with(config, outside, None, listener, machine, handler).await;
+            return Self::start_with(memory, config, outside, None, listener, machine, handler)
+                .await;
         };
         loop {
             // A failed start closes its listener, so each attempt gets a clone.
             let again = edge::duplicate(&listener).map_err(StartError::Port)?;
-            let (config, outside) = (config.clone(), outside.clone());
+            let (memory, config, outside) = (Arc::clone(&memory), config.clone(), outside.clone());
             let (seeds, handler) = (Some(&seeds), Arc::clone(&handler));
-            match Self::start_with(config, outside, seeds, again, machine, handler).await {
+            match Self::start_with(memory, config, outside, seeds, again, machine, handler).await {
                 Err(StartError::Removed { dir, node, .. }) => {
                     let kept = set_aside(&dir, node).await?;
                     tracing::warn!(
@@ -173,6 +181,7 @@ impl Consensus {
     }
 
     async fn start_with(
+        memory: Arc<Memory>,
         mut config: Config,
         outside: Outside,
         seeds: Option<&Seeds>,
@@ -188,7 +197,7 @@ impl Consensus {
             None => startup::check_owner(&config, stored.as_ref())?,
         }
         let rate = config.transfer_bytes_per_second;
-        let peers = Peers::new(config.node_id, &config.initial_cluster, rate);
+        let peers = Peers::new(config.node_id, &config.initial_cluster, rate, memory);
         let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         peers.contacts.load(&config.data_dir);
         let generations = startup::begin_generation(&config, stored.as_ref()).await?;

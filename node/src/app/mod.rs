@@ -35,6 +35,7 @@ pub use compat::serve;
 pub(crate) use page::chat as chat_page;
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use roomcast_platform::edge::{self, TcpListener};
+use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics::Metrics;
 use roomcast_platform::process;
 use roomcast_platform::shutdown::Tasks;
@@ -218,6 +219,7 @@ impl ClientSide {
 }
 
 struct Node {
+    memory: Arc<Memory>,
     handle: Arc<NodeHandle>,
     diagnostics: Arc<Diagnostics>,
     operations: Arc<Operations>,
@@ -227,11 +229,22 @@ struct Node {
 }
 
 impl Node {
-    fn new(config: &NodeConfig, metrics: Metrics, tls: PortTls, clients: &ClientAccess) -> Self {
+    fn new(
+        config: &NodeConfig,
+        metrics: Metrics,
+        tls: PortTls,
+        clients: &ClientAccess,
+        has_application: bool,
+    ) -> Self {
+        let limit = config
+            .memory_limit
+            .unwrap_or_else(process::memory_max_bytes);
+        let holds_state = has_application || config.role != Role::Gateway;
         let backends = BackendDoor::default();
         let service = backends.clone();
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
         Self {
+            memory: Memory::new(edge::tuned("memory_limit", limit), holds_state),
             handle: Arc::new(NodeHandle::new(
                 config,
                 clients.tokens.clone(),
@@ -319,7 +332,7 @@ fn cluster_startup(
         groups: config.raft.groups,
         timings: Timings::for_round_trip(config.raft.peer_round_trip),
         disk_reserve_bytes: config.raft.disk_reserve_bytes,
-        log_cache_bytes_max: edge::tuned("log_cache_bytes", limits::LOG_CACHE_BYTES_MAX as u64)
+        log_cache_bytes_max: edge::tuned("log_cache_bytes", node.memory.log_cache_bytes() as u64)
             as usize,
         log_segment_bytes: edge::tuned("log_segment_bytes", limits::LOG_SEGMENT_BYTES.into())
             as u32,
@@ -337,6 +350,7 @@ fn cluster_startup(
     };
     Startup {
         consensus,
+        memory: Arc::clone(&node.memory),
         peer,
         snapshot_every_entries: edge::tuned("snapshot_entries", config.raft.snapshot_every_entries),
         settings: config.cluster.to_proto(),

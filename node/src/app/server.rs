@@ -221,7 +221,7 @@ impl ServerBuilder {
         let api_addr = api.local_addr()?;
         let tasks = Tasks::new();
         tls.watch(&tasks);
-        let node = Node::new(&config, metrics, tls, &clients);
+        let node = Node::new(&config, metrics, tls, &clients, self.has_application);
         let auth = serve_api(&config, &node, api, &tasks)?;
         exposure::log(&config, &clients.permissions());
         tracing::info!(node = config.identity.node_id, client = %config.listen.client,

@@ -34,6 +34,9 @@ keys_table! {
          Never reuse the ID of a node whose disk was lost";
     Node "data-dir" "DIR"
         "Directory for the Raft log and snapshots. It is created on the first start";
+    Node "memory-limit" "BYTES"
+        "Memory that this node may use; at least 128MiB. Near it, work waits or is rejected as \
+         overloaded [default: the container's limit, or the machine's memory]";
     Node "disk-reserve-bytes" "BYTES" = "256MiB"
         "Minimum free space on the data disk. Below it, the node accepts no new writes";
     Node "snapshot-every-entries" "N" = "100000"

@@ -19,7 +19,7 @@ use super::observing::ObservingSection;
 use super::proxies::TrustedProxies;
 use super::raft::RaftSection;
 use super::rates::RatesSection;
-use super::reader::Reader;
+use super::reader::{Reader, bytes};
 use super::role::{self, Role};
 use super::sources::Sources;
 use super::tls::TlsSection;
@@ -34,6 +34,8 @@ pub(crate) struct NodeConfig {
     pub(crate) role: Role,
     /// The availability zone, which is shown in the status.
     pub(crate) zone: Option<String>,
+    /// In bytes. `None` means the limit of the container or machine.
+    pub(crate) memory_limit: Option<u64>,
     /// The room permissions of the built-in handler. The file is reloaded when it changes.
     pub(crate) policy_file: Option<PathBuf>,
     pub(crate) identity: NodeIdentity,
@@ -111,6 +113,7 @@ impl NodeConfig {
             mode,
             role,
             zone: reader.optional("zone", zone),
+            memory_limit: reader.optional("memory-limit", memory_limit),
             policy_file,
             identity: NodeIdentity::read(reader, role, listen.peer),
             listen,
@@ -187,6 +190,10 @@ fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Invalid> {
             Err((format!("`{text}` {problem}"), expected.to_owned()))
         }
     }
+}
+
+fn memory_limit(text: &str) -> Result<u64, Invalid> {
+    bytes(text, &(limits::MEMORY_LIMIT_MIN..=1 << 50))
 }
 
 fn zone(text: &str) -> Result<String, Invalid> {

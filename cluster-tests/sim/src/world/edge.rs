@@ -62,6 +62,7 @@ impl Simulator for Edge {
             "reads_from_source" => only_if(setup.strains_gateways, 0),
             "snapshot_entries" => only_if(setup.snapshots_eagerly, 20),
             "snapshot_check_ms" => only_if(setup.snapshots_eagerly, 300),
+            "memory_limit" => 2 << 30,
             "sweep_sessions_max" => 1,
             "transfer_rate" => only_if(setup.snapshots_eagerly, 64 << 10),
             "log_segment_bytes" => setup.log_segment_bytes,

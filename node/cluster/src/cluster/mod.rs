@@ -15,6 +15,7 @@ use std::time::Duration;
 use roomcast_engine::Engine;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::shares::User;
 use roomcast_proto::peer;
@@ -143,6 +144,13 @@ impl Cluster {
     /// not exist, or if the node is a thin gateway or is shutting down.
     pub async fn digest(&self, group: GroupId) -> Option<Digest> {
         self.digests.now(self.group(group)?).await
+    }
+
+    /// This node's memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory(&self) -> &Arc<Memory> {
+        &self.consensus().peers().memory
     }
 
     /// The handle to the Raft layer.

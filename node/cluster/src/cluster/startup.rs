@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::late::Late;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
@@ -36,6 +37,8 @@ use crate::tasks::{backfill, expiries, leaders, renewal, retention};
 pub struct Startup {
     /// The consensus configuration: addresses, disks and timeouts.
     pub consensus: Config,
+    /// This node's memory.
+    pub memory: Arc<Memory>,
     /// The listener of the peer port.
     pub peer: TcpListener,
     /// The number of applied entries after which a group takes a snapshot.
@@ -86,7 +89,8 @@ impl Cluster {
         let handler: Arc<dyn PeerHandler> = Arc::<PeerDispatcher>::clone(&peers);
         let (config, peer, outside) = (start.consensus, start.peer, start.outside);
         let (waits, address) = (outside.waits.clone(), outside.advertised.first().cloned());
-        let consensus = Consensus::start_seen(config, outside, peer, machine, handler).await?;
+        let consensus =
+            Consensus::start_within(start.memory, config, outside, peer, &machine, handler).await?;
         let created = created.into_inner();
         let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
         if consensus.is_gateway() {

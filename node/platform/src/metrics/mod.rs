@@ -248,7 +248,9 @@ metrics_table! {
     Gauge memory_bytes() "roomcast_memory_bytes"
         "Resident memory of this process, in bytes";
     Gauge memory_max_bytes() "roomcast_memory_max_bytes"
-        "Memory limit in bytes: the container's limit, or the machine's total memory";
+        "Memory limit in bytes: memory-limit, the container's limit or the machine's memory";
+    Counter overloads(resource) "roomcast_overloads_total"
+        "Requests that waited or were rejected because a resource was scarce, by resource";
     Counter cpu_milliseconds() "roomcast_cpu_milliseconds_total"
         "CPU time used by this process, in milliseconds";
     Counter spans(outcome) "roomcast_spans_total"

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
+use roomcast_platform::memory::Memory;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{Entropy, GroupId, NodeId};
 use tokio::time::{sleep, timeout};
@@ -34,6 +35,7 @@ pub(crate) struct Gateway {
 impl Gateway {
     /// Finds the cluster, and returns after every group has nearly caught up.
     pub(crate) async fn start(
+        memory: Arc<Memory>,
         config: Config,
         outside: Outside,
         listener: TcpListener,
@@ -43,7 +45,12 @@ impl Gateway {
         if config.seeds.is_empty() {
             return Err(StartError::Config("a gateway needs seeds".to_owned()));
         }
-        let peers = Peers::new(config.node_id, &[], config.transfer_bytes_per_second);
+        let peers = Peers::new(
+            config.node_id,
+            &[],
+            config.transfer_bytes_per_second,
+            memory,
+        );
         let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         let groups = Arc::new(Mutex::new(Vec::new()));
         let raft_handler = GatewayHandler {

@@ -234,7 +234,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_to_a_silent_node_time_out_until_the_call_counts_as_stuck() {
-        let (rig, peers) = (Rig::new(), Peers::new(1, &[], 0));
+        let (rig, peers) = (
+            Rig::new(),
+            Peers::new(1, &[], 0, roomcast_platform::memory::Memory::of_machine()),
+        );
         let mut stream = HeartbeatStream(Some(rig.call));
         for _ in 0..UNANSWERED_MAX {
             let sent = stream.send(&peers, 2, pb::AppendRequest::default(), INTERVAL);

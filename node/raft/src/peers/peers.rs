@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::tls::{MaybeTlsStream, MemberTls};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
@@ -85,13 +86,21 @@ pub struct Peers {
     channels: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
     /// The rate limit for sending snapshots and history.
     pub bulk: Bandwidth,
+    /// This node's memory.
+    #[doc(hidden)]
+    pub memory: Arc<Memory>,
     /// The TLS configuration for peer connections, if any.
     pub(crate) tls: Option<MemberTls>,
 }
 
 impl Peers {
     /// Starts with only the configured addresses. `bulk_rate` is in bytes per second.
-    pub(crate) fn new(node_id: NodeId, configured: &[PeerAddress], bulk_rate: u64) -> Self {
+    pub(crate) fn new(
+        node_id: NodeId,
+        configured: &[PeerAddress],
+        bulk_rate: u64,
+        memory: Arc<Memory>,
+    ) -> Self {
         Self {
             node_id: AtomicU64::new(node_id),
             cluster_id: OnceLock::new(),
@@ -106,6 +115,7 @@ impl Peers {
             channels: Mutex::default(),
             bulk: Bandwidth::new(bulk_rate),
             tls: None,
+            memory,
         }
     }
 
@@ -428,7 +438,7 @@ mod tests {
 
     #[test]
     fn only_messages_for_this_cluster_and_node_are_accepted() {
-        let peers = Peers::new(2, &[], 1);
+        let peers = Peers::new(2, &[], 1, Memory::of_machine());
         let header = |cluster: &str, from, to| pb::Header {
             cluster_id: cluster.into(),
             from,

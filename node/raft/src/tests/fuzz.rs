@@ -444,7 +444,9 @@ fn fuzz_small_files_of_a_data_directory() {
             fuzz::replace_file(&dir.join(name), &bytes);
         }
         Generations::begin(dir, 9).unwrap().advance();
-        Peers::new(1, &[], 1).contacts.load(dir);
+        Peers::new(1, &[], 1, roomcast_platform::memory::Memory::of_machine())
+            .contacts
+            .load(dir);
         match stored_groups(dir) {
             // The log allocates an index per group.
             Ok(groups) => assert!((1..=1 << 16).contains(&groups.unwrap())),

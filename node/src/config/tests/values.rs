@@ -154,6 +154,7 @@ initial-cluster 1=a.example:1,2=b.example:1
 role core
 advertise-peer c.example:1
 zone west
+memory-limit 1GiB
 mode development
 api-token-file @/secret
 jwt-issuers https://a.example

@@ -11,6 +11,7 @@ mod damage;
 mod gateways;
 mod insight;
 mod members;
+mod memory;
 mod restarts;
 mod users;
 pub use backup::*;
@@ -19,6 +20,7 @@ pub use damage::*;
 pub use gateways::*;
 pub use insight::*;
 pub use members::*;
+pub use memory::*;
 pub use restarts::*;
 pub use users::*;
 

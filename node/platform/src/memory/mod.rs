@@ -1,0 +1,84 @@
+//! Divides a node's memory limit (docs/internals/design.md, "P13: overload").
+//!
+//! - `pool`: bytes that many owners share.
+
+mod pool;
+
+use std::sync::Arc;
+
+pub use pool::{Pool, Reservation};
+use roomcast_types::limits;
+
+/// The memory of one node.
+#[derive(Debug)]
+pub struct Memory {
+    limit: usize,
+    /// Requests and messages that are arriving, or that wait for their handler.
+    pub requests: Arc<Pool>,
+    /// Operations that wait for the log.
+    pub writes: Arc<Pool>,
+    /// Events that are being read for a replay, a history page, a stream or another node.
+    pub reads: Arc<Pool>,
+    /// Frames that wait for a client, a backend or another node.
+    pub deliveries: Arc<Pool>,
+    /// The fixed costs of client connections.
+    pub connections: Arc<Pool>,
+}
+
+impl Memory {
+    /// Divides `limit` bytes. A thin gateway gives the state's part to its connections.
+    #[must_use]
+    pub fn new(limit: u64, holds_state: bool) -> Arc<Self> {
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        let pool = |name, parts| Pool::new(name, part_of(limit) * parts);
+        Arc::new(Self {
+            limit,
+            requests: pool("requests", 2),
+            writes: pool("writes", 2),
+            reads: pool("reads", 1),
+            deliveries: pool("deliveries", 3),
+            connections: pool("connections", if holds_state { 8 } else { 20 }),
+        })
+    }
+
+    /// The memory of a member whose limit is that of its container or machine.
+    #[must_use]
+    pub fn of_machine() -> Arc<Self> {
+        Self::new(crate::process::memory_max_bytes(), true)
+    }
+
+    /// The limit in bytes.
+    #[must_use]
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// The bytes for the replicated state of all groups.
+    #[must_use]
+    pub fn state_bytes(&self) -> usize {
+        part_of(self.limit) * 10
+    }
+
+    /// The bytes for recent log entries of all groups.
+    #[must_use]
+    pub fn log_cache_bytes(&self) -> usize {
+        part_of(self.limit).min(limits::LOG_CACHE_BYTES_MAX)
+    }
+
+    /// All pools.
+    #[must_use]
+    pub fn pools(&self) -> [&Arc<Pool>; 5] {
+        [
+            &self.requests,
+            &self.writes,
+            &self.reads,
+            &self.deliveries,
+            &self.connections,
+        ]
+    }
+}
+
+/// One of 32 equal parts. The parts that nothing claims are for snapshots and for the allocator.
+fn part_of(limit: usize) -> usize {
+    (limit - limits::MEMORY_BASE_BYTES.min(limit / 2)) / 32
+}

@@ -1,0 +1,258 @@
+//! Bytes that many owners share. The heaviest owner is the first that has to wait.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use roomcast_types::limits;
+use tokio::sync::oneshot;
+
+use crate::metrics;
+
+/// A part of a node's memory. An owner is usually a namespace.
+///
+/// An owner that holds nothing gets any amount while a byte is free. The pool can therefore exceed
+/// its capacity by one reservation, and no request is too large for it.
+#[derive(Debug)]
+pub struct Pool {
+    name: &'static str,
+    capacity: usize,
+    ledger: Mutex<Ledger>,
+}
+
+#[derive(Debug, Default)]
+struct Ledger {
+    used: usize,
+    held: BTreeMap<Arc<str>, usize>,
+    /// The waiting requests of each owner, oldest first.
+    waiting: BTreeMap<Arc<str>, VecDeque<Request>>,
+    /// The keys of `waiting`, in the order in which they are served.
+    turns: VecDeque<Arc<str>>,
+}
+
+#[derive(Debug)]
+struct Request {
+    bytes: usize,
+    reply: oneshot::Sender<Reservation>,
+}
+
+/// Bytes of a pool, which are released when this is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Reservation {
+    pool: Arc<Pool>,
+    owner: Arc<str>,
+    bytes: usize,
+}
+
+impl Pool {
+    /// `name` is the pool's label in metrics.
+    #[must_use]
+    pub fn new(name: &'static str, capacity: usize) -> Arc<Self> {
+        Arc::new(Self {
+            name,
+            capacity,
+            ledger: Mutex::default(),
+        })
+    }
+
+    /// The pool's label in metrics.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The pool's size in bytes.
+    pub fn capacity(&self) -> usize {
+        self.capacity
+    }
+
+    /// The reserved bytes.
+    pub fn used(&self) -> usize {
+        self.ledger.lock().used
+    }
+
+    /// The owner that holds the most bytes, and their number.
+    pub fn heaviest(&self) -> Option<(Arc<str>, usize)> {
+        let ledger = self.ledger.lock();
+        let heaviest = ledger.held.iter().max_by_key(|(_, bytes)| **bytes);
+        heaviest.map(|(owner, bytes)| (Arc::clone(owner), *bytes))
+    }
+
+    /// Reserves bytes for work that must not fail or wait, even if the pool is full.
+    pub fn charge(self: &Arc<Self>, owner: &str, bytes: usize) -> Reservation {
+        self.add(&mut self.ledger.lock(), owner, bytes)
+    }
+
+    /// Reserves bytes, unless the owner would exceed its share.
+    pub fn try_reserve(self: &Arc<Self>, owner: &str, bytes: usize) -> Option<Reservation> {
+        let mut ledger = self.ledger.lock();
+        if self.admits(&ledger, owner, bytes) {
+            return Some(self.add(&mut ledger, owner, bytes));
+        }
+        drop(ledger);
+        metrics::overloads(self.name).increment(1);
+        None
+    }
+
+    /// Waits until the owner may have the bytes. Owners take turns. Cancel safe.
+    ///
+    /// A task that waits here must hold no other reservation of this pool, or it can deadlock.
+    pub async fn reserve(self: &Arc<Self>, owner: &str, bytes: usize) -> Reservation {
+        let granted = {
+            let mut ledger = self.ledger.lock();
+            if !ledger.waiting.contains_key(owner) && self.admits(&ledger, owner, bytes) {
+                return self.add(&mut ledger, owner, bytes);
+            }
+            ledger.enqueue(owner, bytes)
+        };
+        metrics::overloads(self.name).increment(1);
+        // The requests before this one may have been cancelled.
+        self.serve();
+        granted.await.expect("only cancelled requests are dropped")
+    }
+
+    fn admits(&self, ledger: &Ledger, owner: &str, bytes: usize) -> bool {
+        let free = self.capacity.saturating_sub(ledger.used);
+        ledger.held.get(owner).map_or(free > 0, |held| {
+            limits::is_within_share((held + bytes) as u64, free.saturating_sub(bytes) as u64)
+        })
+    }
+
+    fn add(self: &Arc<Self>, ledger: &mut Ledger, owner: &str, bytes: usize) -> Reservation {
+        let known = ledger.held.get_key_value(owner);
+        let owner = known.map_or_else(|| owner.into(), |(owner, _)| Arc::clone(owner));
+        ledger.change(&owner, 0, bytes);
+        let pool = Arc::clone(self);
+        Reservation { pool, owner, bytes }
+    }
+
+    /// Grants the waiting requests that fit.
+    fn serve(self: &Arc<Self>) {
+        let mut ledger = self.ledger.lock();
+        let mut passed = 0;
+        while passed < ledger.turns.len() && ledger.used < self.capacity {
+            let owner = ledger.turns.pop_front().expect("an owner is waiting");
+            let mut queue = ledger.waiting.remove(&owner).unwrap_or_default();
+            let is_due =
+                |it: &Request| it.reply.is_closed() || self.admits(&ledger, &owner, it.bytes);
+            passed += 1;
+            if queue.front().is_some_and(is_due)
+                && let Some(Request { bytes, reply }) = queue.pop_front()
+            {
+                passed = 0;
+                if let Err(mut cancelled) = reply.send(self.add(&mut ledger, &owner, bytes)) {
+                    ledger.change(&owner, std::mem::take(&mut cancelled.bytes), 0);
+                }
+            }
+            if !queue.is_empty() {
+                ledger.waiting.insert(Arc::clone(&owner), queue);
+                ledger.turns.push_back(owner);
+            }
+        }
+    }
+}
+
+impl Ledger {
+    fn change(&mut self, owner: &Arc<str>, before: usize, after: usize) {
+        self.used = self.used - before + after;
+        let held = self.held.entry(Arc::clone(owner)).or_default();
+        *held = *held - before + after;
+        if *held == 0 {
+            self.held.remove(owner);
+        }
+    }
+
+    fn enqueue(&mut self, owner: &str, bytes: usize) -> oneshot::Receiver<Reservation> {
+        let queue = self
+            .waiting
+            .entry(owner.into())
+            .or_insert_with_key(|owner| {
+                self.turns.push_back(Arc::clone(owner));
+                VecDeque::new()
+            });
+        if queue.len() == queue.capacity() {
+            queue.retain(|request| !request.reply.is_closed());
+        }
+        let (reply, granted) = oneshot::channel();
+        queue.push_back(Request { bytes, reply });
+        granted
+    }
+}
+
+impl Reservation {
+    /// The reserved bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Corrects the amount after the real size is known, even if the pool is full.
+    pub fn resize(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if before == bytes {
+            return;
+        }
+        let mut ledger = self.pool.ledger.lock();
+        ledger.change(&self.owner, before, bytes);
+        let has_waiters = !ledger.turns.is_empty();
+        drop(ledger);
+        if has_waiters && bytes < before {
+            self.pool.serve();
+        }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn heavy_owners_leave_space_for_a_light_one() {
+        let pool = Pool::new("test", 1000);
+        let fill = |owner| Vec::from_iter(std::iter::from_fn(|| pool.try_reserve(owner, 10)));
+        let held = ["a", "b", "c"].map(fill);
+        assert_eq!(held.each_ref().map(Vec::len), [80, 16, 3]);
+        assert_eq!(pool.heaviest(), Some(("a".into(), 800)));
+        let giant = pool.try_reserve("d", 5000).unwrap();
+        assert!(pool.try_reserve("e", 1).is_none());
+        drop((held, giant));
+        assert_eq!((pool.used(), pool.heaviest()), (0, None));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_owners_take_turns_and_cancelled_requests_hold_nothing() {
+        let pool = Pool::new("test", 100);
+        let all = pool.charge("x", 100);
+        for _ in 0..100 {
+            assert!(timeout(SECOND, pool.reserve("a", 1)).await.is_err());
+        }
+        assert!(pool.ledger.lock().waiting["a"].len() < 10);
+        let mut tasks = tokio::task::JoinSet::new();
+        for owner in ["b", "b", "b", "a", "c"] {
+            let pool = Arc::clone(&pool);
+            tasks.spawn(async move {
+                let _held = pool.reserve(owner, 100).await;
+                assert_eq!(pool.used(), 100);
+                sleep(SECOND).await;
+                owner
+            });
+        }
+        sleep(SECOND).await;
+        drop(all);
+        assert!(tasks.join_all().await[..3].contains(&"c"));
+        let ledger = pool.ledger.lock();
+        assert!(ledger.used == 0 && ledger.waiting.is_empty() && ledger.turns.is_empty());
+    }
+}

@@ -1,0 +1,15 @@
+//! The rules for dividing `memory-limit`.
+
+/// The memory that the program and an idle node need. Only the rest of the limit is divided.
+pub const MEMORY_BASE_BYTES: usize = 32 * 1024 * 1024;
+/// The lowest `memory-limit`. It leaves space for the copies of the largest event.
+pub const MEMORY_LIMIT_MIN: u64 = 128 * 1024 * 1024;
+
+/// Whether one owner may hold `held` bytes of a resource of which `free` bytes then remain.
+///
+/// A lone owner gets four fifths. The share shrinks as the resource fills, so the heaviest owner is
+/// stopped first, and space remains for an owner that needs little.
+#[must_use]
+pub const fn is_within_share(held: u64, free: u64) -> bool {
+    held <= free.saturating_mul(4)
+}
