@@ -341,6 +341,7 @@ serviceAccount:
   annotations: {}
 
 # Requests without a CPU limit: a throttled leader misses its heartbeats.
+# A node reads its memory limit, and rejects work near it (docs/guides/overload.md).
 resources:
   requests:
     cpu: 500m

@@ -129,7 +129,15 @@ groups:
           severity: critical
         annotations:
           summary: "memory use is above 90% of the limit"
-          description: "give the node more memory, or lower retention-bytes or retention-count; see docs/guides/sizing.md#limits"
+          description: "give the node more memory, or lower retention-bytes or retention-count; see docs/guides/overload.md"
+      - alert: RoomcastOverloaded
+        expr: "increase(roomcast_overloads_total[5m]) > 0 or (roomcast_overloads_total unless roomcast_overloads_total offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the resource `{{ $labels.resource }}` is scarce: work waits or is rejected as overloaded"
+          description: "slow down the namespace that `roomcast status` names, or give the nodes more memory or faster disks; see docs/guides/overload.md"
       - alert: RoomcastSessionsNearLimit
         expr: "roomcast_sessions / roomcast_sessions_max > 0.9"
         for: 5m

@@ -92,7 +92,7 @@ tests:
                 memory use is above 90% of the limit
               description: >-
                 give the node more memory, or lower retention-bytes or retention-count; see
-                docs/guides/sizing.md#limits
+                docs/guides/overload.md
 
   - name: clients that wait for a backend, until five minutes after the last one did
     interval: 30s

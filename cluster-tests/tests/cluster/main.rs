@@ -31,6 +31,7 @@ mod limits;
 mod load_balancers;
 mod members;
 mod membership;
+mod memory;
 mod msgpack;
 mod no_leader;
 mod node_backend;

@@ -6,6 +6,7 @@
 //! - `provider_keys`: copies of the identity providers' keys, on disk and on other nodes.
 //! - `dispatch`: chooses between the built-in handler and a backend.
 //! - `secrets`: reloadable API tokens and webhook secrets.
+//! - `stored_state`: how much memory the replicated state needs.
 //! - `tls`: the ports' certificates.
 //! - `logging`: the server log.
 //! - `observing`: trace export and the Admin UI.
@@ -24,6 +25,7 @@ mod page;
 mod provider_keys;
 mod secrets;
 mod server;
+mod stored_state;
 mod tls;
 
 use std::collections::BTreeSet;
@@ -239,12 +241,16 @@ impl Node {
         let limit = config
             .memory_limit
             .unwrap_or_else(process::memory_max_bytes);
-        let holds_state = has_application || config.role != Role::Gateway;
+        let limit = edge::tuned("memory_limit", limit);
         let backends = BackendDoor::default();
         let service = backends.clone();
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
         Self {
-            memory: Memory::new(edge::tuned("memory_limit", limit), holds_state),
+            memory: match config.role {
+                Role::Core => Memory::of_core(limit),
+                Role::All => Memory::new(limit, true),
+                Role::Gateway => Memory::new(limit, has_application),
+            },
             handle: Arc::new(NodeHandle::new(
                 config,
                 clients.tokens.clone(),

@@ -19,7 +19,7 @@ use super::clients::ClientAccess;
 use super::provider_keys::DiskAndPeers;
 use super::{
     ClientSide, Node, PortTls, ServeError, backends, cluster_startup, listen, observing,
-    own_settings, secrets, serve_api, shut_down,
+    own_settings, secrets, serve_api, shut_down, stored_state,
 };
 use crate::backend::Backends;
 use crate::backend::webhook;
@@ -212,16 +212,12 @@ impl ServerBuilder {
         let metrics = roomcast_platform::metrics::install()?;
         let tls = PortTls::open(&config)?;
         raise_file_limit(config.engine.sessions_max);
-        let client = listen("client-addr", config.listen.client)?;
-        let api = listen("api-addr", config.listen.api)?;
-        let peer = match self.peer {
-            Some(bound) => bound,
-            None => listen("peer-addr", config.listen.peer)?,
-        };
+        let [client, api, peer] = listen_all(&config, self.peer)?;
         let api_addr = api.local_addr()?;
         let tasks = Tasks::new();
         tls.watch(&tasks);
         let node = Node::new(&config, metrics, tls, &clients, self.has_application);
+        let state_bytes = stored_state::check(&config, &node.memory)?;
         let auth = serve_api(&config, &node, api, &tasks)?;
         exposure::log(&config, &clients.permissions());
         tracing::info!(node = config.identity.node_id, client = %config.listen.client,
@@ -247,6 +243,7 @@ impl ServerBuilder {
         client_side.port.engine().set_node(node_id);
         observing::trace(&config, &tasks)?;
         cluster.keep_settings(own_settings(&config), remembered);
+        stored_state::watch(&config, &cluster, state_bytes, &tasks);
         node.joined_cluster(&cluster, &clients);
         clients.start(DiskAndPeers::new(&config, &cluster), &tasks);
         let backends = backends(&config, &cluster, &clients);
@@ -331,6 +328,20 @@ fn remembered(config: &NodeConfig) -> SettingsMemory {
         Role::All | Role::Core => SettingsMemory::open(&config.identity.data_dir),
         Role::Gateway => SettingsMemory::of_gateway(),
     }
+}
+
+/// Opens the client port, the API port and, unless it is given, the peer port.
+fn listen_all(
+    config: &NodeConfig,
+    peer: Option<TcpListener>,
+) -> Result<[TcpListener; 3], ServeError> {
+    let client = listen("client-addr", config.listen.client)?;
+    let api = listen("api-addr", config.listen.api)?;
+    let peer = match peer {
+        Some(bound) => bound,
+        None => listen("peer-addr", config.listen.peer)?,
+    };
+    Ok([client, api, peer])
 }
 
 /// In development, every namespace is open.

@@ -6,7 +6,7 @@ pub use roomcast_cluster::{
     SettingInForce, SettingsMemory,
 };
 use roomcast_proto::offset::Offset;
-use roomcast_state::Refusal;
+use roomcast_state::compat::Refusal;
 
 pub use crate::socketio::{Answer, Answers};
 

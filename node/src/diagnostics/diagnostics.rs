@@ -19,7 +19,7 @@ use super::explanation::{ExplainQuery, Explanation};
 use super::gateways::{GatewayWatch, Responder};
 use super::local_sockets::{self, SocketProgress};
 use super::namespaces::{self, NamespaceStats};
-use super::problems::{self, Problems};
+use super::problems::{self, Problem, Problems};
 use super::reading::Reading;
 use super::remote;
 use super::round_trips::RoundTrip;
@@ -151,7 +151,7 @@ impl Diagnostics {
         let round_trips = RoundTrip::all(node, &now);
         let mut problems = problems::detect(node, &self.history.lock().readings, &now);
         for problem in &mut problems {
-            let details = self.details(&problem.name, &round_trips);
+            let details = self.details(problem, &round_trips);
             let details = details
                 .iter()
                 .map(|text| problems::with_node_id(node, text));
@@ -165,11 +165,12 @@ impl Diagnostics {
     }
 
     /// What this node knows about a problem in addition to the metric of its rule.
-    fn details(&self, rule: &str, round_trips: &[RoundTrip]) -> Vec<String> {
+    fn details(&self, problem: &Problem, round_trips: &[RoundTrip]) -> Vec<String> {
         let Some(cluster) = self.cluster.get() else {
             return Vec::new();
         };
-        match rule {
+        match problem.name.as_str() {
+            "Overloaded" => super::overload::details(cluster, &problem.what),
             "NotReady" => Vec::from_iter(cluster.ready().err()),
             "DiskInDoubt" => Vec::from_iter(cluster.consensus().doubt()),
             "OtherCluster" | "OtherClusterIsOlder" => {

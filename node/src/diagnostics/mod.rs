@@ -18,6 +18,7 @@
 //! - `local_sockets`: the delivery progress of this node's sockets.
 //! - `namespaces`: counts per namespace.
 //! - `diagnostics`: the entry point, and the sampling task.
+//! - `overload`: who uses a scarce resource.
 //! - `sampler`: samples the engine and the groups into the metrics.
 //! - `exposure`: logs at startup who can access each port.
 //! - `admin_ui`: the server side of the Socket.IO Admin UI.
@@ -41,6 +42,7 @@ mod problems;
 mod round_trips;
 
 mod gateways;
+mod overload;
 mod paths;
 mod remote;
 

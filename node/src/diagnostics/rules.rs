@@ -247,12 +247,24 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "memory use is above 90% of the limit",
         help: "give the node more memory, or lower retention-bytes or retention-count",
-        see: "guides/sizing.md#limits",
+        see: "guides/overload.md",
         minutes: 5,
         ..rule(
             "MemoryHigh",
             "roomcast_memory_bytes",
             Condition::FractionAbove(0.9, "roomcast_memory_max_bytes"),
+        )
+    },
+    Rule {
+        level: Level::Warning,
+        what: "the resource `{resource}` is scarce: work waits or is rejected as overloaded",
+        help: "slow down the namespace that `roomcast status` names, or give the nodes more memory \
+            or faster disks",
+        see: "guides/overload.md",
+        ..rule(
+            "Overloaded",
+            "roomcast_overloads_total",
+            Condition::Increased(0.0),
         )
     },
     Rule {

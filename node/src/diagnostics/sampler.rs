@@ -38,6 +38,7 @@ pub(crate) async fn run(
             states(&cluster);
         }
         process();
+        super::overload::sample(&cluster);
         sample_health(&cluster);
         sessions(&engine.counters().values());
         groups(&cluster, &mut leaders);

@@ -48,11 +48,11 @@ impl<K: Ord + Clone> AgeMap<K> {
         Some(at)
     }
 
-    /// Removes the oldest entry and returns its position.
-    pub(super) fn remove_oldest(&mut self) -> Option<Position> {
+    /// Removes the oldest entry and returns it.
+    pub(super) fn remove_oldest(&mut self) -> Option<(Position, K)> {
         let (at, key) = self.by_age.remove_min()?;
         self.by_key.remove(&key);
-        Some(at)
+        Some((at, key))
     }
 
     /// Iterates over the entries, oldest first.

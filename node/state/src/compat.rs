@@ -7,7 +7,7 @@ use bytes::Bytes;
 use roomcast_proto::command::Command;
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
-use crate::effect::{self, ExpiredSession, Refusal, ResumeRefusal, SubscriberLimit};
+use crate::effect::{self, ExpiredSession, ResumeRefusal, SubscriberLimit};
 use crate::group::{AppliedEntry, ApplyError, GroupState};
 use crate::public::{Event, Settings};
 
@@ -109,6 +109,21 @@ pub enum OpResult {
     Refused(Refusal),
 }
 
+/// Why an operation was not applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Refusal {
+    Stale,
+    KeyReused,
+    Limit,
+    TooLarge,
+    Invalid,
+    NamespacesFull,
+    SubscribersFull,
+    TokenRevoked,
+    TooManySessions,
+    RevocationsFull,
+}
+
 /// The outcome of a resume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
@@ -191,7 +206,18 @@ fn result_of(result: effect::OpResult) -> OpResult {
     match result {
         effect::OpResult::Done | effect::OpResult::Joined(_) => OpResult::Done,
         effect::OpResult::Duplicate { first } => OpResult::Duplicate { first },
-        effect::OpResult::Refused(refusal) => OpResult::Refused(refusal),
+        effect::OpResult::Refused(refusal) => OpResult::Refused(match refusal {
+            effect::Refusal::Stale => Refusal::Stale,
+            effect::Refusal::KeyReused => Refusal::KeyReused,
+            effect::Refusal::Limit | effect::Refusal::Overloaded => Refusal::Limit,
+            effect::Refusal::TooLarge => Refusal::TooLarge,
+            effect::Refusal::Invalid => Refusal::Invalid,
+            effect::Refusal::NamespacesFull => Refusal::NamespacesFull,
+            effect::Refusal::SubscribersFull => Refusal::SubscribersFull,
+            effect::Refusal::TokenRevoked => Refusal::TokenRevoked,
+            effect::Refusal::TooManySessions => Refusal::TooManySessions,
+            effect::Refusal::RevocationsFull => Refusal::RevocationsFull,
+        }),
         effect::OpResult::Resume(verdict) => OpResult::Resume(convert! { verdict: Verdict,
             Recovered { socket, pid, generation, start, rooms };
             effect::Verdict::NotRecovered(reason) => Verdict::NotRecovered(reason),

@@ -278,6 +278,8 @@ pub enum Refusal {
     TooManySessions,
     /// The group already stores the maximum number of revocations.
     RevocationsFull,
+    /// The namespace or the identity has used up its share of the memory.
+    Overloaded,
 }
 
 /// Which limit ended a durable subscriber.

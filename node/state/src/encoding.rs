@@ -286,6 +286,7 @@ pub(super) fn write_result(out: &mut Writer, result: &OpResult) {
             Refusal::TokenRevoked => 16,
             Refusal::TooManySessions => 17,
             Refusal::RevocationsFull => 18,
+            Refusal::Overloaded => 19,
         }),
     }
 }
@@ -324,6 +325,7 @@ pub(super) fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult
         16 => OpResult::Refused(Refusal::TokenRevoked),
         17 => OpResult::Refused(Refusal::TooManySessions),
         18 => OpResult::Refused(Refusal::RevocationsFull),
+        19 => OpResult::Refused(Refusal::Overloaded),
         _ => return Err(SnapshotError::Invalid("operation result")),
     })
 }
@@ -393,6 +395,7 @@ pub(super) fn read_event(
         rooms: from.list(|from| read_room(from, names))?.into(),
         owner: None,
         is_deleted: false,
+        deposit: 0,
     })
 }
 

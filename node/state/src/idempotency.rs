@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::accounts::{Item, Owner};
 use crate::budget::Budget;
 use crate::fair_queue::{Capacity, FairQueue, in_log_order};
+use crate::footprint;
 
 /// The publisher that a key belongs to (docs/internals/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,6 +80,7 @@ pub(super) struct Keys {
     by_name: OrdMap<KeyName, KeyRecord>,
     of_server: FairQueue<QueuedKey>,
     pub(super) of_clients: FairQueue<QueuedKey>,
+    footprint: u64,
 }
 
 impl Keys {
@@ -89,6 +91,7 @@ impl Keys {
     /// Inserts a new key, whose position must be the highest.
     pub(super) fn insert(&mut self, name: KeyName, record: KeyRecord) {
         self.queue_of(&name).push_back((record.first, name.clone()));
+        self.footprint += footprint::key(&name.key);
         self.by_name.insert(name, record);
     }
 
@@ -108,6 +111,7 @@ impl Keys {
             for queue in [&mut self.of_server, &mut self.of_clients] {
                 while let Some((_, name)) = queue.evict(capacity) {
                     self.by_name.remove(&name);
+                    self.footprint -= footprint::key(&name.key);
                 }
             }
         } else {
@@ -129,6 +133,10 @@ impl Keys {
     /// Returns the log time of the oldest key, in microseconds.
     pub(super) fn oldest_us(&self) -> Option<u64> {
         self.by_name.get(self.oldest()?).map(|record| record.at_us)
+    }
+
+    pub(super) fn footprint(&self) -> u64 {
+        self.footprint
     }
 
     pub(super) fn len(&self) -> usize {
@@ -160,6 +168,7 @@ impl Keys {
         if let Some(name) = self.oldest().cloned() {
             self.queue_of(&name).pop_front();
             self.by_name.remove(&name);
+            self.footprint -= footprint::key(&name.key);
         }
     }
 }

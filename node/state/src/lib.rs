@@ -16,6 +16,7 @@
 //! - `subscribers`: durable subscribers.
 //! - `idempotency`: idempotency keys.
 //! - `fair_queue`, `accounts`: hold events and keys, and choose which of them to evict.
+//! - `footprint`: the memory that each part counts for.
 //! - `records`: lifecycle records.
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
 //! - `tombstones`, `age_map`: the last dropped positions of deleted rooms and namespaces.
@@ -55,6 +56,7 @@ mod effect;
 mod encoding;
 mod event;
 mod fair_queue;
+mod footprint;
 mod group;
 mod idempotency;
 mod identity;
@@ -98,8 +100,8 @@ pub use event::{AckRequest, Event};
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor, FollowItem,
     FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage, KEY_BYTES_MAX,
-    MembersPage, MembersQuery, NamespaceCounts, Owed, Payload, SERVER_TARGETS_MAX, TARGETS_MAX,
-    queries, thin,
+    MembersPage, MembersQuery, NamespaceCounts, NamespaceMemory, Owed, Payload, SERVER_TARGETS_MAX,
+    TARGETS_MAX, queries, thin,
 };
 pub use join_replays::ReplayPoint;
 #[doc(hidden)]
@@ -116,6 +118,6 @@ pub use settings::{CrowdPolicy, Settings};
 pub use source::Source;
 pub use versions::{
     COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_EPOCHS,
-    LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES,
-    LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS,
+    LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_MEMORY_LIMITS, LEVEL_OF_RIGHTS,
+    LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS,
 };

@@ -1,7 +1,8 @@
 //! An ascending list of positions with cheap clones, access by index, and removal anywhere.
 //!
-//! A persistent vector is fast only at its ends. The positions that precede a removal from its
-//! middle therefore move, once, to a list of plain chunks.
+//! A short list is a plain vector, because a persistent vector takes kilobytes. A persistent vector
+//! is fast only at its ends. In a long list, the positions that precede a removal from the middle
+//! therefore move, once, to plain chunks.
 
 use std::sync::Arc;
 
@@ -11,8 +12,18 @@ use roomcast_types::ids::Position;
 /// The most positions of a chunk.
 const CHUNK_MAX: usize = 1_024;
 
-#[derive(Debug, Clone, Default, Eq)]
+/// The most positions of a short list. A long list becomes short again at half of this.
+const SHORT_MAX: usize = 512;
+
+#[derive(Debug, Clone, Default)]
 pub(super) struct Positions {
+    /// Empty while the list is long.
+    short: Vec<Position>,
+    long: Option<Box<Long>>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Long {
     /// The first positions. No chunk is empty.
     chunks: Vec<Arc<Vec<Position>>>,
     /// The number of positions in `chunks`.
@@ -27,17 +38,81 @@ impl PartialEq for Positions {
     }
 }
 
+impl Eq for Positions {}
+
 impl Positions {
     pub(super) fn len(&self) -> usize {
-        self.chunked + self.rest.len()
+        self.long.as_deref().map_or(self.short.len(), Long::len)
     }
 
     pub(super) fn last(&self) -> Option<Position> {
+        self.long
+            .as_deref()
+            .map_or(self.short.last().copied(), Long::last)
+    }
+
+    pub(super) fn get(&self, index: usize) -> Option<Position> {
+        match &self.long {
+            Some(long) => long.get(index),
+            None => self.short.get(index).copied(),
+        }
+    }
+
+    /// Counts the positions up to and including `last`.
+    pub(super) fn count_through(&self, last: Position) -> usize {
+        match &self.long {
+            Some(long) => long.count_through(last),
+            None => self.short.partition_point(|position| *position <= last),
+        }
+    }
+
+    /// Appends a position, which must be the highest.
+    pub(super) fn push(&mut self, position: Position) {
+        if self.short.len() == SHORT_MAX {
+            let rest = std::mem::take(&mut self.short).into();
+            self.long.insert(Box::default()).rest = rest;
+        }
+        if let Some(long) = &mut self.long {
+            return long.rest.push_back(position);
+        }
+        if self.short.len() == self.short.capacity() {
+            self.short.reserve_exact(1 + self.short.len() / 2);
+        }
+        self.short.push(position);
+    }
+
+    pub(super) fn remove(&mut self, position: Position) {
+        if let Some(long) = &mut self.long {
+            long.remove(position);
+            if long.len() <= SHORT_MAX / 2 {
+                self.short = long.iter().copied().collect();
+                self.long = None;
+            }
+        } else if let Ok(index) = self.short.binary_search(&position) {
+            self.short.remove(index);
+            if self.short.len() < self.short.capacity() / 2 {
+                self.short.shrink_to_fit();
+            }
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &Position> {
+        let long = self.long.iter().flat_map(|long| long.iter());
+        self.short.iter().chain(long)
+    }
+}
+
+impl Long {
+    fn len(&self) -> usize {
+        self.chunked + self.rest.len()
+    }
+
+    fn last(&self) -> Option<Position> {
         let chunked = || self.chunks.last()?.last();
         self.rest.back().or_else(chunked).copied()
     }
 
-    pub(super) fn get(&self, mut index: usize) -> Option<Position> {
+    fn get(&self, mut index: usize) -> Option<Position> {
         if index >= self.chunked {
             return self.rest.get(index - self.chunked).copied();
         }
@@ -50,8 +125,7 @@ impl Positions {
         None
     }
 
-    /// Counts the positions up to and including `last`.
-    pub(super) fn count_through(&self, last: Position) -> usize {
+    fn count_through(&self, last: Position) -> usize {
         let (earlier, later) = self.chunks.split_at(self.chunk_of(last));
         let Some(chunk) = later.first() else {
             let found = self.rest.binary_search(&last);
@@ -61,12 +135,7 @@ impl Positions {
         earlier + chunk.partition_point(|position| *position <= last)
     }
 
-    /// Appends a position, which must be the highest.
-    pub(super) fn push(&mut self, position: Position) {
-        self.rest.push_back(position);
-    }
-
-    pub(super) fn remove(&mut self, position: Position) {
+    fn remove(&mut self, position: Position) {
         while let Some(&first) = self.rest.front()
             && first <= position
         {
@@ -142,7 +211,8 @@ mod tests {
                     (list.len(), list.last()),
                     (plain.len(), plain.last().copied())
                 );
-                assert!(list.chunks.len() <= 2 * list.len() / CHUNK_MAX + 1);
+                let chunks = list.long.as_ref().map_or(0, |long| long.chunks.len());
+                assert!(chunks <= 2 * list.len() / CHUNK_MAX + 1);
             }
         }
     }

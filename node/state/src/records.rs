@@ -191,6 +191,10 @@ impl Records {
         }
     }
 
+    pub(super) fn footprint(&self) -> u64 {
+        self.bytes
+    }
+
     /// Drops all records.
     pub(super) fn clear(&mut self) {
         while self.drop_oldest() {}
@@ -247,7 +251,7 @@ impl Records {
 
     /// Finishes an entry: appends its records in position order, and drops the records beyond the
     /// limits.
-    pub(super) fn commit(&mut self, settings: &Settings, log_time_us: u64) {
+    pub(super) fn commit(&mut self, settings: &Settings, log_time_us: u64, spare_bytes: u64) {
         if let Some((count, through)) = self.skipped.take() {
             self.clear();
             self.dropped += count;
@@ -266,7 +270,7 @@ impl Records {
             };
             let is_old = oldest.at_us.saturating_add(age_max_us) <= log_time_us;
             let are_many = self.retained.len() + staged.len() > count_max;
-            if !is_old && !are_many && self.bytes + staged_bytes <= BYTES_MAX {
+            if !is_old && !are_many && self.bytes + staged_bytes <= BYTES_MAX.min(spare_bytes) {
                 break;
             }
             self.drop_oldest();

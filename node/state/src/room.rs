@@ -100,6 +100,11 @@ impl Track {
         positions.map_or(0, |events| events.readable.count_through(after))
     }
 
+    /// Whether there is an event, deleted or not.
+    pub(super) fn has_events(&self) -> bool {
+        self.positions.is_some()
+    }
+
     /// Counts the replayable events.
     pub(super) fn len(&self) -> usize {
         self.positions.as_deref().map_or(0, |it| it.readable.len())
@@ -154,6 +159,6 @@ impl Room {
 
     /// Whether the room holds nothing except its last dropped position.
     pub(super) fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.track.positions.is_none()
+        self.members.is_empty() && !self.track.has_events()
     }
 }

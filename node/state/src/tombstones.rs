@@ -9,6 +9,7 @@ use std::sync::Arc;
 use roomcast_types::ids::Position;
 
 use crate::age_map::AgeMap;
+use crate::footprint;
 
 /// The most names that are remembered individually. Part of the format: every replica must evict
 /// the same names.
@@ -22,6 +23,7 @@ pub(super) struct Tombstones {
     by_name: AgeMap<Arc<str>>,
     /// The latest position among all evicted names.
     fallback: Position,
+    footprint: u64,
 }
 
 impl Tombstones {
@@ -39,16 +41,24 @@ impl Tombstones {
             return;
         }
         self.restore(name, last_dropped);
-        if self.by_name.len() > TOMBSTONES_MAX
-            && let Some(position) = self.by_name.remove_oldest()
-        {
+        if self.by_name.len() > TOMBSTONES_MAX {
+            self.fold_oldest();
+        }
+    }
+
+    /// Lets the oldest name share the common position.
+    pub(super) fn fold_oldest(&mut self) {
+        if let Some((position, name)) = self.by_name.remove_oldest() {
+            self.footprint -= footprint::tombstone(&name);
             self.fallback = self.fallback.max(position);
         }
     }
 
     /// Restores an entry from a snapshot.
     pub(super) fn restore(&mut self, name: Arc<str>, last_dropped: Position) {
+        let (count, bytes) = (self.len(), footprint::tombstone(&name));
         self.by_name.insert(name, last_dropped);
+        self.footprint += bytes * (self.len() - count) as u64;
     }
 
     /// Returns an upper bound on the last dropped position of a name.
@@ -58,7 +68,9 @@ impl Tombstones {
 
     /// Like [`Self::last_dropped`], but removes the entry because the name is being created again.
     pub(super) fn take(&mut self, name: &str) -> Position {
-        self.by_name.remove(name).unwrap_or(self.fallback)
+        let known = self.by_name.remove(name);
+        self.footprint -= known.map_or(0, |_| footprint::tombstone(name));
+        known.unwrap_or(self.fallback)
     }
 
     /// Returns the position shared by all unlisted names.
@@ -69,6 +81,10 @@ impl Tombstones {
     /// Iterates over the listed names, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = &(Position, Arc<str>)> {
         self.by_name.iter()
+    }
+
+    pub(super) fn footprint(&self) -> u64 {
+        self.footprint
     }
 
     pub(super) fn len(&self) -> usize {

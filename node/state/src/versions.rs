@@ -40,6 +40,9 @@ pub const LEVEL_OF_ROOM_RULES: u32 = 8;
 /// The feature level at which every replica serves thin gateways.
 pub const LEVEL_OF_THIN_GATEWAYS: u32 = 8;
 
+/// The feature level at which the state has a memory limit.
+pub const LEVEL_OF_MEMORY_LIMITS: u32 = 9;
+
 /// The feature level at which a log that may have been rolled back starts a new epoch.
 pub const LEVEL_OF_EPOCHS: u32 = 9;
 
@@ -55,7 +58,7 @@ pub const LEVEL_OF_EPOCHS: u32 = 9;
 /// - 8 lacks the features of [`LEVEL_OF_UNTRUSTED_USERS`].
 /// - 9 lacks join replays, and a subscriber's last resume and loss.
 /// - 10 lacks the backlog and room rules.
-/// - 11 lacks whether the log continues copies of disks.
+/// - 11 lacks whether the log continues copies of disks, and the memory limit.
 ///
 /// Formats 5 to 11 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.

@@ -84,6 +84,12 @@ pub fn show_bytes(value: u64) -> String {
     show(value, BYTES_UNITS)
 }
 
+/// Like [`show_bytes`], after rounding up to whole mebibytes.
+#[must_use]
+pub fn show_mebibytes(value: u64) -> String {
+    format!("{}MiB", value.div_ceil(1 << 20))
+}
+
 fn scaled(text: &str, units: [&Units; 2]) -> Option<u64> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at_checked(digits)?;

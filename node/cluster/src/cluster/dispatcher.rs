@@ -108,7 +108,7 @@ impl PeerHandler for PeerDispatcher {
         let level = request.feature_level;
         let renewed = |lease: Lease| {
             let group = cluster.group(lease.group)?;
-            let renewed = group.renew_as_leader(lease.incarnation, level);
+            let renewed = group.renew_as_leader(lease.incarnation, level, request.state_capacity);
             let applied = cluster.consensus().status(lease.group).applied;
             renewed.then_some(Lease { applied, ..lease })
         };
@@ -267,7 +267,7 @@ fn is_supported(command: &Bytes) -> bool {
     };
     let known = command.version == COMMAND_VERSION;
     match command.body {
-        None | Some(Body::Kept(_) | Body::NewEpoch(_)) => false,
+        None | Some(Body::Kept(_) | Body::NewEpoch(_) | Body::MemoryLimit(_)) => false,
         Some(Body::Batch(batch)) => {
             let batch = Batch::decode(batch);
             known && batch.is_ok_and(|batch| batch.ops.iter().all(is_complete))

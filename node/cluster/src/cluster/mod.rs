@@ -153,6 +153,16 @@ impl Cluster {
         &self.consensus().peers().memory
     }
 
+    /// The memory that the states of all groups count for; 0 on a thin gateway.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn state_bytes(&self) -> u64 {
+        self.groups()
+            .iter()
+            .map(|it| it.replica.memory_bytes())
+            .sum()
+    }
+
     /// The handle to the Raft layer.
     #[must_use]
     pub fn consensus(&self) -> &Consensus {

@@ -96,7 +96,7 @@ impl Cluster {
         if consensus.is_gateway() {
             gateways::wait_for_support(&replicas, &waits).await;
         }
-        let directory = Arc::new(GatewayDirectory(replicas));
+        let directory = Arc::new(GatewayDirectory(replicas.clone()));
         consensus.peers().set_directory(directory);
         let node = consensus.node_id();
         let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
@@ -108,7 +108,7 @@ impl Cluster {
             supported_level: start.supported_level,
             node,
             address: address.unwrap_or_default(),
-            groups: consensus.group_count(),
+            replicas: replicas.into(),
             consensus: consensus.clone(),
             settings: start.settings,
             parser: start.parser,

@@ -27,7 +27,7 @@ use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
 use roomcast_platform::shares::Charge;
 use roomcast_proto::socketio::Parser;
-use roomcast_state::{AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests};
+use roomcast_state::{AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests, Refusal};
 use roomcast_types::ids::{GroupId, Incarnation, Position, SocketId};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
@@ -277,6 +277,10 @@ impl<S: SocketHooks> Fanout<S> {
                 result,
             } => {
                 let completion = self.pending.take(incarnation, sequence, op);
+                if matches!(result, OpResult::Refused(Refusal::Overloaded)) {
+                    // Every replica counts, because only a replica can say who uses the memory.
+                    roomcast_platform::metrics::overloads("state").increment(1);
+                }
                 if let OpResult::Joined(join) = &result {
                     self.start_join_replays(position, join);
                 }

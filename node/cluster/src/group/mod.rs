@@ -88,7 +88,8 @@ pub(crate) struct GroupSetup {
     pub(crate) node: NodeId,
     /// This node's peer address if it is a gateway; otherwise empty.
     pub(crate) address: String,
-    pub(crate) groups: u32,
+    /// The replicas of all groups.
+    pub(crate) replicas: Arc<[Arc<Replica>]>,
     pub(crate) consensus: Consensus,
     pub(crate) settings: Settings,
     pub(crate) parser: Parser,
@@ -103,7 +104,7 @@ impl GroupSetup {
     fn leadership(&self, group: GroupId, replica: WholeReplica) -> Arc<Leadership> {
         Arc::new(Leadership::new(
             group,
-            self.groups,
+            Arc::clone(&self.replicas),
             self.consensus.clone(),
             replica,
             self.settings.clone(),
@@ -210,9 +211,14 @@ impl Group {
     }
 
     /// Renews a node's lease, if this node leads the group and knows the incarnation.
-    pub(crate) fn renew_as_leader(&self, incarnation: Incarnation, level: u32) -> bool {
+    pub(crate) fn renew_as_leader(
+        &self,
+        incarnation: Incarnation,
+        level: u32,
+        capacity: u64,
+    ) -> bool {
         let leadership = self.leadership.as_ref();
-        leadership.is_some_and(|leadership| leadership.renew(incarnation, level))
+        leadership.is_some_and(|leadership| leadership.renew(incarnation, level, capacity))
     }
 
     /// Reads the group's state while blocking apply.

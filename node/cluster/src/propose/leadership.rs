@@ -14,16 +14,18 @@ use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge::{is_planted, tuned};
 use roomcast_platform::probe;
 use roomcast_proto::command::{
-    Command, Detach, Founding, NewEpoch, RaiseLevel, Settings, command::Body,
+    Command, Detach, Founding, MemoryLimit, NewEpoch, RaiseLevel, Settings, command::Body,
 };
 use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::{GroupState, LEVEL_OF_EPOCHS};
+use roomcast_state::{GroupState, LEVEL_OF_EPOCHS, LEVEL_OF_MEMORY_LIMITS};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::encode;
 use super::lease_table::LeaseTable;
+use super::state_memory::{Capacities, due_limit};
+use crate::replica::Replica;
 use crate::replica::whole::WholeReplica;
 
 /// How often the leader checks for due work.
@@ -38,7 +40,8 @@ const REPEAT_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Leadership {
     group: GroupId,
-    groups: u32,
+    /// The replicas of all groups.
+    groups: Arc<[Arc<Replica>]>,
     consensus: Consensus,
     replica: WholeReplica,
     settings: Settings,
@@ -108,7 +111,7 @@ impl LogClock {
 impl Leadership {
     pub(crate) fn new(
         group: GroupId,
-        groups: u32,
+        groups: Arc<[Arc<Replica>]>,
         consensus: Consensus,
         replica: WholeReplica,
         settings: Settings,
@@ -199,8 +202,8 @@ impl Leadership {
     }
 
     /// Renews a lease, if this node leads and knows the incarnation. `level` is the feature level
-    /// that the producer's node supports.
-    pub(crate) fn renew(&self, incarnation: Incarnation, level: u32) -> bool {
+    /// that the producer's node supports, and `capacity` is its memory for the state.
+    pub(crate) fn renew(&self, incarnation: Incarnation, level: u32, capacity: u64) -> bool {
         let status = self.consensus.status(self.group);
         let sequence = self
             .replica
@@ -209,7 +212,9 @@ impl Leadership {
             return false;
         }
         let now = self.clock.lock().sample();
-        self.lease_table.lock().renew(incarnation, now, level);
+        self.lease_table
+            .lock()
+            .renew(incarnation, now, level, capacity);
         true
     }
 
@@ -243,7 +248,7 @@ impl Leadership {
     async fn run_checks(&self) {
         let mut interval = tokio::time::interval(CHECK_INTERVAL);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut acted = None;
+        let (mut acted, mut limited) = (None, None);
         let mut statuses = self.consensus.watch(self.group);
         loop {
             interval.tick().await;
@@ -260,6 +265,16 @@ impl Leadership {
             }
             if self.replica.read(GroupState::has_backlog) {
                 self.backlog.notify_one();
+            }
+            let known = self.replica.read(GroupState::memory_limit);
+            if limited.is_none_or(|(limit, at)| Some(limit) == known || now >= at + REPEAT_AFTER)
+                && let Some(limit) = self.memory_limit()
+                && self
+                    .propose(&encode(Body::MemoryLimit(limit)))
+                    .await
+                    .is_ok()
+            {
+                limited = Some((limit, now));
             }
             if acted.is_some_and(|at: Duration| now < at + REPEAT_AFTER) {
                 continue;
@@ -321,6 +336,28 @@ impl Leadership {
         (due && !view.has_backlog()).then(|| vec![encode_tick()])
     }
 
+    /// The memory limit to write, if the log's is out of date.
+    fn memory_limit(&self) -> Option<MemoryLimit> {
+        let members = self.consensus.members().into_iter();
+        let mut capacities: Capacities = members.map(|member| (member.id, None)).collect();
+        for (node, incarnation) in self.replica.read(GroupState::producer_incarnations) {
+            match self.lease_table.lock().capacity(incarnation) {
+                Some(0) => None,
+                capacity => capacities.insert(node, capacity),
+            };
+        }
+        let own = self.consensus.peers().memory.state_bytes() as u64;
+        capacities.insert(self.consensus.node_id(), Some(own));
+        let others = (0..).zip(&*self.groups).filter(|(id, _)| *id != self.group);
+        let other_bytes = others.map(|(_, replica)| replica.memory_bytes()).sum();
+        self.replica.read(|state| {
+            let is_enabled = state.epoch().is_some()
+                && state.feature_level() >= LEVEL_OF_MEMORY_LIMITS
+                && !is_planted("state-ignores-memory-limit");
+            due_limit(state, &capacities, other_bytes).filter(|_| is_enabled)
+        })
+    }
+
     /// The feature level to raise the group to, once every node supports a higher one.
     fn raise(&self, present: u32, producers: &[(NodeId, Incarnation)]) -> Option<RaiseLevel> {
         if present >= self.supported_level {
@@ -347,7 +384,7 @@ impl Leadership {
             sweep_sessions_max: u32::try_from(sweep_sessions_max).unwrap_or(0),
             epoch: self.entropy.bits64(),
             group: self.group,
-            table: roomcast_state::default_table(self.groups),
+            table: roomcast_state::default_table(self.groups.len() as u32),
             settings: Some(self.settings.clone()),
             feature_level: self.supported_level,
         }

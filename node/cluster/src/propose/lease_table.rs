@@ -21,12 +21,31 @@ struct Producer {
     renewed: Duration,
     /// 0 until the producer has reported its level.
     level: u32,
+    /// The bytes that its node has for the state; 0 if it holds no state.
+    capacity: u64,
 }
 
 impl LeaseTable {
-    /// Records a renewal and the feature level that the producer supports.
-    pub(crate) fn renew(&mut self, incarnation: Incarnation, renewed: Duration, level: u32) {
-        self.known.insert(incarnation, Producer { renewed, level });
+    /// Records a renewal, with the producer's feature level and its memory for the state.
+    pub(crate) fn renew(
+        &mut self,
+        incarnation: Incarnation,
+        renewed: Duration,
+        level: u32,
+        capacity: u64,
+    ) {
+        let producer = Producer {
+            renewed,
+            level,
+            capacity,
+        };
+        self.known.insert(incarnation, producer);
+    }
+
+    /// The memory for the state that a producer has reported.
+    pub(crate) fn capacity(&self, incarnation: Incarnation) -> Option<u64> {
+        let known = self.known.get(&incarnation)?;
+        (known.level > 0).then_some(known.capacity)
     }
 
     /// The producers whose leases have expired.
@@ -52,6 +71,7 @@ impl LeaseTable {
             let new = Producer {
                 renewed: now,
                 level: 0,
+                capacity: 0,
             };
             let known = self.known.entry(incarnation).or_insert(new);
             if now.saturating_sub(known.renewed) > lease {
@@ -92,10 +112,10 @@ mod tests {
     fn waiting_for_a_feature_level_ends_on_an_older_node_or_a_timeout() {
         let (mut lease_table, lease) = (LeaseTable::default(), Duration::from_secs(5));
         lease_table.expired(1, lease, lease, &[(1, 10), (2, 20)]);
-        lease_table.renew(10, lease, 9);
+        lease_table.renew(10, lease, 9, 0);
         assert!(lease_table.may_reach(9, lease * 3, lease));
         assert!(!lease_table.may_reach(9, lease * 4, lease));
-        lease_table.renew(20, lease, 8);
+        lease_table.renew(20, lease, 8, 0);
         assert!(!lease_table.may_reach(9, lease, lease));
     }
 
@@ -112,17 +132,17 @@ mod tests {
             0,
             "nobody has said anything"
         );
-        lease_table.renew(10, now, 3);
-        lease_table.renew(20, now, 2);
+        lease_table.renew(10, now, 3, 0);
+        lease_table.renew(20, now, 2, 0);
         assert_eq!(level(&lease_table, &producers), 0);
-        lease_table.renew(30, now, 1);
+        lease_table.renew(30, now, 1, 0);
         assert_eq!(level(&lease_table, &producers), 1);
-        lease_table.renew(30, now, 4);
+        lease_table.renew(30, now, 4, 0);
         assert_eq!(level(&lease_table, &producers), 2);
         assert_eq!(level(&lease_table, &producers[..2]), 0, "node 3 is away");
         let with_gateway = [(1, 10), (2, 20), (3, 30), (9, 90)];
         assert_eq!(level(&lease_table, &with_gateway), 0);
-        lease_table.renew(90, now, 1);
+        lease_table.renew(90, now, 1, 0);
         assert_eq!(
             level(&lease_table, &with_gateway),
             1,

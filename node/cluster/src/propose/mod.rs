@@ -9,6 +9,7 @@
 //! - `leader_link`: sends commands to the leader.
 //! - `leadership`: the leader's duties: log time, bootstrap, lease expiry.
 //! - `lease_table`: the leader's record of lease renewals.
+//! - `state_memory`: the memory limit that the leader writes to the log.
 //! - `lease`: this node's lease, without which it accepts no work.
 
 pub(crate) mod completion;
@@ -20,6 +21,7 @@ mod lease_table;
 pub(crate) mod pending;
 pub(crate) mod proposer;
 pub(crate) mod result;
+mod state_memory;
 pub(crate) mod submissions;
 
 use bytes::Bytes;

@@ -62,7 +62,7 @@ pub enum OperationError {
     /// The operation may or may not have been applied. Retry with the same idempotency key.
     #[error("the outcome is unknown")]
     UnknownOutcome,
-    /// A queue on this node is full. The operation was not applied.
+    /// A queue on this node, or the memory for the state, is full. The operation was not applied.
     #[error("this node is overloaded")]
     Overloaded,
 }
@@ -114,6 +114,6 @@ fn error_of(refusal: Refusal) -> OperationError {
         | Refusal::SubscribersFull
         | Refusal::TokenRevoked
         | Refusal::TooManySessions => OperationError::Invalid,
-        Refusal::RevocationsFull => OperationError::Overloaded,
+        Refusal::RevocationsFull | Refusal::Overloaded => OperationError::Overloaded,
     }
 }

@@ -108,6 +108,8 @@ pub struct Replica {
     entries_applied: metrics::Counter,
     /// Bytes of commands applied by this process.
     bytes_applied: AtomicU64,
+    /// The memory of the state. Other groups read it without waiting for apply.
+    memory_bytes: AtomicU64,
     /// The number of snapshots that have replaced the state.
     restores: AtomicU64,
     /// The value of `restores` at which the log last had all retained events.
@@ -140,6 +142,7 @@ impl Replica {
             listening: AtomicBool::new(false),
             entries_applied: roomcast_platform::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
+            memory_bytes: AtomicU64::new(0),
             restores: AtomicU64::new(0),
             backfilled: AtomicU64::new(0),
             changes: Changes::default(),
@@ -193,6 +196,11 @@ impl Replica {
         self.bytes_applied.load(Ordering::Relaxed)
     }
 
+    /// The memory that the whole state counts for; 0 on a thin gateway.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes.load(Ordering::Relaxed)
+    }
+
     /// How often a snapshot has replaced the state, including at startup. After a restore, the Raft
     /// log may lack entries that the state refers to.
     pub(crate) fn restores(&self) -> u64 {
@@ -240,6 +248,8 @@ impl Replica {
         let state = state.whole_mut().expect(ONLY_EFFECTS);
         match state.apply_entry(committed.index, &committed.command) {
             Ok(entry) => {
+                self.memory_bytes
+                    .store(state.memory_bytes(), Ordering::Relaxed);
                 if entry.changes_header {
                     self.epoch
                         .store(state.epoch().unwrap_or(0), Ordering::Release);
@@ -269,6 +279,7 @@ impl Replica {
         let part = part.map_err(|error| RestoreError(error.to_string()))?;
         probe!("gateway became thin with sessions", part.held_count() > 0);
         *self.state.write() = part;
+        self.memory_bytes.store(0, Ordering::Relaxed);
         tracing::info!(
             group = self.group,
             "this gateway now holds only its own sessions"
@@ -327,6 +338,8 @@ impl StateMachine for Replica {
         self.epoch
             .store(state.epoch().unwrap_or(0), Ordering::Release);
         let index = state.position().index;
+        self.memory_bytes
+            .store(state.memory_bytes(), Ordering::Relaxed);
         let updates = self.updates.restored(&state);
         let former = {
             let mut current = self.state.write();

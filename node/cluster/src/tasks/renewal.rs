@@ -73,7 +73,8 @@ fn renew_all(local: &Arc<LocalNode>, balancer: &Arc<LeaderBalancer>) {
             let (sent, applied) = (Instant::now(), status.applied);
             let incarnation = group.pending.incarnation();
             let level = local.supported_level;
-            if is_renewable(local, group) && group.renew_as_leader(incarnation, level) {
+            let capacity = local.consensus.peers().memory.state_bytes() as u64;
+            if is_renewable(local, group) && group.renew_as_leader(incarnation, level, capacity) {
                 group.lease.renewed(Renewal { sent, applied }, applied);
             }
             group.set_leader_rejection(local.consensus.disk_trouble());
@@ -118,6 +119,7 @@ async fn renew_at(
         feature_level: local.supported_level,
         declines_leadership: balancer.declines(&local),
         leaders_rest_ms: balancer.pause_ms(),
+        state_capacity: peers.memory.state_bytes() as u64,
     };
     let sent = Instant::now();
     let response = tokio::time::timeout(RENEW_DEADLINE, client.renew(request)).await;

@@ -13,6 +13,7 @@ use roomcast_types::limits;
 #[derive(Debug)]
 pub struct Memory {
     limit: usize,
+    state_parts: usize,
     /// Requests and messages that are arriving, or that wait for their handler.
     pub requests: Arc<Pool>,
     /// Operations that wait for the log.
@@ -33,12 +34,21 @@ impl Memory {
         let pool = |name, parts| Pool::new(name, part_of(limit) * parts);
         Arc::new(Self {
             limit,
+            state_parts: if holds_state { 12 } else { 0 },
             requests: pool("requests", 2),
             writes: pool("writes", 2),
             reads: pool("reads", 1),
             deliveries: pool("deliveries", 3),
             connections: pool("connections", if holds_state { 8 } else { 20 }),
         })
+    }
+
+    /// Divides `limit` bytes for a member without clients, which has more for the state.
+    #[must_use]
+    pub fn of_core(limit: u64) -> Arc<Self> {
+        let mut memory = Self::new(limit, true);
+        Arc::get_mut(&mut memory).expect("it is new").state_parts = 15;
+        memory
     }
 
     /// The memory of a member whose limit is that of its container or machine.
@@ -53,10 +63,24 @@ impl Memory {
         self.limit
     }
 
+    /// The limit, without what the program itself needs.
+    #[must_use]
+    pub fn divided_bytes(&self) -> usize {
+        part_of(self.limit) * 32
+    }
+
     /// The bytes for the replicated state of all groups.
     #[must_use]
     pub fn state_bytes(&self) -> usize {
-        part_of(self.limit) * 10
+        part_of(self.limit) * self.state_parts
+    }
+
+    /// The limit at which one namespace that holds `bytes` of state can still grow.
+    #[must_use]
+    pub fn limit_for_state(&self, bytes: u64) -> u64 {
+        let part = bytes / self.state_parts.max(1) as u64;
+        part.saturating_mul(32 * 3 / 2)
+            .saturating_add(limits::MEMORY_BASE_BYTES as u64)
     }
 
     /// The bytes for recent log entries of all groups.

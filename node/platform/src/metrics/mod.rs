@@ -249,6 +249,10 @@ metrics_table! {
         "Resident memory of this process, in bytes";
     Gauge memory_max_bytes() "roomcast_memory_max_bytes"
         "Memory limit in bytes: memory-limit, the container's limit or the machine's memory";
+    Gauge resource_bytes(resource) "roomcast_resource_bytes"
+        "Bytes in use, for each part of the memory limit";
+    Gauge resource_max_bytes(resource) "roomcast_resource_max_bytes"
+        "Size of each part of the memory limit, in bytes";
     Counter overloads(resource) "roomcast_overloads_total"
         "Requests that waited or were rejected because a resource was scarce, by resource";
     Counter cpu_milliseconds() "roomcast_cpu_milliseconds_total"

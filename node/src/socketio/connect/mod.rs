@@ -610,6 +610,7 @@ impl Connecting {
                 let limit = group.with_state(|state| state.settings().sessions_per_identity_max);
                 Err(AttachError::TooManySessions(limit))
             }
+            (Attached::Refused(Refusal::Overloaded), _) => Err(OperationError::Overloaded.into()),
             (Attached::Refused(Refusal::Limit), group) => {
                 let limit = group.with_state(|state| state.settings().rooms_per_socket_max);
                 Err(AttachError::TooManyRooms(limit))

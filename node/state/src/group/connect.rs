@@ -11,12 +11,14 @@ use roomcast_proto::command::resume::Offset;
 use roomcast_types::ids::{Pid, Position, SocketId};
 use roomcast_types::limits::SUBSCRIBER_NAME_BYTES_MAX;
 
+use super::memory::Growth;
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};
 use super::thin::Touch;
 use super::{GroupState, OpContext};
 use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
+use crate::footprint::{self, SessionFootprint};
 use crate::join_replays::ReplayPoint;
 use crate::namespace::Namespace;
 use crate::records::LifecycleKind;
@@ -55,6 +57,10 @@ impl GroupState {
         let token = self.check_token(identity, connect.token.as_ref())?;
         let replaced = self.replaced_subscriber(&connect)?;
         let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
+        if !(connect.end_subscriber && replaced.is_some()) {
+            let growth = Growth::Sessions(footprint::connect(&rooms, &connect.data));
+            self.admit(&connect.namespace, identity, growth)?;
+        }
         let loss = self.subscriber_loss(&connect);
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
@@ -66,15 +72,15 @@ impl GroupState {
         let names = std::iter::once(own_room.as_str()).chain(rooms);
         let rooms: Vec<Arc<str>> = names.map(|room| namespace.intern(room)).collect();
         for room in &rooms {
-            let entered = namespace.room_mut(room);
-            entered.enter(id, subscriber.is_some());
-            entered.private |= **room == *own_room;
+            namespace.change_room(room, |entered| {
+                entered.enter(id, subscriber.is_some());
+                entered.private |= **room == *own_room;
+            });
         }
         if let Some(subscriber) = &subscriber {
             let by_name = &mut namespace.subscribers.by_name;
             by_name.insert(subscriber.clone(), id);
         }
-        self.reconcile_namespace(&name);
         let mut session = new_session(ctx, &name, (id, pid), (connect, subscriber));
         session.token = token;
         if let Some(subscription) = &mut session.subscription {
@@ -88,17 +94,9 @@ impl GroupState {
                 by_server: false,
             });
         }
-        self.namespace_mut(&name)
-            .cursors_mut(session.subscription.is_some())
-            .add(session.cursor_key());
         self.record_change(ctx.position, &session, LifecycleKind::Connected);
         self.record_joins(ctx.position, &session, &rooms);
-        self.session_index.insert(&session);
-        self.own(&session);
-        self.sessions.insert(id, Arc::new(session));
-        if let Some(pid) = pid {
-            self.pids.insert(pid, id);
-        }
+        self.insert_session(session);
         self.touch(&id, || Touch::Attached);
         effects.push(Effect::Joined {
             position: ctx.position,
@@ -108,6 +106,19 @@ impl GroupState {
             rooms,
         });
         Ok(OpResult::Done)
+    }
+
+    fn insert_session(&mut self, session: Session) {
+        self.change_namespace(&session.namespace, |namespace| {
+            let cursors = namespace.cursors_mut(session.subscription.is_some());
+            cursors.add(session.cursor_key());
+            let (usage, identity) = (&mut namespace.usage, session.identity.as_ref());
+            usage.replace_session(identity, SessionFootprint::default(), session.footprint());
+        });
+        self.session_index.insert(&session);
+        self.own(&session);
+        self.pids.extend(session.pid.map(|pid| (pid, session.id)));
+        self.sessions.insert(session.id, Arc::new(session));
     }
 
     fn check_ids(&self, connect: &command::Connect) -> Result<(SocketId, Option<Pid>), Refusal> {

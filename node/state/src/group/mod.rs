@@ -9,6 +9,7 @@
 //! - `join_replay`: joins with a starting point.
 //! - `retention`: timers, acknowledgements, and dropping or pinning events.
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
+//! - `memory`: the memory limit, and the growth that it rejects.
 //! - `moderation`: deleting events, and listing and lifting revocations.
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
 //! - `queries`: all other reads, and the form in which a thin gateway sends reads to a replica.
@@ -23,6 +24,7 @@ mod connect;
 mod detach;
 mod epochs;
 mod join_replay;
+mod memory;
 mod moderation;
 pub mod queries;
 mod replay;
@@ -38,6 +40,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
+pub use memory::NamespaceMemory;
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 pub use queries::{Counts, Fate, MembersPage, MembersQuery, NamespaceCounts, Payload};
@@ -176,6 +179,8 @@ pub struct GroupState {
     creators: OrdSet<(Arc<str>, Arc<str>)>,
     /// The low-water marks of deleted namespaces.
     tombstones: Tombstones,
+    /// The memory limit and its use.
+    ledger: memory::Ledger,
     /// Recent lifecycle records.
     records: Records,
     /// Timers for session expiry, retention and idempotency keys.
@@ -261,6 +266,7 @@ impl GroupState {
             dormant: OrdSet::new(),
             creators: OrdSet::new(),
             tombstones: Tombstones::default(),
+            ledger: memory::Ledger::default(),
             records: Records::default(),
             timers: Timers::default(),
             drop_checks: Timers::default(),
@@ -327,7 +333,10 @@ impl GroupState {
             true => Budget::of_entry(batch.as_ref().map(|batch| batch.ops.len())),
             false => Budget::UNLIMITED,
         };
-        let changes_header = command.body.is_some() && batch.is_none();
+        let changes_header = !matches!(
+            command.body,
+            None | Some(Body::Batch(_) | Body::MemoryLimit(_))
+        );
         self.run_timers(ctx, &mut effects);
         match (self.epoch(), &command.body) {
             (Some(_), body) => {
@@ -337,6 +346,7 @@ impl GroupState {
             (None, Some(Body::Founding(bootstrap))) => self.bootstrap(bootstrap, &mut effects),
             (None, _) => {}
         }
+        self.count_sessions();
         self.budget = Budget::default();
         Ok(AppliedEntry {
             effects,
@@ -364,6 +374,7 @@ impl GroupState {
             }
             Some(Body::RaiseLevel(raise)) => self.raise_level(raise.feature_level),
             Some(Body::GiveNode(give)) => self.assign_node_id(*give),
+            Some(Body::MemoryLimit(limit)) => self.limit_memory(*limit),
             Some(Body::NewEpoch(new)) => self.begin_epoch(ctx, *new, effects),
             Some(Body::Batch(_)) => {
                 let batch = batch.expect("the caller has decoded the batch");
@@ -384,6 +395,8 @@ impl GroupState {
         // An ended subscriber may have been the last orphan, which would leave an empty backlog.
         self.forget_swept();
         self.commit_records();
+        self.budget.reserve();
+        self.shed_tombstones();
     }
 
     fn bootstrap(&mut self, bootstrap: &command::Founding, effects: &mut Vec<Effect>) {
@@ -609,6 +622,7 @@ impl GroupState {
             Kind::LiftRevocation(lift) => self.lift_revocation(&lift),
             Kind::Revoke(revoke) => self.revoke(ctx, &revoke, effects),
         };
+        self.count_sessions();
         result.unwrap_or_else(OpResult::Refused)
     }
 }

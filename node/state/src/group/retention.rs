@@ -129,6 +129,7 @@ impl GroupState {
     /// retention, rearms the timers, and deletes the namespace or makes it dormant if it is empty.
     pub(super) fn reconcile_namespace(&mut self, name: &str) {
         self.pin_or_drop(name);
+        self.count_namespace(name);
         let Some(namespace) = self.namespaces.get(name) else {
             return;
         };
@@ -172,15 +173,13 @@ impl GroupState {
         }
         match new {
             None => {}
-            Some(Position::ZERO) => {
-                self.namespaces.remove(name);
-            }
+            Some(Position::ZERO) => self.delete_namespace(name),
             Some(low_water_mark) => {
                 self.dormant.insert((low_water_mark, Arc::clone(name)));
                 if self.dormant.len() > DORMANT_MAX
                     && let Some((low_water_mark, oldest)) = self.dormant.remove_min()
                 {
-                    self.namespaces.remove(&oldest);
+                    self.delete_namespace(&oldest);
                     self.tombstones.remember(oldest, low_water_mark);
                 }
             }

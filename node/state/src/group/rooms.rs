@@ -8,11 +8,13 @@ use bytes::Bytes;
 use roomcast_proto::command;
 use roomcast_types::ids::{Position, SocketId};
 
+use super::memory::Growth;
 use super::sessions::{Ending, bytes16};
 use super::thin::Touch;
 use super::{AFFECTED_MAX, GroupState, OpContext, SERVER_TARGETS_MAX};
 use crate::effect::{Effect, OpResult, Refusal, WindowCuts};
 use crate::event::{AckRequest, Event};
+use crate::footprint;
 use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use crate::namespace::{EventMeta, Namespace};
 use crate::records::LifecycleKind;
@@ -76,6 +78,7 @@ impl GroupState {
             // The private room does not count.
             self.check_room_count(session.open.len() - 1 + new.len())?;
         }
+        self.admit_to_session(session, footprint::join(&new, new.len()))?;
         let id = session.id;
         let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
         self.add_to_rooms(ctx.position, &id, &new, effects);
@@ -109,9 +112,10 @@ impl GroupState {
         let namespace = self.namespace_mut(&name);
         let rooms: Vec<Arc<str>> = new.iter().map(|room| namespace.intern(room)).collect();
         for room in &rooms {
-            let room = namespace.room_mut(room);
-            room.enter(*socket, is_subscriber);
-            room.set_connected(*socket, is_connected);
+            namespace.change_room(room, |room| {
+                room.enter(*socket, is_subscriber);
+                room.set_connected(*socket, is_connected);
+            });
         }
         let session = self.session_mut(socket);
         for room in &rooms {
@@ -237,6 +241,8 @@ impl GroupState {
         }
         self.check_targets(&publish)?;
         self.check_namespace_count(&publish.namespace)?;
+        self.admit_publish(&publish, &scope)?;
+        let deposit = self.deposit_for(&publish);
 
         let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
         let has_shares = self.has_shares();
@@ -281,6 +287,7 @@ impl GroupState {
                 rooms,
                 owner,
                 is_deleted: false,
+                deposit,
             });
             let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
             let charges_max = has_shares.then_some(CHARGE_RATE * displaced);
@@ -292,6 +299,26 @@ impl GroupState {
         let event = self.event_of(ctx, publish, name, rooms, except);
         effects.push(Effect::Published(event));
         Ok(OpResult::Done)
+    }
+
+    /// A retry is never rejected for memory, because that would say that it was not written.
+    fn admit_publish(&self, publish: &command::Publish, scope: &KeyScope) -> Result<(), Refusal> {
+        let key = publish.key.as_deref();
+        let event = publish
+            .request
+            .map_or(footprint::publish(&publish.rooms), |_| 0);
+        let growth = Growth::Events(event + key.map_or(0, footprint::key));
+        let identity = match scope {
+            KeyScope::Identity(identity) => Some(&**identity),
+            KeyScope::Server | KeyScope::Session(_) => None,
+        };
+        let original = || {
+            let (scope, key) = (scope.clone(), key?.into());
+            let namespace = self.namespaces.get(&*publish.namespace)?;
+            namespace.keys.get(&KeyName { scope, key })
+        };
+        let admitted = self.admit(&publish.namespace, identity, growth);
+        admitted.or_else(|refusal| original().map(drop).ok_or(refusal))
     }
 
     /// Builds the event of a publish, and captures its recipients if they are to acknowledge it.
@@ -388,6 +415,11 @@ impl GroupState {
             let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
             entered.push((id, new));
         }
+        let added = entered.iter().map(|(_, new)| new.len()).sum::<usize>();
+        if let Some(sockets) = join.sockets.as_ref().filter(|_| added > 0) {
+            let growth = Growth::Sessions(footprint::join(&join.rooms, added));
+            self.admit(&sockets.namespace, None, growth)?;
+        }
         for (id, new) in entered {
             self.add_to_rooms(ctx.position, &id, &new, effects);
             self.mark_server_joined(&id, &join.rooms);
@@ -456,6 +488,9 @@ impl GroupState {
             return Err(Refusal::TooLarge);
         }
         let session = self.owned_session(ctx, set.socket.as_ref())?;
+        let before = session.status.as_deref().map_or(0, <[u8]>::len);
+        let added = set.status.len().saturating_sub(before);
+        self.admit_to_session(session, footprint::text(added))?;
         let status = (!set.status.is_empty()).then_some(&*set.status);
         if session.status.as_deref() != status {
             let id = session.id;
@@ -478,6 +513,8 @@ impl GroupState {
         if *session.namespace != *set.namespace {
             return Err(Refusal::Stale);
         }
+        let added = set.data.len().saturating_sub(session.data.len());
+        self.admit_to_session(session, footprint::text(added))?;
         let is_unchanged = session.data == set.data;
         self.session_mut(&id).data_from_token = false;
         if is_unchanged {

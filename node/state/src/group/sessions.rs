@@ -10,6 +10,7 @@ use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 
 use super::{AFFECTED_MAX, GroupState, OpContext};
 use crate::effect::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
+use crate::footprint::SessionFootprint;
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::revocations::{Revocation, Revoked};
 use crate::session::{Presence, Session};
@@ -76,11 +77,13 @@ impl GroupState {
 
     /// Returns a session that is known to exist.
     pub(super) fn session_mut(&mut self, id: &SocketId) -> &mut Session {
-        Arc::make_mut(
-            self.sessions
-                .get_mut(id)
-                .expect("the caller has checked that the session exists"),
-        )
+        let session = self.sessions.get_mut(id);
+        let session = session.expect("the caller has checked that the session exists");
+        // A thin gateway holds sessions without their namespaces, and counts no memory.
+        if !self.namespaces.is_empty() {
+            self.ledger.note_change(session);
+        }
+        Arc::make_mut(session)
     }
 
     /// Discards the past memberships of a session that no replay needs.
@@ -88,6 +91,7 @@ impl GroupState {
         if let Some(session) = self.sessions.get_mut(id).map(Arc::make_mut)
             && let Some(namespace) = self.namespaces.get(&session.namespace)
         {
+            self.ledger.note_change(session);
             session.prune(namespace);
         }
     }
@@ -368,20 +372,7 @@ impl GroupState {
         self.unhold(socket, session.held_by());
         let name = Arc::clone(&session.namespace);
         let rooms: Vec<Arc<str>> = session.rooms().cloned().collect();
-        self.change_namespace(&name, |namespace| {
-            namespace.sessions.remove(socket);
-            namespace.away.remove(socket);
-            namespace
-                .cursors_mut(session.subscription.is_some())
-                .remove(session.cursor_key());
-            if let Some(name) = session.subscriber_name() {
-                namespace.subscribers.by_name.remove(&name);
-                namespace.subscribers.leavers.remove(socket);
-            }
-            for room in &rooms {
-                namespace.remove_member(room, socket);
-            }
-        });
+        self.remove_from_namespace(&session);
         self.record_leaves(position, &session, &rooms);
         self.record_change(position, &session, ending.kind());
         let (socket, owner) = (*socket, session.owner);
@@ -419,6 +410,27 @@ impl GroupState {
                 },
             });
         }
+    }
+
+    fn remove_from_namespace(&mut self, session: &Session) {
+        let socket = &session.id;
+        let counted = self.ledger.take_counted(session);
+        self.change_namespace(&session.namespace, |namespace| {
+            let (usage, identity) = (&mut namespace.usage, session.identity.as_ref());
+            usage.replace_session(identity, counted, SessionFootprint::default());
+            namespace.sessions.remove(socket);
+            namespace.away.remove(socket);
+            namespace
+                .cursors_mut(session.subscription.is_some())
+                .remove(session.cursor_key());
+            if let Some(name) = session.subscriber_name() {
+                namespace.subscribers.by_name.remove(&name);
+                namespace.subscribers.leavers.remove(socket);
+            }
+            for room in session.rooms() {
+                namespace.remove_member(room, socket);
+            }
+        });
     }
 
     /// Chooses the incarnation that notifies the application of an expiry. Every replica chooses
@@ -487,9 +499,11 @@ impl GroupState {
         }
     }
 
-    /// Stores the current entry's records. This is the last step of applying an entry.
+    /// Stores the current entry's records. No session may change after this.
     pub(super) fn commit_records(&mut self) {
-        self.records.commit(&self.settings, self.log_time_us);
+        self.count_sessions();
+        let spare = self.spare_memory();
+        self.records.commit(&self.settings, self.log_time_us, spare);
     }
 }
 

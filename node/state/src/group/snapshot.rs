@@ -24,6 +24,7 @@ use crate::encoding::{
     read_identity, read_key, read_producer, read_session, read_settings, read_tombstones,
     write_identity, write_key, write_producer, write_session, write_settings, write_tombstones,
 };
+use crate::footprint::SessionFootprint;
 use crate::lineage::Lineage;
 use crate::namespace::{EventMeta, Namespace};
 use crate::records::Records;
@@ -115,6 +116,9 @@ impl GroupState {
             self.backlog.write(out, self.format());
             self.settings.room_rules.write(out);
         }
+        if self.format() >= FORMAT_OF_EPOCHS {
+            self.ledger.write(out);
+        }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
             self.write_namespace(out, namespace);
@@ -143,6 +147,9 @@ impl GroupState {
         state.feature_level = from.int32()?;
         if state.feature_level > FEATURE_LEVEL {
             return Err(SnapshotError::UnknownLevel(state.feature_level));
+        }
+        if version >= FORMAT_OF_EPOCHS && state.feature_level < LEVEL_OF_EPOCHS {
+            return Err(SnapshotError::Invalid("feature level"));
         }
         let producers = from.list(|from| read_producer(from, version))?;
         state.producers = producers
@@ -180,6 +187,9 @@ impl GroupState {
         if version >= FORMAT_OF_SLICES {
             state.backlog = Backlog::read(&mut from, version)?;
             settings.room_rules = RoomRules::read(&mut from)?;
+        }
+        if version >= FORMAT_OF_EPOCHS {
+            state.ledger.read(&mut from)?;
         }
         state.set_settings(settings);
         for _ in 0..from.count()? {
@@ -236,7 +246,8 @@ impl GroupState {
         namespace.broadcasts.last_dropped = from.position()?;
         namespace.tombstones = read_tombstones(from)?;
         let mut last_key = None;
-        for (name, record) in from.list(read_key)? {
+        for _ in 0..from.count()? {
+            let (name, record) = read_key(from)?;
             // Each key has its own name and its own position.
             if namespace.keys.get(&name).is_some() || last_key >= Some(record.first) {
                 return Err(SnapshotError::Invalid("idempotency key"));
@@ -267,10 +278,10 @@ impl GroupState {
         if let Some(creator) = namespace.creator.clone() {
             self.creators.insert((creator, Arc::clone(&name)));
         }
-        let sessions = from.list(|from| read_session(from, version, &name, &names))?;
-        for session in sessions {
-            self.restore_session(&mut namespace, session)?;
+        for _ in 0..from.count()? {
+            self.restore_session(&mut namespace, read_session(from, version, &name, &names)?)?;
         }
+        namespace.count_restored_rooms();
         if namespace
             .pinned
             .values()
@@ -307,6 +318,8 @@ impl GroupState {
             room.set_connected(id, session.is_connected());
         }
         self.restore_subscriber(namespace, &mut session)?;
+        let (usage, identity) = (&mut namespace.usage, session.identity.as_ref());
+        usage.replace_session(identity, SessionFootprint::default(), session.footprint());
         match session.presence {
             Presence::Connected => {
                 self.own(&session);
@@ -365,6 +378,8 @@ impl GroupState {
             self.lineage.awaits_epoch = true;
         }
         self.index += 1;
+        // The new cluster has other nodes.
+        self.ledger.limit = None;
         let ctx = OpContext {
             position: Position::new(self.index, 0),
             incarnation: 0,
@@ -389,6 +404,7 @@ impl GroupState {
         let names: Vec<Arc<str>> = self.namespaces.keys().cloned().collect();
         for name in names {
             self.lose_events(&name, entries);
+            self.count_sessions();
         }
     }
 

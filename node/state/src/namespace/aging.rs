@@ -32,6 +32,10 @@ pub(crate) struct Extended {
 }
 
 impl Extended {
+    pub(crate) fn len(&self) -> usize {
+        self.deadlines.len()
+    }
+
     fn insert(&mut self, position: Position, deadline_us: u64) {
         self.deadlines.insert(position, deadline_us);
         if deadline_us != NEVER {

@@ -16,6 +16,7 @@ use crate::accounts::{Item, Owner};
 use crate::cursors::Cursors;
 use crate::effect::WindowCuts;
 use crate::fair_queue::{Capacity, FairQueue, in_log_order};
+use crate::footprint::{Footprint, Usage};
 use crate::idempotency::Keys;
 use crate::members::Members;
 use crate::room::{Room, Track};
@@ -40,6 +41,8 @@ pub(super) struct EventMeta {
     pub(super) owner: Owner,
     /// A deleted event is retained, pinned and dropped like any other, but no reader sees it.
     pub(super) is_deleted: bool,
+    /// The memory that was set aside for extending or pinning the event; see `footprint::deposit`.
+    pub(super) deposit: u16,
 }
 
 impl Item for EventMeta {
@@ -99,7 +102,7 @@ pub(super) struct Namespace {
     /// The events in `events` that only a room rule retains.
     pub(super) extended: Extended,
     /// The room rules that apply to this namespace.
-    room_rules: RoomRules,
+    pub(super) room_rules: RoomRules,
     /// Events that have just left retention and are yet to be pinned or dropped. Empty between
     /// operations; see [`crate::subscribers`].
     pub(super) leaving: Vector<EventMeta>,
@@ -113,6 +116,8 @@ pub(super) struct Namespace {
     pub(super) low_water_mark: Position,
     /// Last dropped positions of deleted rooms.
     pub(super) tombstones: Tombstones,
+    /// The memory of its parts and of its users.
+    pub(super) usage: Usage,
     /// Idempotency keys.
     pub(super) keys: Keys,
     /// The low-water mark while the namespace is empty; see `GroupState::dormant`.
@@ -153,6 +158,7 @@ impl Namespace {
             deleted_count: 0,
             low_water_mark,
             tombstones: Tombstones::starting_at(low_water_mark),
+            usage: Usage::default(),
             keys: Keys::default(),
             dormant_at: None,
             retention_due_us: None,
@@ -262,26 +268,57 @@ impl Namespace {
         }
     }
 
-    /// Returns a room, creating it if necessary.
-    pub(super) fn room_mut(&mut self, name: &Arc<str>) -> &mut Room {
-        let tombstones = &mut self.tombstones;
-        self.rooms.entry(Arc::clone(name)).or_insert_with(|| Room {
-            track: Track::starting_at(tombstones.take(name)),
-            ..Room::default()
-        })
+    /// Changes a room's members or events. A missing room is created, and an empty one is deleted.
+    ///
+    /// No resume needs an empty room: an open interval implies a member, and a closed interval
+    /// consults the room only while its last event is replayable.
+    pub(super) fn change_room<T>(
+        &mut self,
+        name: &Arc<str>,
+        change: impl FnOnce(&mut Room) -> T,
+    ) -> T {
+        let mut created = None;
+        let (before, room) = match self.rooms.get_mut(name) {
+            Some(room) => (room.footprint(name), room),
+            None => {
+                let room = created.insert(Room::default());
+                room.track = Track::starting_at(self.tombstones.take(name));
+                (Footprint::default(), room)
+            }
+        };
+        let result = change(room);
+        if room.is_empty() {
+            self.usage.items.replace(before, Footprint::default());
+            if !room.private {
+                self.tombstones
+                    .remember(Arc::clone(name), room.track.last_dropped);
+            }
+            self.rooms.remove(name);
+        } else {
+            self.usage.items.replace(before, room.footprint(name));
+            self.rooms
+                .extend(created.map(|room| (Arc::clone(name), room)));
+        }
+        result
+    }
+
+    /// Counts the memory of rooms that were read from a snapshot.
+    pub(super) fn count_restored_rooms(&mut self) {
+        for (name, room) in &self.rooms {
+            self.usage
+                .items
+                .replace(Footprint::default(), room.footprint(name));
+        }
     }
 
     /// Removes a member, and returns the position of the room's last event, dropped or not.
     pub(super) fn remove_member(&mut self, name: &Arc<str>, socket: &SocketId) -> Position {
-        let Some(room) = self.rooms.get_mut(name) else {
-            return Position::ZERO;
-        };
-        room.members.remove(socket);
-        room.away.remove(socket);
-        room.subscribers.remove(socket);
-        let last_event = room.track.last_event();
-        self.delete_room_if_empty(name);
-        last_event
+        self.change_room(name, |room| {
+            room.members.remove(socket);
+            room.away.remove(socket);
+            room.subscribers.remove(socket);
+            room.track.last_event()
+        })
     }
 
     /// Adds a replayable event. The caller must then call [`Self::enforce_size`].
@@ -290,12 +327,9 @@ impl Namespace {
             self.broadcasts.push(event.position);
         }
         for name in event.rooms.iter() {
-            // An existing room needs only one lookup.
-            match self.rooms.get_mut(name) {
-                Some(room) => room.track.push(event.position),
-                None => self.room_mut(name).track.push(event.position),
-            }
+            self.change_room(name, |room| room.track.push(event.position));
         }
+        self.usage.add_event(&event);
         let (rooms, now_us) = (Arc::clone(&event.rooms), event.at_us);
         self.events.push_back(event);
         self.review_displaced(&rooms, now_us);
@@ -359,23 +393,9 @@ impl Namespace {
             self.broadcasts.drop_event(event.position);
         }
         for name in event.rooms.iter() {
-            if let Some(room) = self.rooms.get_mut(name) {
-                room.track.drop_event(event.position);
-            }
-            self.delete_room_if_empty(name);
+            self.change_room(name, |room| room.track.drop_event(event.position));
         }
-    }
-
-    /// Deletes a room that has no members and no events. No resume needs such a room: an open
-    /// interval implies a member, and a closed interval consults the room only while its last event
-    /// is replayable.
-    fn delete_room_if_empty(&mut self, name: &Arc<str>) {
-        if self.rooms.get(name).is_some_and(Room::is_empty)
-            && let Some((name, room)) = self.rooms.remove_with_key(name)
-            && !room.private
-        {
-            self.tombstones.remember(name, room.track.last_dropped);
-        }
+        self.usage.remove_event(event);
     }
 
     /// Returns the cursors of either the durable subscribers or the other sessions.

@@ -9,6 +9,7 @@ mod formats;
 mod fuzz;
 mod group;
 mod join_replays;
+mod memory;
 mod model;
 mod model_cursors;
 mod model_identities;

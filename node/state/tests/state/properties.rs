@@ -29,6 +29,8 @@ proptest! {
             }
             world.step(step);
             world.check(salt + number as u64);
+            let recounted = GroupState::decode(&world.state.encode()).expect("its own snapshot");
+            prop_assert_eq!(recounted.memory_bytes(), world.state.memory_bytes());
         }
         prop_assert_eq!(&world.gateway, &world.state);
         if let Some(twin) = &world.twin {

@@ -433,6 +433,11 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
             epoch: words.word().parse().expect("an epoch"),
             shared_through: words.number("through").expect("through"),
         })),
+        "memory" => Some(Body::MemoryLimit(command::MemoryLimit {
+            capacity: words.word().parse().expect("a capacity"),
+            own_bytes: words.number("own").expect("own"),
+            ..command::MemoryLimit::default()
+        })),
         "level" => {
             let feature_level = words.word().parse().expect("a level");
             Some(Body::RaiseLevel(command::RaiseLevel { feature_level }))

@@ -68,6 +68,10 @@ pub(crate) enum Step {
         back: usize,
     },
     Gap,
+    /// The other groups leave this many bytes free.
+    Memory {
+        free: u64,
+    },
     /// The log is restored from a backup whose last entries may be unconfirmed.
     Restore {
         unconfirmed: u64,
@@ -124,6 +128,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         6 => report(),
         1 => (0..10usize).prop_map(|back| Step::Repeat { back }),
         1 => Just(Step::Gap),
+        1 => prop_oneof![0..60_000u64, Just(1 << 30)].prop_map(|free| Step::Memory { free }),
         1 => (0..3u64).prop_map(|unconfirmed| Step::Restore { unconfirmed }),
         1 => (0..3u64).prop_map(|unconfirmed| Step::NewEpoch { unconfirmed }),
     ]

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 use roomcast_proto::command::{self, command::Body};
-use roomcast_state::{COMMAND_VERSION, Effect, FEATURE_LEVEL, GroupState, OpResult, Verdict};
+use roomcast_state::{
+    COMMAND_VERSION, Effect, FEATURE_LEVEL, GroupState, OpResult, Refusal, Verdict,
+};
 use roomcast_types::ids::{Position, SocketId};
 
 use crate::model::Model;
@@ -220,6 +222,7 @@ impl World {
             }
             Step::Restore { unconfirmed } => self.restore(*unconfirmed),
             Step::NewEpoch { unconfirmed } => self.new_epoch(*unconfirmed),
+            Step::Memory { free } => self.limit_memory(*free),
             Step::Repeat { back } => self.repeat(*back),
             Step::Gap => {
                 let Some((&incarnation, &(_, last))) = self.model.producers.iter().next() else {
@@ -266,6 +269,18 @@ impl World {
         self.model.new_epoch(new.shared_through);
         self.finish_entry();
         self.register_again();
+    }
+
+    /// The capacity is so large that no record or tombstone has to give way.
+    fn limit_memory(&mut self, free: u64) {
+        let (capacity, own_bytes) = (1 << 31, self.state.memory_bytes());
+        let limit = command::MemoryLimit {
+            capacity,
+            node_id: 1,
+            own_bytes,
+            other_bytes: capacity - own_bytes - free,
+        };
+        self.apply(0, Some(Body::MemoryLimit(limit)));
     }
 
     fn register_again(&mut self) {
@@ -409,8 +424,19 @@ impl World {
         });
         for (number, op) in (0..).zip(&ops) {
             let at = Position::new(self.index, number);
+            let result = results.next();
+            // The model counts no bytes. It checks that rejected growth changes nothing.
+            if result == Some((number, at, OpResult::Refused(Refusal::Overloaded))) {
+                assert!(
+                    is_growth(op) && self.state.free_memory() < 1 << 20,
+                    "{op:?}"
+                );
+                let otherwise = self.model.clone().operate(incarnation, at, op);
+                assert!(!matches!(otherwise, OpResult::Duplicate { .. }), "{op:?}");
+                continue;
+            }
             let expected = self.model.operate(incarnation, at, op);
-            assert_eq!(results.next(), Some((number, at, expected)), "{op:?}");
+            assert_eq!(result, Some((number, at, expected)), "{op:?}");
         }
         assert_eq!(results.next(), None);
         self.model
@@ -450,4 +476,12 @@ fn room_rules(ms: u64) -> String {
         3 => format!("/*:*:{}:1,/x:c:0:3,/:a*:{}:0", 1 + 3 * ms, 1 + ms / 2),
         _ => "/*:*:0:1".to_owned(),
     }
+}
+
+fn is_growth(op: &command::Op) -> bool {
+    use command::op::Kind::{Connect, Join, Publish, SetData, SetStatus, SocketsJoin};
+    matches!(
+        op.kind,
+        Some(Connect(_) | Join(_) | Publish(_) | SetData(_) | SetStatus(_) | SocketsJoin(_))
+    )
 }

@@ -1,7 +1,8 @@
 //! Encodes and decodes the pinned and retained events of a namespace, in log order.
 //!
 //! Up to format 8, the pinned events come first. From format 9 on, each event has flags and the
-//! number of its owner. An owner's name follows the first use of its number.
+//! number of its owner. An owner's name follows the first use of its number. Format 12 adds its
+//! deposit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::read_event;
 use crate::namespace::{EventMeta, Namespace, PinnedEvent};
 use crate::room::Track;
-use crate::versions::FORMAT_OF_UNTRUSTED_USERS;
+use crate::versions::{FORMAT_OF_EPOCHS, FORMAT_OF_UNTRUSTED_USERS};
 
 pub(super) fn write_events(
     out: &mut Writer,
@@ -43,6 +44,9 @@ pub(super) fn write_events(
                 out.option(event.owner.as_deref(), Writer::text);
             }
         }
+        if version >= FORMAT_OF_EPOCHS {
+            out.int(event.deposit.into());
+        }
     }
 }
 
@@ -64,6 +68,9 @@ pub(super) fn read_events(
         if has_flags {
             (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
             event.owner = read_owner(from, &mut owners)?;
+        }
+        if version >= FORMAT_OF_EPOCHS {
+            event.deposit = from.int_up_to(u16::MAX.into(), "deposit")? as u16;
         }
         let position = event.position;
         let is_possible = match position > namespace.low_water_mark {
@@ -108,6 +115,7 @@ fn restore_event(
             .ok_or(SnapshotError::Invalid("room"))?;
         restore_position(&mut room.track, &event)?;
     }
+    namespace.usage.add_event(&event);
     let bytes = u64::from(event.bytes);
     if is_pinned {
         namespace.pinned_bytes += bytes;

@@ -1,0 +1,72 @@
+//! Decides when a leader writes the memory limit of the state to its log
+//! (docs/internals/design.md, "Memory of the state").
+
+use std::collections::BTreeMap;
+
+use roomcast_proto::command::MemoryLimit;
+use roomcast_state::GroupState;
+use roomcast_types::ids::NodeId;
+
+/// The bytes that each node has for the state. `None` means that a node has not reported.
+pub(super) type Capacities = BTreeMap<NodeId, Option<u64>>;
+
+/// Returns a new limit if that of `state` is out of date. `other_bytes` is the memory of the other
+/// groups.
+pub(super) fn due_limit(
+    state: &GroupState,
+    capacities: &Capacities,
+    other_bytes: u64,
+) -> Option<MemoryLimit> {
+    let known = state.memory_limit().map(|it| (it.capacity, it.node_id));
+    // A node that is down must be able to return, so the capacity does not rise meanwhile.
+    let capacity_of = |(&node, reported): (&NodeId, &Option<u64>)| match reported {
+        Some(capacity) => Some((*capacity, node)),
+        None => known,
+    };
+    let all = capacities.iter().filter_map(capacity_of);
+    let (capacity, node_id) = all.min_by_key(|it| (it.0, Some(*it) != known))?;
+    let own_bytes = state.memory_bytes();
+    let free = capacity.saturating_sub(own_bytes + other_bytes);
+    let tolerance = (free / 8).max(capacity / 1024);
+    let is_due =
+        known != Some((capacity, node_id)) || state.free_memory().abs_diff(free) > tolerance;
+    is_due.then_some(MemoryLimit {
+        capacity,
+        node_id,
+        own_bytes,
+        other_bytes,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_proto::command::{Founding, command::Body};
+
+    use super::*;
+    use crate::propose::encode;
+
+    #[test]
+    fn the_limit_follows_the_smallest_node_and_the_other_groups() {
+        let mut state = GroupState::new();
+        let founding = Body::Founding(Founding {
+            feature_level: roomcast_state::FEATURE_LEVEL,
+            ..Founding::default()
+        });
+        state.apply_entry(1, &encode(founding)).unwrap();
+        let mut written = |capacities: &[Option<u64>], other_bytes| {
+            let capacities = (1..).zip(capacities.iter().copied()).collect();
+            let limit = due_limit(&state, &capacities, other_bytes)?;
+            let (index, entry) = (state.position().index + 1, encode(Body::MemoryLimit(limit)));
+            state.apply_entry(index, &entry).unwrap();
+            Some((limit.node_id, state.free_memory()))
+        };
+        assert_eq!(written(&[None, Some(900)], 0), Some((2, 900)));
+        assert_eq!(written(&[Some(900), Some(900)], 0), None);
+        assert_eq!(written(&[Some(900), Some(500)], 0), Some((2, 500)));
+        assert_eq!(written(&[Some(900), None], 20), None, "node 2 is down");
+        assert_eq!(written(&[Some(900), None], 200), Some((2, 300)));
+        assert_eq!(written(&[Some(900)], 200), Some((1, 700)), "it was removed");
+        assert_eq!(written(&[Some(900)], 2000), Some((1, 0)));
+        assert_eq!(written(&[Some(900)], 1500), None);
+    }
+}

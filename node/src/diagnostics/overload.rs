@@ -1,0 +1,76 @@
+//! Names the users of a scarce resource, for the rule `Overloaded`.
+
+use roomcast_cluster::Cluster;
+use roomcast_platform::memory::Pool;
+use roomcast_platform::metrics;
+use roomcast_types::units::show_mebibytes;
+
+/// The label of the memory for the replicated state.
+const STATE: &str = "state";
+
+/// Updates the gauges of each part of the memory.
+pub(super) fn sample(cluster: &Cluster) {
+    let set = |name: &'static str, used: f64, capacity: f64| {
+        metrics::resource_bytes(name).set(used);
+        metrics::resource_max_bytes(name).set(capacity);
+    };
+    for pool in cluster.memory().pools() {
+        set(pool.name(), pool.used() as f64, pool.capacity() as f64);
+    }
+    let own = cluster.memory().state_bytes() as u64;
+    let capacity = state_capacity(cluster).map_or(own, |(capacity, _)| capacity);
+    set(STATE, cluster.state_bytes() as f64, capacity as f64);
+}
+
+/// Describes who uses the resource that a problem names.
+pub(super) fn details(cluster: &Cluster, problem: &str) -> Vec<String> {
+    let is_named = |resource: &str| problem.contains(&format!("`{resource}`"));
+    if is_named(STATE) {
+        return Vec::from_iter(of_state(cluster));
+    }
+    let memory = cluster.memory();
+    let pools = memory.pools().into_iter();
+    // Operations wait for the log in the pool `writes`.
+    let named = pools.filter(|pool| is_named(pool.name()));
+    let named = named.chain(is_named("log").then_some(&memory.writes));
+    named.filter_map(|pool| of_pool(pool)).collect()
+}
+
+fn of_pool(pool: &Pool) -> Option<String> {
+    let (owner, bytes) = pool.heaviest()?;
+    let [bytes, capacity] = [bytes, pool.capacity()].map(|it| show_mebibytes(it as u64));
+    let name = pool.name();
+    Some(format!(
+        "on this node, {owner:?} held {bytes} of the {capacity} for {name}"
+    ))
+}
+
+/// The capacity in effect, and the node that determines it.
+fn state_capacity(cluster: &Cluster) -> Option<(u64, u64)> {
+    let groups = cluster.groups().iter();
+    let limits = groups.filter_map(|it| it.with_state(|state| state.whole()?.memory_limit()));
+    limits.map(|limit| (limit.capacity, limit.node_id)).max()
+}
+
+fn of_state(cluster: &Cluster) -> Option<String> {
+    let (capacity, node) = state_capacity(cluster)?;
+    let views = cluster
+        .groups()
+        .iter()
+        .filter_map(|it| it.replica.whole_view());
+    let heaviest = views.filter_map(|view| view.heaviest_namespace());
+    let heaviest = heaviest.max_by_key(|it| it.event_bytes + it.session_bytes)?;
+    let user = heaviest
+        .heaviest_user
+        .map(|user| format!("; its heaviest user is {user:?}"));
+    Some(format!(
+        "the state takes {} of the {} that node {node} has for it; namespace {:?} holds the most: \
+         {} of events and {} of sessions{}",
+        show_mebibytes(cluster.state_bytes()),
+        show_mebibytes(capacity),
+        heaviest.name,
+        show_mebibytes(heaviest.event_bytes),
+        show_mebibytes(heaviest.session_bytes),
+        user.unwrap_or_default(),
+    ))
+}

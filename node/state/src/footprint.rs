@@ -1,0 +1,226 @@
+//! The memory that each part of the state counts for (docs/internals/design.md, "Memory of the
+//! state").
+//!
+//! Every number here is part of the format. Each is a measured cost, including the indexes.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use crate::namespace::{EventMeta, Namespace};
+use crate::room::Room;
+use crate::session::Session;
+
+const NAMESPACE: u64 = 14_000;
+const USER: u64 = 64;
+const ROOM: u64 = 300;
+/// A room's list of events.
+const TRACK: u64 = 64;
+/// The first node of a persistent set.
+const SET: u64 = 300;
+const EVENT: u64 = 96;
+/// An event's place in one of its rooms.
+const TARGET: u64 = 40;
+/// What an event or a key costs in addition while it is charged, extended or pinned.
+const INDEXED: u64 = 160;
+/// A room's account in the fair queue.
+const ACCOUNT: u64 = 260;
+const PIN: u64 = 36;
+const KEY: u64 = 280;
+const TOMBSTONE: u64 = 160;
+const SESSION: u64 = 720;
+const MEMBERSHIP: u64 = 130;
+/// A past membership, a join replay or a token.
+const DETAIL: u64 = 128;
+pub(crate) const REVOCATION: u64 = 320;
+
+/// Text counts twice, because a snapshot copies it.
+pub(crate) const fn text(bytes: usize) -> u64 {
+    2 * bytes as u64
+}
+
+pub(crate) fn key(key: &str) -> u64 {
+    KEY + text(key.len())
+}
+
+pub(crate) fn tombstone(name: &str) -> u64 {
+    TOMBSTONE + text(name.len())
+}
+
+/// The cost of an event whose rooms are all new.
+pub(crate) fn publish(rooms: &[impl AsRef<str>]) -> u64 {
+    EVENT + new_rooms(rooms) + (TRACK + TARGET) * rooms.len() as u64
+}
+
+/// The cost of `memberships` in rooms that are all new.
+pub(crate) fn join(rooms: &[impl AsRef<str>], memberships: usize) -> u64 {
+    new_rooms(rooms) + SET * rooms.len() as u64 + MEMBERSHIP * memberships as u64
+}
+
+/// The cost of a session whose rooms are all new.
+pub(crate) fn connect(rooms: &[impl AsRef<str>], data: &[u8]) -> u64 {
+    SESSION + ROOM + text(data.len()) + join(rooms, rooms.len() + 1)
+}
+
+/// Extending or pinning an event cannot be rejected, so its publish sets that memory aside. The
+/// result is in units of one pin.
+pub(crate) fn deposit(has_rule: bool, has_new_room: bool, pins: usize) -> u16 {
+    let indexes = 2 * u64::from(has_rule) + u64::from(pins > 0);
+    let bytes = INDEXED * indexes + ACCOUNT * u64::from(has_rule && has_new_room);
+    u16::try_from(bytes.div_ceil(PIN) + pins as u64).unwrap_or(u16::MAX)
+}
+
+fn new_rooms(rooms: &[impl AsRef<str>]) -> u64 {
+    let names = rooms.iter().map(|name| name.as_ref().len());
+    ROOM * rooms.len() as u64 + text(names.sum())
+}
+
+/// Bytes of a namespace. Its two parts have separate shares, so that a flood of events does not
+/// lock out its clients.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Footprint {
+    /// Events, idempotency keys, and rooms without members.
+    pub(crate) events: u64,
+    /// Sessions, and rooms with members.
+    pub(crate) sessions: u64,
+    pub(crate) tombstones: u64,
+}
+
+impl Footprint {
+    pub(crate) fn total(self) -> u64 {
+        self.events + self.sessions + self.tombstones
+    }
+
+    /// Updates a sum after one of its terms has changed.
+    pub(crate) fn replace(&mut self, before: Self, after: Self) {
+        self.events = self.events + after.events - before.events;
+        self.sessions = self.sessions + after.sessions - before.sessions;
+        self.tombstones = self.tombstones + after.tombstones - before.tombstones;
+    }
+}
+
+/// A session's bytes for its namespace, and for its user.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct SessionFootprint {
+    own: u64,
+    pins: u64,
+    of_user: u64,
+}
+
+/// The running sums of one namespace. A snapshot omits them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    /// Its events, rooms and sessions.
+    pub(crate) items: Footprint,
+    pins: u64,
+    deposits: u64,
+    /// The events and sessions of each identity. They count as if they shared no room with others.
+    pub(crate) users: OrdMap<Arc<str>, u64>,
+    /// What the group's sum contains of this namespace.
+    pub(crate) counted: Footprint,
+}
+
+impl Usage {
+    pub(crate) fn add_event(&mut self, event: &EventMeta) {
+        self.items.events += event.footprint();
+        self.deposits += u64::from(event.deposit);
+        self.charge_user(event.owner.as_ref(), 0, publish(&event.rooms));
+    }
+
+    pub(crate) fn remove_event(&mut self, event: &EventMeta) {
+        self.items.events -= event.footprint();
+        self.deposits -= u64::from(event.deposit);
+        self.charge_user(event.owner.as_ref(), publish(&event.rooms), 0);
+    }
+
+    pub(crate) fn replace_session(
+        &mut self,
+        identity: Option<&Arc<str>>,
+        before: SessionFootprint,
+        after: SessionFootprint,
+    ) {
+        self.items.sessions = self.items.sessions + after.own - before.own;
+        self.pins = self.pins + after.pins - before.pins;
+        self.charge_user(identity, before.of_user, after.of_user);
+    }
+
+    /// Clients without an identity cannot be told apart, so only their namespace is charged.
+    fn charge_user(&mut self, identity: Option<&Arc<str>>, before: u64, after: u64) {
+        let Some(identity) = identity.filter(|it| !it.is_empty() && before != after) else {
+            return;
+        };
+        match self.users.get_mut(identity) {
+            Some(bytes) if *bytes + after > before => *bytes = *bytes + after - before,
+            Some(_) => drop(self.users.remove(identity)),
+            None => drop(self.users.insert(Arc::clone(identity), after)),
+        }
+    }
+}
+
+impl EventMeta {
+    fn footprint(&self) -> u64 {
+        EVENT + TARGET * self.rooms.len().max(1) as u64
+    }
+}
+
+impl Room {
+    pub(crate) fn footprint(&self, name: &str) -> Footprint {
+        let own = ROOM + text(name.len());
+        let track = TRACK * u64::from(self.track.has_events());
+        // The set of away members counts in advance, because going away cannot be rejected.
+        let sets = u64::from(!self.private)
+            + u64::from(self.members.len() > 1)
+            + u64::from(!self.subscribers.is_empty());
+        let (events, sessions) = match self.members.is_empty() {
+            true => (own + track, 0),
+            false => (track, own + SET * sets),
+        };
+        Footprint {
+            events,
+            sessions,
+            tombstones: 0,
+        }
+    }
+}
+
+impl Session {
+    pub(crate) fn footprint(&self) -> SessionFootprint {
+        let detail = |name: &str| DETAIL + text(name.len());
+        let replayed = self.replays.iter().flat_map(|it| &it.intervals);
+        let details = (self.closed.iter().map(|it| detail(&it.room)))
+            .chain(replayed.map(|it| detail(&it.room)))
+            .chain(self.token.iter().map(|it| detail(&it.id)))
+            .chain(self.subscription.iter().map(|it| SET + detail(&it.name)))
+            .chain((self.grants.iter()).map(|it| detail(&it.room) + detail(&it.token.id)));
+        let texts = self.data.len()
+            + self.status.as_deref().map_or(0, <[u8]>::len)
+            + self.identity.as_deref().map_or(0, str::len);
+        let rooms = self.open.len() as u64;
+        let sessions = SESSION + text(texts) + MEMBERSHIP * rooms + details.sum::<u64>();
+        SessionFootprint {
+            own: sessions,
+            pins: self.spared_count() as u64,
+            of_user: sessions + (ROOM + SET) * rooms,
+        }
+    }
+}
+
+impl Namespace {
+    pub(crate) fn footprint(&self) -> Footprint {
+        let charged = self.events.charged_count();
+        let indexed = charged
+            + self.extended.len()
+            + self.pinned.len()
+            + self.keys.of_clients.charged_count();
+        let accounts = charged.min(self.rooms.len() + self.usage.users.len());
+        let indexes = INDEXED * indexed as u64 + ACCOUNT * accounts as u64 + PIN * self.usage.pins;
+        let indexes = indexes.max(PIN * self.usage.deposits);
+        // An empty namespace is kept only for its last dropped positions.
+        let dormant = NAMESPACE * u64::from(self.is_empty());
+        Footprint {
+            events: NAMESPACE - dormant + self.usage.items.events + self.keys.footprint() + indexes,
+            sessions: self.usage.items.sessions + USER * self.usage.users.len() as u64,
+            tombstones: dormant + self.tombstones.footprint(),
+        }
+    }
+}

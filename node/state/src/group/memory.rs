@@ -1,0 +1,303 @@
+//! Keeps the state within its memory limit (docs/internals/design.md, "Memory of the state").
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::OrdSet;
+use roomcast_proto::command::{MemoryLimit, Publish};
+use roomcast_types::ids::SocketId;
+use roomcast_types::limits::is_within_share;
+
+use super::GroupState;
+use crate::codec::{Reader, SnapshotError, Writer};
+use crate::effect::Refusal;
+use crate::footprint::{self, Footprint, SessionFootprint};
+use crate::session::Session;
+use crate::tombstones::Tombstones;
+use crate::versions::LEVEL_OF_MEMORY_LIMITS;
+
+/// Until the leader measures again, a group assumes that this many other groups grow as fast as
+/// itself. Part of the format.
+const RIVALS: u64 = 3;
+/// This fraction of the capacity is reserved for light owners. Part of the format.
+const RESERVE_DIVISOR: u64 = 16;
+/// A light owner holds at most this fraction of the capacity. Part of the format.
+const LIGHT_DIVISOR: u64 = 256;
+/// The subscribers of a room whose lag a publish examines. Part of the format.
+const SAMPLED_SUBSCRIBERS: usize = 8;
+/// The most tombstones that one step discards. Part of the format.
+const TOMBSTONES_PER_STEP: usize = 32;
+
+/// A group's memory limit and its use. A snapshot contains only the limit.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Ledger {
+    pub(super) limit: Option<MemoryLimit>,
+    /// The sum over all namespaces.
+    counted: Footprint,
+    /// The namespaces that have tombstones, ordered by the logarithm of their bytes.
+    by_tombstones: OrdSet<(u32, Arc<str>)>,
+    /// The sessions that may have changed, each as it is counted. Empty between operations.
+    changed: BTreeMap<SocketId, SessionFootprint>,
+}
+
+/// The bytes that an operation may add, by the part of the namespace that grows.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Growth {
+    Events(u64),
+    Sessions(u64),
+}
+
+/// The memory of one namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NamespaceMemory {
+    /// The name, with its leading slash.
+    pub name: Arc<str>,
+    /// The bytes of its events and idempotency keys, and of their rooms.
+    pub event_bytes: u64,
+    /// The bytes of its sessions, and of their rooms.
+    pub session_bytes: u64,
+    /// The identity that holds the most.
+    pub heaviest_user: Option<Arc<str>>,
+}
+
+impl Ledger {
+    /// Must be called before a session changes.
+    pub(super) fn note_change(&mut self, session: &Session) {
+        let counted = self.changed.entry(session.id);
+        counted.or_insert_with(|| session.footprint());
+    }
+
+    /// Returns how a session that has just ended was counted.
+    pub(super) fn take_counted(&mut self, session: &Session) -> SessionFootprint {
+        let counted = self.changed.remove(&session.id);
+        counted.unwrap_or_else(|| session.footprint())
+    }
+
+    pub(super) fn replace(&mut self, name: &Arc<str>, before: Footprint, after: Footprint) {
+        self.counted.replace(before, after);
+        let [before, after] = [before, after].map(|it| it.tombstones.checked_ilog2());
+        if before != after {
+            if let Some(rank) = before {
+                self.by_tombstones.remove(&(rank, Arc::clone(name)));
+            }
+            let ranked = after.map(|rank| (rank, Arc::clone(name)));
+            self.by_tombstones.extend(ranked);
+        }
+    }
+
+    pub(super) fn write(&self, out: &mut Writer) {
+        out.option(self.limit, |out, it| {
+            for number in [it.capacity, it.node_id, it.own_bytes, it.other_bytes] {
+                out.int(number);
+            }
+        });
+    }
+
+    pub(super) fn read(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
+        self.limit = from.option(|from| {
+            Ok(MemoryLimit {
+                capacity: from.int()?,
+                node_id: from.int()?,
+                own_bytes: from.int()?,
+                other_bytes: from.int()?,
+            })
+        })?;
+        Ok(())
+    }
+}
+
+impl GroupState {
+    /// Returns the memory that this state counts for. It is equal on all replicas.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        let revocations = footprint::REVOCATION * self.revocations.len() as u64;
+        let records = self.records.footprint();
+        self.ledger.counted.total() + self.tombstones.footprint() + records + revocations
+    }
+
+    /// Returns the limit that a leader has last written.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_limit(&self) -> Option<MemoryLimit> {
+        self.ledger.limit
+    }
+
+    /// Returns the bytes of the capacity that this group considers free.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn free_memory(&self) -> u64 {
+        let own = self.memory_bytes();
+        self.ledger.limit.map_or(u64::MAX, |limit| {
+            let assumed = RIVALS * own.saturating_sub(limit.own_bytes);
+            let available = limit.capacity.saturating_sub(limit.other_bytes);
+            available.saturating_sub(own + assumed)
+        })
+    }
+
+    /// Returns the namespace that holds the most memory. It visits all namespaces, and the
+    /// identities of one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn heaviest_namespace(&self) -> Option<NamespaceMemory> {
+        let all = self.namespaces.values();
+        let namespace = all.max_by_key(|it| it.usage.counted.total())?;
+        let usage = &namespace.usage;
+        let user = usage.users.iter().max_by_key(|(_, bytes)| **bytes);
+        Some(NamespaceMemory {
+            name: Arc::clone(&namespace.name),
+            event_bytes: usage.counted.events + usage.counted.tombstones,
+            session_bytes: usage.counted.sessions,
+            heaviest_user: user.map(|(identity, _)| Arc::clone(identity)),
+        })
+    }
+
+    pub(super) fn limit_memory(&mut self, limit: MemoryLimit) {
+        if self.feature_level >= LEVEL_OF_MEMORY_LIMITS {
+            self.ledger.limit = Some(limit);
+        }
+    }
+
+    /// Rejects growth beyond the share of a namespace or of an identity.
+    pub(super) fn admit(
+        &self,
+        namespace: &str,
+        identity: Option<&str>,
+        growth: Growth,
+    ) -> Result<(), Refusal> {
+        let (Growth::Events(bytes) | Growth::Sessions(bytes)) = growth;
+        let Some(MemoryLimit { capacity, .. }) = self.ledger.limit.filter(|_| bytes > 0) else {
+            return Ok(());
+        };
+        let free = self.free_memory().saturating_sub(bytes);
+        if free > capacity / 2 {
+            return Ok(());
+        }
+        let usage = self.namespaces.get(namespace).map(|it| &it.usage);
+        let held = usage.map_or(0, |usage| match growth {
+            Growth::Events(_) => usage.counted.events,
+            Growth::Sessions(_) => usage.counted.sessions,
+        });
+        let of_user = identity.and_then(|identity| usage?.users.get(identity));
+        // An identity is stopped long before its namespace, so that the other users can continue.
+        let is_user_within = of_user.is_none_or(|of_user| held.min(*of_user) + bytes <= free);
+        let is_light = held + bytes <= capacity / LIGHT_DIVISOR;
+        let respects_reserve = is_light || free >= capacity / RESERVE_DIVISOR;
+        match is_user_within && respects_reserve && is_within_share(held + bytes, free) {
+            true => Ok(()),
+            false => Err(Refusal::Overloaded),
+        }
+    }
+
+    /// Estimates what an event will cost after it has left its namespace's retention.
+    pub(super) fn deposit_for(&self, publish: &Publish) -> u16 {
+        let namespace = self.namespaces.get(&*publish.namespace);
+        let Some(namespace) = namespace.filter(|_| self.feature_level >= LEVEL_OF_MEMORY_LIMITS)
+        else {
+            return 0;
+        };
+        let (rules, subscribers) = (&namespace.room_rules, &namespace.subscribers.by_name);
+        let has_rule = publish.rooms.iter().any(|it| rules.of_room(it).is_some());
+        if !has_rule && subscribers.is_empty() {
+            return 0;
+        }
+        let lags = |id: &&SocketId| namespace.away.contains(*id) || self.pinning.contains(*id);
+        let lagging = |count: usize, ids: &mut dyn Iterator<Item = &SocketId>| {
+            count * ids.take(SAMPLED_SUBSCRIBERS).filter(lags).count()
+                / count.clamp(1, SAMPLED_SUBSCRIBERS)
+        };
+        let rooms = || {
+            publish
+                .rooms
+                .iter()
+                .filter_map(|it| namespace.rooms.get(&**it))
+        };
+        let pins = match publish.rooms.is_empty() {
+            true => lagging(subscribers.len(), &mut subscribers.values()),
+            false => rooms()
+                .map(|it| lagging(it.subscribers.len(), &mut it.subscribers.iter()))
+                .sum(),
+        };
+        let has_new_room = !rooms().any(|room| room.track.has_events());
+        footprint::deposit(has_rule, has_new_room, pins.min(subscribers.len()))
+    }
+
+    /// Like [`Self::admit`], for bytes that an existing session gains.
+    pub(super) fn admit_to_session(&self, session: &Session, bytes: u64) -> Result<(), Refusal> {
+        let identity = session.identity.as_deref();
+        self.admit(&session.namespace, identity, Growth::Sessions(bytes))
+    }
+
+    /// Returns the bytes that lifecycle records may hold, and likewise tombstones. No promise
+    /// covers them, so they shrink as the memory fills.
+    pub(super) fn spare_memory(&self) -> u64 {
+        let capacity = self.ledger.limit.map_or(0, |limit| limit.capacity);
+        (self.free_memory() / 8).max(capacity / 1024)
+    }
+
+    /// Whether records or tombstones have yet to shrink.
+    pub(super) fn must_shed(&self) -> bool {
+        self.tombstone_bytes().max(self.records.footprint()) > self.spare_memory()
+    }
+
+    fn tombstone_bytes(&self) -> u64 {
+        self.ledger.counted.tombstones + self.tombstones.footprint()
+    }
+
+    /// Discards excess tombstones from the largest sets, within the entry's budget.
+    pub(super) fn shed_tombstones(&mut self) {
+        let fold = |set: &mut Tombstones| (0..TOMBSTONES_PER_STEP).for_each(|_| set.fold_oldest());
+        while self.budget.has_work() && self.tombstone_bytes() > self.spare_memory() {
+            self.budget.spend(TOMBSTONES_PER_STEP);
+            let own_rank = self.tombstones.footprint().checked_ilog2();
+            let largest = self.ledger.by_tombstones.get_max().cloned();
+            let Some((_, name)) = largest.filter(|(rank, _)| Some(*rank) > own_rank) else {
+                fold(&mut self.tombstones);
+                continue;
+            };
+            let namespace = &self.namespaces[&name];
+            if let Some(mark) = namespace
+                .dormant_at
+                .filter(|_| namespace.tombstones.len() == 0)
+            {
+                self.dormant.remove(&(mark, Arc::clone(&name)));
+                self.delete_namespace(&name);
+                self.tombstones.remember(name, mark);
+            } else {
+                self.change_namespace(&name, |namespace| fold(&mut namespace.tombstones));
+            }
+        }
+    }
+
+    /// Counts the sessions that have changed, and their namespaces.
+    pub(super) fn count_sessions(&mut self) {
+        while let Some((id, before)) = self.ledger.changed.pop_first() {
+            let session = &self.sessions[&id];
+            if let Some(namespace) = self.namespaces.get_mut(&session.namespace) {
+                let (namespace, after) = (Arc::make_mut(namespace), session.footprint());
+                let identity = session.identity.as_ref();
+                namespace.usage.replace_session(identity, before, after);
+                let after = namespace.footprint();
+                let before = std::mem::replace(&mut namespace.usage.counted, after);
+                self.ledger.replace(&namespace.name, before, after);
+            }
+        }
+    }
+
+    pub(super) fn count_namespace(&mut self, name: &str) {
+        if let Some(namespace) = self.namespaces.get_mut(name) {
+            let (before, after) = (namespace.usage.counted, namespace.footprint());
+            if before != after {
+                Arc::make_mut(namespace).usage.counted = after;
+                self.ledger.replace(&namespace.name, before, after);
+            }
+        }
+    }
+
+    pub(super) fn delete_namespace(&mut self, name: &Arc<str>) {
+        if let Some(namespace) = self.namespaces.remove(name) {
+            let counted = namespace.usage.counted;
+            self.ledger.replace(name, counted, Footprint::default());
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Tests the memory limit, and compares the counted memory with the real heap.
+
+use bytes::Bytes;
+use roomcast_proto::command::{self, Op, op::Kind};
+use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom, OpResult, Refusal};
+
+use crate::group::Group;
+use crate::script::operation;
+
+const OVERLOADED: OpResult = OpResult::Refused(Refusal::Overloaded);
+const CAPACITY: u64 = 16 << 20;
+
+fn id(n: usize) -> Bytes {
+    let spread = (n as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+    Bytes::copy_from_slice(&spread.to_be_bytes())
+}
+
+/// An operation in the syntax of a transcript, for socket `n` instead of `s1`.
+fn of_socket(n: usize, line: &str) -> Op {
+    let (mut op, generation) = (operation(line), 1);
+    let socket = Some(command::SocketRef {
+        id: id(n),
+        generation,
+    });
+    match op.kind.as_mut().expect("a kind") {
+        Kind::Connect(connect) => (connect.id, connect.pid) = (id(n), id(n)),
+        Kind::Publish(publish) if publish.socket.is_some() => publish.socket = socket,
+        Kind::Leave(leave) => leave.socket = socket,
+        Kind::Away(away) => away.socket = socket,
+        _ => {}
+    }
+    op
+}
+
+/// Applies the templates for each number `{n}`. `{t}` is a tenth of it, `{rooms}` are 20
+/// new rooms, and `{long}` has 200 bytes.
+fn repeat(group: &mut Group, numbers: std::ops::Range<usize>, templates: &str) -> Vec<OpResult> {
+    let ops = numbers.flat_map(|n| {
+        let rooms = Vec::from_iter((0..20).map(|k| format!("user:{}", 20 * n + k)));
+        let lines = templates
+            .replace("{n}", &n.to_string())
+            .replace("{t}", &(n / 10).to_string())
+            .replace("{rooms}", &rooms.join(","))
+            .replace("{long}", &"x".repeat(200));
+        Vec::from_iter(lines.split(';').map(|line| of_socket(n, line)))
+    });
+    let ops = Vec::from_iter(ops);
+    let batches = ops.chunks(20).map(|ops| group.batch(ops.to_vec()));
+    batches.flatten().collect()
+}
+
+/// Writes a limit as a leader does.
+fn limit(group: &mut Group, capacity: u64) {
+    let own = group.state.memory_bytes();
+    group.line(&format!("memory {capacity} own={own}"));
+}
+
+/// Repeats a template until it is rejected directly after a measurement.
+fn flood(group: &mut Group, template: &str) {
+    for first in (0..100_000).step_by(50) {
+        limit(group, CAPACITY);
+        if repeat(group, first..first + 50, template)[0] == OVERLOADED {
+            return assert!(group.state.memory_bytes() < CAPACITY);
+        }
+    }
+    panic!("`{template}` was never rejected");
+}
+
+/// The number of repetitions, the settings, and the templates.
+const WORKLOADS: &str = "\
+    20000 | | publish server / to=a
+    20000 | | publish server /
+    20000 | | publish server / to=room:{t}
+    20000 | | publish server / to=a key=0123456789-0123456789-01234567-{n}
+    1000 | | publish server / to={rooms}
+    5000 | | publish server / to={long}{n} key={long}{n}
+    500 | | publish server /{n} to=a key=k
+    2000 | | publish server /{t} to=a key=k{n};connect s1 /{t} as=u{n} rooms=a
+    20000 | retention_count=10000 | publish server / to=a
+    20000 | retention_count=10000 | publish server / to=room:{n}
+    10000 | retention_count=1 | publish server / to=room:{n}
+    10000 | retention_ms=1 room_rules=/:*:0:1 | publish server / to=room:{n}
+    5000 | lifecycle_records=0 | connect s1 /
+    5000 | lifecycle_records=0 | connect s1 / as=user-{n} rooms=room:{t}
+    5000 | | connect s1 / as=user-{n} rooms=room:{t} token=1:0123456789-{n};away s1#1
+    500 | lifecycle_records=0 | connect s1 / rooms={rooms};away s1#1
+    2000 | lifecycle_records=0 | connect s1 / rooms=a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p;away s1#1
+    2000 | | connect s1 / data={long}{long}{long}{long}{long}
+    5000 | retention_count=5000 keys_max=5000 | connect s1 / as=u{n} rooms=r{n};\
+        publish s1#1 / to=r{n} key=k;leave s1#1 r{n}
+    300 | retention_count=1 | connect s1 / name=n{n} rooms=a;publish server / to=a";
+
+#[test]
+fn the_counted_memory_is_close_to_the_heap_for_every_kind_of_growth() {
+    let mut wrong = Vec::new();
+    for workload in WORKLOADS.lines() {
+        let parts = Vec::from_iter(workload.split('|').map(str::trim));
+        let count: usize = parts[0].parse().expect("a count");
+        let mut group = Group::configured(FEATURE_LEVEL, parts[1]);
+        let grown = allocation_counter::measure(|| {
+            repeat(&mut group, 0..count, parts[2]);
+            (0..100).for_each(|_| group.line("tick +10"));
+        });
+        let (snapshot, mut twin) = (group.state.encode(), None);
+        let decoded = allocation_counter::measure(|| twin = GroupState::decode(&snapshot).ok());
+        assert!(twin.as_ref() == Some(&group.state), "{workload}");
+        let counted = group.state.memory_bytes() as i64;
+        let heap = [grown.bytes_current, decoded.bytes_current];
+        let percent = heap.map(|bytes| 100 * bytes / counted);
+        println!(
+            "{percent:?} % of {} bytes each: {workload}",
+            counted / count as i64
+        );
+        if !percent.iter().all(|percent| (40..=110).contains(percent)) {
+            wrong.push(workload);
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn floods_leave_memory_for_a_quiet_namespace_and_for_new_clients() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    for tenant in 0..6 {
+        flood(
+            &mut group,
+            &format!("publish server /t{tenant} to={{rooms}}"),
+        );
+    }
+    assert!(group.state.memory_bytes() > CAPACITY * 9 / 10);
+    let heaviest = group.state.heaviest_namespace().expect("a namespace");
+    assert_eq!(&*heaviest.name, "/t0");
+    let results = group.ops(&[
+        "publish server /quiet to=a",
+        "connect s1 /t0 pid=p1 rooms=a",
+    ]);
+    assert_eq!(results, [OpResult::Done, OpResult::Done]);
+}
+
+#[test]
+fn the_heaviest_user_is_rejected_before_the_others() {
+    for growth in ["rooms={rooms}", ";publish s1#1 / to={rooms}"] {
+        let mut group = Group::configured(FEATURE_LEVEL, "");
+        group.ops(&["connect s1 / pid=p1 as=ada", "connect s2 / pid=p2 as=eve"]);
+        for first in (0..2000).step_by(50) {
+            limit(&mut group, CAPACITY);
+            repeat(
+                &mut group,
+                first..first + 50,
+                &format!("connect s1 / as=eve {growth}"),
+            );
+        }
+        assert!(group.state.memory_bytes() < CAPACITY * 2 / 3, "{growth}");
+        let heaviest = group.state.heaviest_namespace().expect("a namespace");
+        assert_eq!(heaviest.heaviest_user.as_deref(), Some("eve"));
+        let results = group.ops(&["publish s1#1 / to=a", "join s1#1 a", "publish server /"]);
+        assert!(results.iter().all(|result| *result == OpResult::Done));
+    }
+}
+
+#[test]
+fn a_lowered_limit_rejects_only_growth_and_drops_no_event() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let keyed = "publish server / to=a key=k";
+    group.ops(&["connect s1 / pid=p1 rooms=a,b data=12", keyed]);
+    limit(&mut group, 1);
+    for growth in [
+        "publish server / to=a",
+        "connect s2 / pid=p2",
+        "join s1#1 c",
+        "sockets-join / c",
+        "set-data s1 / 123",
+        "set-status s1#1 1",
+    ] {
+        assert_eq!(group.ops(&[growth]), [OVERLOADED], "{growth}");
+    }
+    for other in [
+        keyed,
+        "publish server / to=a request=1",
+        "join s1#1 a",
+        "set-data s1 / 34",
+        "ack s1#1 7:5.1",
+        "leave s1#1 b",
+        "away s1#1",
+        "resume p1 /",
+        "disconnect s1#2",
+    ] {
+        assert!(
+            !matches!(group.ops(&[other])[0], OpResult::Refused(_)),
+            "{other}"
+        );
+    }
+    assert_eq!(group.state.counts().events, 1);
+}
+
+#[test]
+fn tombstones_and_records_give_way_and_hide_no_gap() {
+    let mut group = Group::configured(FEATURE_LEVEL, "retention_count=1");
+    repeat(&mut group, 0..2000, "publish server /{t} to={rooms}");
+    repeat(
+        &mut group,
+        0..2000,
+        "connect s1 / recovery=off rooms=a,b,c,d;away s1#1",
+    );
+    let (before, records) = (group.state.memory_bytes(), group.state.record_count());
+    limit(&mut group, before);
+    assert!(group.state.has_backlog());
+    (0..100).for_each(|_| group.line("tick"));
+    assert!(!group.state.has_backlog());
+    assert!(group.state.memory_bytes() < before / 2 && group.state.record_count() < records / 2);
+    assert_eq!(group.state.counts().events, 200);
+    let page = group
+        .state
+        .room_events("/0", "user:0", HistoryFrom::Oldest, 1);
+    assert!(!page.complete);
+    assert!(GroupState::decode(&group.state.encode()) == Ok(group.state));
+}
+
+#[test]
+fn events_that_are_extended_or_pinned_later_stay_within_the_limit() {
+    for (settings, subscribers, room) in [("room_rules=/:*:0:1", 0, "r{n}"), ("", 500, "a")] {
+        let mut group = Group::configured(FEATURE_LEVEL, &format!("retention_ms=1 {settings}"));
+        repeat(
+            &mut group,
+            0..subscribers,
+            "connect s1 / name=n{n} rooms=a;away s1#1",
+        );
+        flood(&mut group, &format!("publish server / to={room}"));
+        let admitted = group.state.memory_bytes();
+        (0..1000).for_each(|_| group.line("tick +1"));
+        assert!(!group.state.has_backlog());
+        assert!(
+            group.state.memory_bytes().abs_diff(admitted) < admitted / 20,
+            "{room}"
+        );
+    }
+}
+
+#[test]
+fn deleted_namespaces_do_not_fill_the_memory() {
+    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1");
+    repeat(&mut group, 0..2000, "publish server /{n} to=a");
+    limit(&mut group, 1 << 20);
+    (0..100).for_each(|_| group.line("tick +1"));
+    assert!(group.state.memory_bytes() < 1 << 17 && !group.state.has_backlog());
+    assert!(GroupState::decode(&group.state.encode()) == Ok(group.state));
+}
