@@ -2,17 +2,15 @@
 
 use std::fs::{File, read_to_string};
 use std::io;
+use std::path::Path;
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 
-use super::portable;
+use super::{cgroup, portable};
 
-/// The files that hold a container's memory limit, for cgroup v2 and v1.
-const LIMITS: [&str; 2] = [
-    "/sys/fs/cgroup/memory.max",
-    "/sys/fs/cgroup/memory/memory.limit_in_bytes",
-];
+/// The files that hold a cgroup's memory limit, in version 2 and 1.
+const LIMITS: [&str; 2] = ["memory.max", "memory.limit_in_bytes"];
 
 /// Whether a test has selected the fallbacks.
 pub(super) fn is_disabled() -> bool {
@@ -37,11 +35,14 @@ pub(super) fn resident_bytes() -> Option<u64> {
 }
 
 pub(super) fn memory_limit() -> Option<u64> {
-    let limits = LIMITS.iter().filter_map(|path| {
-        let text = read_to_string(path).ok()?;
-        text.trim().parse::<u64>().ok()
-    });
-    let machine = named_bytes("/proc/meminfo", "MemTotal:");
+    memory_limit_in(Path::new("/"))
+}
+
+fn memory_limit_in(root: &Path) -> Option<u64> {
+    let folders = cgroup::folders(root, "memory").into_iter();
+    let files = folders.flat_map(|folder| LIMITS.map(|name| folder.join(name)));
+    let limits = files.filter_map(|file| read_to_string(file).ok()?.trim().parse().ok());
+    let machine = named_bytes(root.join("proc/meminfo"), "MemTotal:");
     limits.chain(machine).min()
 }
 
@@ -57,9 +58,65 @@ pub(super) fn is_running(pid: u32) -> bool {
 }
 
 /// Parses a line such as `MemTotal:  24576 kB` into bytes.
-fn named_bytes(path: &str, name: &str) -> Option<u64> {
+fn named_bytes(path: impl AsRef<Path>, name: &str) -> Option<u64> {
     let text = read_to_string(path).ok()?;
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib = rest.trim().strip_suffix(" kB")?;
     Some(kib.parse::<u64>().ok()? * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit on a machine with 1,024 bytes and these files in `/sys/fs/cgroup`.
+    fn limit(own: &str, files: &[(&str, &str)]) -> u64 {
+        let root = tempfile::tempdir().unwrap();
+        let write = |path: &str, text: &str| {
+            let path = root.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, format!("{text}\n")).unwrap();
+        };
+        write("proc/self/cgroup", own);
+        write("proc/meminfo", "MemTotal:  1 kB");
+        for (path, text) in files {
+            write(&format!("sys/fs/cgroup/{path}"), text);
+        }
+        memory_limit_in(root.path()).unwrap()
+    }
+
+    #[test]
+    fn the_lowest_limit_of_a_cgroup_and_its_ancestors_applies() {
+        let files = [
+            ("a.slice/memory.max", "500"),
+            ("a.slice/low:1.service/memory.max", "300"),
+            ("a.slice/high.service/memory.max", "700"),
+            ("a.slice/free.service/memory.max", "max"),
+            ("b.slice/memory.max", "max"),
+        ];
+        assert_eq!(limit("0::/a.slice/low:1.service", &files), 300);
+        assert_eq!(limit("0::/a.slice/high.service", &files), 500);
+        assert_eq!(limit("0::/a.slice/free.service", &files), 500);
+        assert_eq!(limit("0::/b.slice", &files), 1024);
+    }
+
+    #[test]
+    fn version_1_uses_the_cgroup_of_the_memory_controller() {
+        let files = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712"),
+            ("memory/a/memory.limit_in_bytes", "500"),
+            ("memory/a/b/memory.limit_in_bytes", "700"),
+            ("memory/c/memory.limit_in_bytes", "100"),
+        ];
+        assert_eq!(limit("5:cpu:/c\n4:memory:/a/b\n0::/c", &files), 500);
+        assert_eq!(limit("4:blkio,memory:/c", &files), 100);
+        assert_eq!(limit("4:memory:/", &files), 1024);
+    }
+
+    #[test]
+    fn a_container_finds_its_limit_at_the_mount_point() {
+        assert_eq!(limit("0::/", &[("memory.max", "500")]), 500);
+        let files = [("memory/memory.limit_in_bytes", "500")];
+        assert_eq!(limit("4:memory:/docker/1f", &files), 500);
+    }
 }

@@ -3,9 +3,11 @@
 //! Durability does not depend on this module. It comes from `File::sync_data` and `File::sync_all`,
 //! which also flush the drive's cache on macOS (`F_FULLFSYNC`).
 //!
+//! - `cgroup`: the cgroups of this process. Other systems have none.
 //! - `linux`: the implementations for Linux.
 //! - `portable`: the fallbacks. A test build uses them on Linux too if `FORCE_PORTABLE` is 1.
 
+pub mod cgroup;
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
@@ -48,7 +50,7 @@ pub(crate) fn resident_bytes() -> Option<u64> {
     dispatch!(resident_bytes())
 }
 
-/// Returns the container's memory limit or the machine's memory, whichever is less.
+/// Returns the lowest memory limit of this process's cgroup, its ancestors and the machine.
 pub(crate) fn memory_limit() -> Option<u64> {
     dispatch!(memory_limit())
 }
