@@ -69,7 +69,7 @@ PIP := $(VENV)/bin/pip install -q --disable-pip-version-check
 SOCKETIO_4 := .tools/python-socketio-4
 
 .PHONY: help run example quick build test check generate lint verify fix deny cluster interop rust-client balancers chart e2e-k8s \
-	guard page page-backend page-console page-polling page-stream picture bench peers flood restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
+	guard page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill \
@@ -351,6 +351,10 @@ release-node:
 
 flood: release ## Measure how abusive clients affect the others; LIMITS=off disables rate limits
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/flood
+
+overload: $(if $(TESTED),bench-programs,release) ## Offer up to ten times the capacity under a memory cap; ONLY=resumes and AT=gateway select, TESTED names a binary
+	ulimit -n hard && ROOMCAST_BIN=$(abspath $(or $(TESTED),$(RELEASE_BIN))) SVG=$(or $(SVG),$(TARGET)/overload.svg) \
+		$(TARGET)/release/bench overload
 
 restarts: release $(INTEROP)/node_modules ## Measure how restarts and a killed node affect clients; ONLY=rolling or storm
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/restarts

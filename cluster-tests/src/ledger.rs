@@ -50,6 +50,12 @@ impl Ledger {
         }
     }
 
+    /// One namespace of each group.
+    #[must_use]
+    pub fn namespaces(&self) -> Vec<String> {
+        self.acked.keys().cloned().collect()
+    }
+
     /// Publishes one event in every group at an index, and retries until all are acknowledged.
     ///
     /// # Panics

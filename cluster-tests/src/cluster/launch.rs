@@ -32,7 +32,8 @@ pub enum Role {
 
 impl Role {
     /// The role that a specification gives to an index.
-    pub(super) fn of(spec: &ClusterSpec, index: usize) -> Self {
+    #[must_use]
+    pub fn of(spec: &ClusterSpec, index: usize) -> Self {
         let seeds: Vec<usize> = (0..spec.founders.unwrap_or(spec.nodes)).collect();
         if index >= spec.nodes {
             Self::Gateway { seeds }

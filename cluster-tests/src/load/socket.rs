@@ -38,6 +38,18 @@ impl LeanSocket {
         Ok(socket)
     }
 
+    /// Like [`LeanSocket::connect`], but only to another namespace.
+    ///
+    /// # Errors
+    /// When the server rejects the handshake or the CONNECT.
+    pub async fn connect_to(addr: SocketAddr, namespace: &str) -> io::Result<Self> {
+        let mut socket = Self::open(addr).await?;
+        socket.upgrade(addr, "").await?;
+        socket.wait_for(b"0{").await?;
+        socket.enter(namespace).await?;
+        Ok(socket)
+    }
+
     /// Connects with a JSON object as the CONNECT payload, and also returns the server's payload.
     ///
     /// # Errors
@@ -183,7 +195,15 @@ impl LeanSocket {
     /// # Errors
     /// When the connection ends first.
     pub async fn join(&mut self, room: &str) -> io::Result<()> {
-        self.send(format!("420[\"join\",\"{room}\"]").as_bytes())
+        self.join_json(&format!("\"{room}\"")).await
+    }
+
+    /// Like [`LeanSocket::join`], for a JSON string or an array of them.
+    ///
+    /// # Errors
+    /// When the connection ends first.
+    pub async fn join_json(&mut self, rooms: &str) -> io::Result<()> {
+        self.send(format!("420[\"join\",{rooms}]").as_bytes())
             .await?;
         self.wait_for(b"430[{\"ok\":true").await.map(drop)
     }

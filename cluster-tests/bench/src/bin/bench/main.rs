@@ -14,6 +14,8 @@
 //!   `meta,doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`,
 //!   `loss,presence,thin,fleet`.
 //! - `TMPDIR` holds the data, and should be on a real disk.
+//!
+//! With the argument `overload`, the program runs only that module, which has its own options.
 
 mod api;
 mod comparison;
@@ -33,6 +35,7 @@ mod load;
 mod log;
 mod meter;
 mod observability;
+mod overload;
 mod presence;
 mod reconnects;
 mod replay;
@@ -213,6 +216,9 @@ async fn run_with_gateways(settings: &Settings, table: &mut Table) -> io::Result
 /// One thread, to leave the other core to the server.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
+    if std::env::args().nth(1).as_deref() == Some("overload") {
+        return overload::run().await;
+    }
     let settings = Settings::read();
     if let Ok(node) = std::env::var(large_room::LISTEN_AT) {
         return large_room::listen_at(&node, settings.sockets).await;

@@ -44,7 +44,7 @@ impl Meter {
     }
 
     /// CPU of this program in seconds.
-    fn own(&self) -> f64 {
+    pub(crate) fn own(&self) -> f64 {
         cpu_times(&[std::process::id()])
             .saturating_sub(self.own)
             .as_secs_f64()

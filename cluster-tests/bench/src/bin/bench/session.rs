@@ -31,11 +31,16 @@ impl SavedSession {
     /// Recovers the session, reads all missed events, and returns their number.
     pub(crate) async fn resume(&self, addr: SocketAddr) -> io::Result<u64> {
         let (mut socket, _) = LeanSocket::connect_with(addr, &self.auth).await?;
-        let mut events = 0;
-        while events < self.expected {
-            let mut heed = |message: &[u8]| events += u64::from(message.starts_with(b"42[\"m\""));
-            socket.read(&mut heed).await?;
-        }
-        Ok(events)
+        read_events(&mut socket, self.expected).await
     }
+}
+
+/// Reads at least `expected` events, and returns their number.
+pub(crate) async fn read_events(socket: &mut LeanSocket, expected: u64) -> io::Result<u64> {
+    let mut events = 0;
+    while events < expected {
+        let mut heed = |message: &[u8]| events += u64::from(message.starts_with(b"42[\"m\""));
+        socket.read(&mut heed).await?;
+    }
+    Ok(events)
 }

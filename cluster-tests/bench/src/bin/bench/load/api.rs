@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
-use hyper::Request;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use roomcast_proto::api::api_client::ApiClient;
 use roomcast_proto::api::{Event, PublishBatchRequest, PublishRequest, Target};
 use serde_json::json;
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 
 use super::publishers::{PAYLOAD_BYTES, Publishing};
@@ -74,11 +75,59 @@ fn request() -> PublishRequest {
     }
 }
 
+/// A persistent HTTP connection.
+#[derive(Debug)]
+pub(crate) struct HttpConnection {
+    sender: SendRequest<Full<Bytes>>,
+    host: String,
+    /// Closes the connection on drop, even while a request is being written.
+    _driver: JoinSet<hyper::Result<()>>,
+}
+
+impl HttpConnection {
+    pub(crate) async fn open(addr: SocketAddr) -> io::Result<Self> {
+        let stream = TcpStream::connect(addr).await?;
+        stream.set_nodelay(true)?;
+        let shaken = handshake(TokioIo::new(stream)).await;
+        let (sender, connection) = shaken.map_err(io::Error::other)?;
+        Ok(Self {
+            sender,
+            host: addr.to_string(),
+            _driver: JoinSet::from_iter([connection]),
+        })
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        !self.sender.is_closed()
+    }
+
+    /// Sends a POST with a JSON body, or a GET. Returns the body of a successful response.
+    pub(crate) async fn send(&mut self, path: &str, body: Option<Bytes>) -> io::Result<Bytes> {
+        let request = Request::builder()
+            .method(body.as_ref().map_or(Method::GET, |_| Method::POST))
+            .uri(path)
+            .header(HOST, &self.host)
+            .header(CONTENT_TYPE, "application/json")
+            .body(Full::new(body.unwrap_or_default()))
+            .map_err(io::Error::other)?;
+        self.sender.ready().await.map_err(io::Error::other)?;
+        let response = self.sender.send_request(request).await;
+        let response = response.map_err(io::Error::other)?;
+        let status = response.status();
+        let body = response.into_body().collect().await;
+        let body = body.map_err(io::Error::other)?.to_bytes();
+        if status.is_success() {
+            return Ok(body);
+        }
+        let body = String::from_utf8_lossy(&body);
+        Err(io::Error::other(format!("{status} {body}")))
+    }
+}
+
 /// Posts to `/v1/publish` on a persistent connection.
 #[derive(Debug)]
 pub(crate) struct HttpPublisher {
-    sender: SendRequest<Full<Bytes>>,
-    host: String,
+    connection: HttpConnection,
     body: Bytes,
 }
 
@@ -88,16 +137,10 @@ impl HttpPublisher {
     /// # Errors
     /// When the connection fails.
     pub(crate) async fn connect(addr: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect(addr).await?;
-        stream.set_nodelay(true)?;
-        let shaken = handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = shaken.map_err(io::Error::other)?;
-        tokio::spawn(connection);
         let args = ["x".repeat(PAYLOAD_BYTES)];
         let body = json!({ "rooms": [ROOM], "event": "m", "args": args });
         Ok(Self {
-            sender,
-            host: addr.to_string(),
+            connection: HttpConnection::open(addr).await?,
             body: body.to_string().into(),
         })
     }
@@ -105,19 +148,7 @@ impl HttpPublisher {
 
 impl Publishing for HttpPublisher {
     async fn publish(&mut self) -> io::Result<()> {
-        let request = Request::post("/v1/publish")
-            .header(HOST, &self.host)
-            .header(CONTENT_TYPE, "application/json")
-            .body(Full::new(self.body.clone()))
-            .map_err(io::Error::other)?;
-        let response = self.sender.send_request(request).await;
-        let response = response.map_err(io::Error::other)?;
-        let status = response.status();
-        let body = response.into_body().collect().await;
-        let body = body.map_err(io::Error::other)?.to_bytes();
-        match status.is_success() {
-            true => Ok(()),
-            false => Err(io::Error::other(format!("{status} {body:?}"))),
-        }
+        let body = Some(self.body.clone());
+        self.connection.send("/v1/publish", body).await.map(drop)
     }
 }

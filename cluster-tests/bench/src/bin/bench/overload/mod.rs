@@ -1,0 +1,196 @@
+//! `make overload`: offers multiples of the capacity to nodes with limited memory and CPU time.
+//! docs/reference/performance.md, "Overload", has the method and the options.
+//!
+//! - `bystanders`: the clients of quiet namespaces.
+//! - `cgroups`: the limits that the kernel enforces.
+//! - `generator`: the closed and the open loop.
+//! - `nodes`: the supervised cluster.
+//! - `plot`: the SVG.
+//! - `report`: the results, the aims and the table.
+//! - `workload`: the requests.
+
+mod bystanders;
+mod cgroups;
+mod generator;
+mod nodes;
+mod plot;
+mod report;
+mod workload;
+
+use std::io;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep, timeout};
+
+use self::bystanders::Bystanders;
+use self::cgroups::Cgroups;
+use self::nodes::Nodes;
+use self::report::{Curve, Step};
+use self::workload::{Kind, WORKLOADS, Workload};
+use crate::meter::Meter;
+
+/// The offered loads, as multiples of the capacity.
+const FACTORS: [u32; 3] = [1, 2, 10];
+/// The roles of the node that receives the load.
+const ROLES: [&str; 2] = ["member", "gateway"];
+/// A latency is normal up to twice that of an idle cluster, plus this margin.
+const NORMAL_MARGIN: Duration = Duration::from_millis(100);
+/// How long all latencies must be normal after a load.
+const NORMAL_FOR: Duration = Duration::from_secs(1);
+/// The longest wait for normal latencies.
+const RECOVERY_MAX: Duration = Duration::from_secs(7);
+/// The deadline for the preparation of a workload.
+const PREPARED_WITHIN: Duration = Duration::from_secs(60);
+
+struct Options {
+    workloads: Vec<String>,
+    roles: Vec<String>,
+    memory_bytes: u64,
+    cpu_percent: u64,
+    period: Duration,
+    timeout: Duration,
+    svg: PathBuf,
+}
+
+impl Options {
+    fn read() -> io::Result<Self> {
+        Ok(Self {
+            workloads: selection("ONLY", &WORKLOADS.map(|(name, _)| name))?,
+            roles: selection("AT", &ROLES)?,
+            memory_bytes: option("MEMORY_MIB", 256_u64)? << 20,
+            cpu_percent: option("CPU_PERCENT", 20)?,
+            period: Duration::from_secs(option("PERIOD_S", 5_u64)?.max(1)),
+            timeout: Duration::from_secs(option("TIMEOUT_S", 2_u64)?.max(1)),
+            svg: option("SVG", "overload.svg".into())?,
+        })
+    }
+}
+
+fn option<T: FromStr>(name: &str, default: T) -> io::Result<T> {
+    let Some(text) = std::env::var(name).ok().filter(|text| !text.is_empty()) else {
+        return Ok(default);
+    };
+    let invalid = |_| io::Error::other(format!("{name} is `{text}`; expected a whole number"));
+    text.parse().map_err(invalid)
+}
+
+fn selection(name: &str, known: &[&str]) -> io::Result<Vec<String>> {
+    let all = known.join(",");
+    let text = option(name, all.clone())?;
+    let check = |item| match known.contains(&item) {
+        true => Ok(item.to_owned()),
+        false => Err(format!("{name} names `{item}`; expected some of {all}")),
+    };
+    let items: Result<_, _> = text.split(',').map(check).collect();
+    items.map_err(io::Error::other)
+}
+
+/// Measures the selected curves. After an error or a signal, it reports the finished ones.
+pub(crate) async fn run() -> io::Result<()> {
+    let options = Options::read()?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let cgroups = Cgroups::create(&options);
+    println!("{cgroups}\n\n{}", report::HEADER);
+    let mut curves = Vec::new();
+    let measure = async {
+        for (name, kind) in WORKLOADS {
+            if options.workloads.iter().any(|named| named == name) {
+                for role in &options.roles {
+                    let curve = curve(&options, &cgroups, (name, kind), role).await?;
+                    curve.print_rows();
+                    curves.push(curve);
+                }
+            }
+        }
+        Ok(())
+    };
+    let ended = tokio::select! {
+        ended = measure => ended,
+        _ = interrupt.recv() => Err(io::ErrorKind::Interrupted.into()),
+        _ = terminate.recv() => Err(io::ErrorKind::Interrupted.into()),
+    };
+    report::print_aims(&curves);
+    std::fs::write(&options.svg, plot::svg(&curves))?;
+    println!("\nThe plot is in {}.", options.svg.display());
+    ended
+}
+
+/// Measures one workload at one node of a new cluster.
+async fn curve(
+    options: &Options,
+    cgroups: &Cgroups,
+    (name, kind): (&'static str, Kind),
+    role: &str,
+) -> io::Result<Curve> {
+    let mut nodes = Nodes::start(options, cgroups).await?;
+    let target = nodes.target(role).await?;
+    let prepared = Workload::prepare(kind, &nodes.cluster, target, options.timeout);
+    let (workload, _feed) = timeout(PREPARED_WITHIN, prepared).await??;
+    let bystanders = Bystanders::connect(&nodes.cluster, target).await?;
+    cgroups.throttle(true)?;
+    let idle = workload.request().await.latency;
+    let normal = 2 * idle + NORMAL_MARGIN;
+    // The first step also reports the damage that the search for the capacity causes.
+    nodes.take_damage().await;
+    let search = async {
+        let capacity = generator::capacity(&workload, options.period / 2).await;
+        recovery(&workload, &bystanders, normal).await;
+        capacity
+    };
+    let capacity = nodes.supervise(search).await?;
+    let mut steps = Vec::new();
+    for factor in FACTORS {
+        let (meter, start) = (Meter::start(&nodes.cluster), Instant::now());
+        let rate = capacity * f64::from(factor);
+        let load = async {
+            let offer = generator::offer(&workload, rate, options.period).await;
+            let cores = [meter.server(), meter.own()].map(|s| s / options.period.as_secs_f64());
+            let doubts = meter.doubts();
+            let recovery = recovery(&workload, &bystanders, normal).await;
+            (offer.finish().await, cores, doubts, recovery)
+        };
+        let (load, cores, doubts, recovery) = nodes.supervise(load).await?;
+        steps.push(Step {
+            factor,
+            load,
+            cores,
+            doubts,
+            recovery,
+            quiet: bystanders.take_result(start, start + options.period),
+            damage: nodes.take_damage().await,
+        });
+    }
+    cgroups.throttle(false)?;
+    Ok(Curve {
+        workload: name,
+        role: role.to_owned(),
+        capacity,
+        steps,
+    })
+}
+
+/// Returns the time until single requests and the quiet namespaces have normal latencies.
+async fn recovery(
+    workload: &Workload,
+    bystanders: &Bystanders,
+    normal: Duration,
+) -> Option<Duration> {
+    let start = Instant::now();
+    let mut since = start;
+    while since - start < RECOVERY_MAX {
+        let outcome = workload.request().await;
+        if outcome.error.is_some() || outcome.latency > normal {
+            since = Instant::now();
+        }
+        since = bystanders.normal_since(since);
+        if since.elapsed() >= NORMAL_FOR {
+            return Some(since - start);
+        }
+        sleep(NORMAL_MARGIN).await;
+    }
+    None
+}
