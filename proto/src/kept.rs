@@ -9,6 +9,9 @@ use prost::Message;
 use crate::command::{Command, Kept, KeptOp, Op, Publish, command::Body, op::Kind};
 use crate::ops::Ops;
 
+/// Decoding a smaller operation would cost more than stripping it can save.
+const STRIPPED_BYTES_MIN: usize = 512;
+
 /// Like [`keep`], but also returns `None` if the result would not be smaller.
 #[must_use]
 pub fn trim(command: &Bytes, numbers: &[u32]) -> Option<Bytes> {
@@ -41,6 +44,16 @@ pub fn keep(command: &Bytes, numbers: &[u32]) -> Option<Bytes> {
         body: Some(Body::Kept(kept.encode_to_vec().into())),
     };
     Some(trimmed.encode_to_vec().into())
+}
+
+/// Copies an encoded publish, so that it does not keep its entry in memory. A large one is also
+/// reduced to its event.
+#[must_use]
+pub fn detach(op: Bytes) -> Option<Bytes> {
+    Some(match op.len() < STRIPPED_BYTES_MIN {
+        true => Bytes::copy_from_slice(&op),
+        false => event(Op::decode(op).ok()?)?.encode_to_vec().into(),
+    })
 }
 
 /// Strips a publish of the fields that only apply needs.

@@ -75,45 +75,46 @@ impl Ops {
 
     /// Like [`Self::advance_to`], but returns the operation still encoded.
     pub fn advance_encoded(&mut self, number: u32) -> Option<Bytes> {
+        // A slice skips operations without touching the reference count.
+        let (mut rest, mut numbers) = (&self.rest[..], self.numbers);
         loop {
-            let before = self.clone();
-            let (found, op) = self.next()?;
-            if found == number {
-                return Some(op);
-            }
-            if found > number {
-                *self = before;
-                return None;
-            }
-        }
-    }
-
-    /// Returns the next encoded operation with its number.
-    fn next(&mut self) -> Option<(u32, Bytes)> {
-        while self.rest.has_remaining() {
-            let (field, wire_type) = decode_key(&mut self.rest).ok()?;
-            if field != self.numbers.field() || wire_type != WireType::LengthDelimited {
-                skip_field(wire_type, field, &mut self.rest, DecodeContext::default()).ok()?;
-                continue;
-            }
-            let len = usize::try_from(decode_varint(&mut self.rest).ok()?).ok()?;
-            if len > self.rest.len() {
-                return None;
-            }
-            let op = self.rest.split_to(len);
-            return match &mut self.numbers {
+            let encoded = next_field(&mut rest, numbers.field())?;
+            let (found, op) = match &mut numbers {
                 Numbers::Counted(next) => {
                     *next += 1;
-                    Some((*next - 1, op))
+                    if *next <= number {
+                        continue;
+                    }
+                    (*next - 1, self.rest.slice_ref(encoded))
                 }
                 Numbers::Written => {
-                    let KeptOp { number, op } = KeptOp::decode(op).ok()?;
-                    Some((number, op))
+                    let kept = KeptOp::decode(self.rest.slice_ref(encoded)).ok()?;
+                    (kept.number, kept.op)
                 }
             };
+            if found > number {
+                return None;
+            }
+            if found == number {
+                self.rest.advance(self.rest.len() - rest.len());
+                self.numbers = numbers;
+                return Some(op);
+            }
         }
-        None
     }
+}
+
+/// Returns the next value of a repeated message field.
+fn next_field<'a>(rest: &mut &'a [u8], wanted: u32) -> Option<&'a [u8]> {
+    while !rest.is_empty() {
+        let (field, wire_type) = decode_key(rest).ok()?;
+        if field == wanted && wire_type == WireType::LengthDelimited {
+            let len = usize::try_from(decode_varint(rest).ok()?).ok()?;
+            return rest.split_off(..len);
+        }
+        skip_field(wire_type, field, rest, DecodeContext::default()).ok()?;
+    }
+    None
 }
 
 #[cfg(test)]

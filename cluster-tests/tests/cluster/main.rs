@@ -45,6 +45,7 @@ mod presence;
 mod presence_chain;
 mod providers;
 mod python_backend;
+mod reads;
 mod real_clients;
 mod recorded_clients;
 mod refused_connect;

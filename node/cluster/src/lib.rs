@@ -44,7 +44,7 @@ pub use propose::completion::{Attach, Attached, Completion, Opening};
 pub use propose::disconnection::{Disconnection, socket_ref};
 pub use propose::result::{Completed, Joined, OperationError, OperationResult};
 pub use replica::offset;
-pub use replica::queries::NoReplica;
+pub use replica::remote::{ReadFailure, Wait};
 pub use replica::whole::WholeReplica;
 pub use settings::SETTINGS;
 pub use socket::encoded::connect_response;

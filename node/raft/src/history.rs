@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
+use roomcast_platform::edge::is_planted;
 use roomcast_platform::files::DirectoryWrites;
+use roomcast_platform::memory::Reservation;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
 
@@ -15,13 +17,11 @@ use crate::convert::entry_from_wire;
 use crate::peers::{Class, QUERY_TIMEOUT};
 use crate::settings::{
     BACKFILL_ENTRY_COUNT_MAX, BACKFILL_STORE_BYTES, BACKFILL_TIMEOUT, PAGE_ENTRY_COUNT_MAX,
+    READ_TIMEOUT,
 };
 use crate::storage::log_store::to_record;
 use crate::types::{Content, LogEntry};
 use crate::wal::{Record, Space, Wal};
-
-/// How many remote entries a reader requests at once. Each may have the maximum size.
-const REMOTE_ENTRY_COUNT: usize = 16;
 
 /// The result of a backfill.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,10 @@ struct Backfill {
     group: GroupId,
     /// Entries that are not stored yet.
     waiting: Vec<Record>,
-    waiting_bytes: usize,
+    /// Their memory.
+    reserved: Reservation,
+    /// The size from which they are stored.
+    bytes_max: usize,
     stored: Backfilled,
 }
 
@@ -47,10 +50,11 @@ impl Backfill {
     async fn take(&mut self, entries: Vec<LogEntry>) -> io::Result<()> {
         for entry in entries {
             let record = to_record(entry);
-            self.waiting_bytes += record.payload.len();
+            self.reserved
+                .resize(self.reserved.bytes() + record.payload.len());
             self.waiting.push(record);
         }
-        match self.waiting_bytes >= BACKFILL_STORE_BYTES {
+        match self.reserved.bytes() >= self.bytes_max {
             true => self.store().await,
             false => Ok(()),
         }
@@ -58,7 +62,6 @@ impl Backfill {
 
     async fn store(&mut self) -> io::Result<()> {
         let mut records = std::mem::take(&mut self.waiting);
-        self.waiting_bytes = 0;
         if records.is_empty() {
             return Ok(());
         }
@@ -66,6 +69,7 @@ impl Backfill {
         let (wal, group) = (self.wal.clone(), self.group);
         let stored = self.writes.run(move || wal.backfill(group, &records));
         let (entries, bytes) = stored.await?;
+        self.reserved.resize(0);
         self.stored.entries += entries;
         self.stored.bytes += bytes;
         Ok(())
@@ -94,7 +98,7 @@ impl Consensus {
             here => return here,
         };
         tracing::debug!(group, %hole, "asking other members for entries");
-        let mut found: BTreeMap<u64, Bytes> = self.read_local(group, indexes).await?;
+        let (mut found, _) = self.read_local(group, indexes, usize::MAX).await?;
         for member in self.replicas_to_read(group) {
             let mut rest = indexes.to_vec();
             rest.retain(|index| !found.contains_key(index));
@@ -106,12 +110,7 @@ impl Consensus {
                 indexes: &rest,
                 background: false,
             };
-            let entries = self.fetch_all(member, &request).await.into_iter();
-            let entries: Vec<_> = entries.filter_map(command).collect();
-            if let Role::Gateway(gateway) = &*self.role {
-                gateway.group(group).remember(&entries);
-            }
-            found.extend(entries);
+            found.extend(self.remember(group, self.fetch_all(member, &request).await));
         }
         let all = indexes.iter().map(|index| found.get_key_value(index));
         let all: Option<Vec<_>> = all.map(|one| one.map(|(i, c)| (*i, c.clone()))).collect();
@@ -136,28 +135,63 @@ impl Consensus {
         members
     }
 
-    /// Reads those of the commands that this node has.
-    async fn read_local(
+    /// Returns the commands of fetched entries, which a gateway also caches.
+    fn remember(&self, group: GroupId, entries: Vec<LogEntry>) -> Vec<(u64, Bytes)> {
+        let commands: Vec<_> = entries.into_iter().filter_map(command).collect();
+        if let Role::Gateway(gateway) = &*self.role {
+            gateway.group(group).remember(&commands);
+        }
+        commands
+    }
+
+    /// Returns an applied command if it is in this node's memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_cached(&self, group: GroupId, index: u64) -> Option<Bytes> {
+        let (_, command) = match &*self.role {
+            Role::Gateway(gateway) => gateway.group(group).read_some(&[index]).pop()?,
+            Role::Member(state) => {
+                let group = state.group(group);
+                let is_settled = index <= group.log.settled(group.applied());
+                if !is_settled || !group.log.are_cached(&[index]) {
+                    return None;
+                }
+                command(group.log.entry(index).ok()??)?
+            }
+        };
+        Some(command)
+    }
+
+    /// Reads those of the commands that this node has, up to about `bytes_max` from its disk. Also
+    /// returns how many of the indexes were examined.
+    ///
+    /// # Errors
+    /// A disk operation failed.
+    #[doc(hidden)]
+    pub async fn read_local(
         &self,
         group: GroupId,
         indexes: &[u64],
-    ) -> io::Result<BTreeMap<u64, Bytes>> {
-        let here = match &*self.role {
-            Role::Gateway(gateway) => gateway.group(group).read_some(indexes),
-            Role::Member(state) => {
-                let group = state.group(group);
-                let (here, _) = group.read_some(indexes.to_vec(), usize::MAX).await?;
-                here.into_iter().filter_map(command).collect()
+        bytes_max: usize,
+    ) -> io::Result<(BTreeMap<u64, Bytes>, usize)> {
+        Ok(match &*self.role {
+            Role::Gateway(gateway) => {
+                let here = gateway.group(group).read_some(indexes);
+                (here.into_iter().collect(), indexes.len())
             }
-        };
-        Ok(here.into_iter().collect())
+            Role::Member(state) => {
+                let read = state.group(group).read_some(indexes.to_vec(), bytes_max);
+                let (here, looked_at) = read.await?;
+                (here.into_iter().filter_map(command).collect(), looked_at)
+            }
+        })
     }
 
-    /// Reads a prefix of these applied commands, locally or from other members: about `bytes_max`
-    /// in total, and at least one command. `indexes` must be ascending.
+    /// Reads a prefix of these applied commands, and at least one: about `bytes_max` locally, and
+    /// one page from another member. `indexes` must be ascending.
     ///
     /// # Errors
-    /// [`ReadError::Hole`] if the reachable members lack one of the entries.
+    /// [`ReadError::Hole`] if the reachable members lack the first entry.
     pub async fn read_first(
         &self,
         group: GroupId,
@@ -165,25 +199,33 @@ impl Consensus {
         bytes_max: usize,
     ) -> Result<Vec<(u64, Bytes)>, ReadError> {
         let requested = &indexes[..indexes.len().min(PAGE_ENTRY_COUNT_MAX as usize)];
-        let Some(here) = self.group(group) else {
-            // A gateway keeps no history.
-            return self
-                .read_anywhere(group, &requested[..requested.len().min(REMOTE_ENTRY_COUNT)])
-                .await;
-        };
-        let (here, looked_at) = here.read_some(requested.to_vec(), bytes_max).await?;
-        let mut found: BTreeMap<u64, Bytes> = here.into_iter().filter_map(command).collect();
+        let (mut found, looked_at) = self.read_local(group, requested, bytes_max).await?;
         let mut holes = requested[..looked_at].to_vec();
         holes.retain(|index| !found.contains_key(index));
-        if let Some(later) = holes.get(REMOTE_ENTRY_COUNT) {
-            // This entry and all later ones are left for the next call.
-            found.split_off(later);
-            holes.truncate(REMOTE_ENTRY_COUNT);
+        if let Some(first) = holes.first() {
+            let request = EntryRequest {
+                group,
+                indexes: &holes,
+                background: false,
+            };
+            for member in self.replicas_to_read(group) {
+                let (entries, _) = self.fetch_page(member, &request).await.unwrap_or_default();
+                found.extend(self.remember(group, entries));
+                if found.contains_key(first) {
+                    break;
+                }
+            }
         }
-        if !holes.is_empty() {
-            found.extend(self.read_anywhere(group, &holes).await?);
+        let prefix = Vec::from_iter(
+            requested
+                .iter()
+                .map_while(|index| found.remove_entry(index)),
+        );
+        if prefix.is_empty() && !requested.is_empty() {
+            let first = self.status(group).first;
+            return Err(ReadError::Hole { first });
         }
-        Ok(found.into_iter().collect())
+        Ok(prefix)
     }
 
     /// Returns the indexes of applied entries that this node's log lacks, in the requested order.
@@ -212,12 +254,14 @@ impl Consensus {
         let mut members = self.other_members();
         // Ask the leader last, because it is the busiest.
         members.sort_by_key(|&id| Some(id) == leader);
+        let pool = &self.peers().memory.reads;
         let mut backfill = Backfill {
             wal: state.wal.clone(),
             writes: state.local.writes.clone(),
             group,
             waiting: Vec::new(),
-            waiting_bytes: 0,
+            reserved: pool.charge("backfill", 0),
+            bytes_max: BACKFILL_STORE_BYTES.min(pool.capacity() / 4),
             stored: Backfilled::default(),
         };
         let mut rest = indexes.to_vec();
@@ -277,7 +321,8 @@ impl Consensus {
     ) -> Option<(Vec<LogEntry>, usize)> {
         let (class, limit) = match request.background {
             true => (Class::Bulk, BACKFILL_TIMEOUT),
-            false => (Class::Traffic, QUERY_TIMEOUT),
+            false if is_planted("replay-reads-whole-batches") => (Class::Traffic, QUERY_TIMEOUT),
+            false => (Class::Read, READ_TIMEOUT),
         };
         let mut client = self.peers().client(member, class)?;
         let message = pb::ReadEntriesRequest {

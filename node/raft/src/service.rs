@@ -9,6 +9,7 @@ use prost::Message;
 use roomcast_platform::edge::is_planted;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
+use roomcast_types::limits::NODE_ID_MAX;
 use tonic::{Status, Streaming};
 
 use crate::convert::{
@@ -215,9 +216,13 @@ impl RaftHandler for LocalNode {
         message: pb::ReadEntriesRequest,
     ) -> Result<pb::ReadEntriesResponse, Status> {
         let group = self.group(message.group)?;
-        let bytes_max = match message.background {
-            true => PAGE_BYTES,
-            false => ENTRY_BYTES_MAX,
+        // Members must not wait for each other's pools. Each reads one page at a time.
+        let is_gateway = message.header.is_some_and(|it| it.from > NODE_ID_MAX);
+        let pool = &self.peers.memory.reads;
+        let (bytes_max, _reserved) = match is_gateway {
+            _ if is_planted("replay-reads-whole-batches") => (ENTRY_BYTES_MAX, None),
+            true => (PAGE_BYTES, Some(pool.reserve("gateways", PAGE_BYTES).await)),
+            false => (PAGE_BYTES, None),
         };
         let read = group.read_some(message.indexes, bytes_max).await;
         let (entries, looked_at) = read.map_err(|e| Status::internal(e.to_string()))?;

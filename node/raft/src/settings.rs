@@ -41,11 +41,13 @@ pub(crate) const SNAPSHOT_HOLD: Duration = Duration::from_secs(180);
 
 /// An append stream is reopened after an append has been unacknowledged for this long.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for a page of entries that a reader waits for. Pings detect a hung peer sooner.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a backfill request. The peer responds at its bulk rate limit.
 pub(crate) const BACKFILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of entries in a backfill request.
 pub(crate) const BACKFILL_ENTRY_COUNT_MAX: usize = 4096;
-/// Fetched entries are stored in batches of this size. It exceeds a page, to create fewer files.
+/// Fetched entries are stored in batches of up to this size, to create fewer files.
 pub(crate) const BACKFILL_STORE_BYTES: usize = 8 * 1024 * 1024;
 
 const _: () = assert!(

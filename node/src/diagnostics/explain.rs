@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roomcast_cluster::{Cluster, Group, NoReplica, offset};
+use roomcast_cluster::{Cluster, Group, ReadFailure, Wait, offset};
 use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
@@ -35,7 +35,7 @@ pub(super) async fn explain(cluster: &Cluster, query: ExplainQuery) -> Result<Ex
                 return Ok(explanation);
             }
         }
-        return Err(NoReplica.to_string());
+        return Err(ReadFailure::Unavailable.to_string());
     };
     let explainer = Explainer {
         cluster,
@@ -182,7 +182,11 @@ impl Explainer<'_> {
                  unknown"
                 .to_owned();
         }
-        let read = self.group.history.events(&[position]).await;
+        let read = self
+            .group
+            .history
+            .page(namespace, &[position], Wait::Limited)
+            .await;
         let Some(event) = read.ok().and_then(|mut events| events.pop()) else {
             return "the event cannot be read from any node at the moment: try again".to_owned();
         };

@@ -1,6 +1,6 @@
 //! Counts the sessions, rooms and events of each namespace in the cluster.
 
-use roomcast_cluster::{Cluster, NoReplica};
+use roomcast_cluster::{Cluster, ReadFailure};
 use roomcast_state::queries::NamespaceSizes;
 use roomcast_types::ids::{GroupId, NodeId};
 use serde::Serialize;
@@ -24,7 +24,7 @@ pub(crate) struct NamespaceStats {
 }
 
 /// All namespaces, sorted by name.
-pub(super) async fn all(cluster: &Cluster) -> Result<Vec<NamespaceStats>, NoReplica> {
+pub(super) async fn all(cluster: &Cluster) -> Result<Vec<NamespaceStats>, ReadFailure> {
     let mut lines = Vec::new();
     for group in cluster.groups() {
         let leader = cluster.consensus().leader(group.id);

@@ -43,6 +43,9 @@ pub const LEVEL_OF_THIN_GATEWAYS: u32 = 8;
 /// The feature level at which the state has a memory limit.
 pub const LEVEL_OF_MEMORY_LIMITS: u32 = 9;
 
+/// The feature level at which members send events without the rest of their entries.
+pub const LEVEL_OF_EVENT_READS: u32 = 9;
+
 /// The feature level at which a log that may have been rolled back starts a new epoch.
 pub const LEVEL_OF_EPOCHS: u32 = 9;
 

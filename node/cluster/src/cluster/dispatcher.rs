@@ -14,8 +14,8 @@ use roomcast_proto::command::{Batch, Command, Op, command::Body, op::Kind as Ope
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, AskRequest, AskResponse, BackendRequest, BackendsSeen,
     ChangeMembersRequest, ChangeMembersResponse, Emit, FollowEffectsRequest, ForwardRequest,
-    ForwardResponse, Lease, ProposeRequest, ProposeResponse, QueryRequest, RelayRequest,
-    RelayResponse, RenewRequest, RenewResponse, UpgradeRequest, relay_request::Kind,
+    ForwardResponse, Lease, ProposeRequest, ProposeResponse, QueryRequest, ReadEventsRequest,
+    RelayRequest, RelayResponse, RenewRequest, RenewResponse, UpgradeRequest, relay_request::Kind,
 };
 use roomcast_raft::ProposeError;
 use roomcast_raft::peers::{
@@ -34,6 +34,7 @@ use crate::peers::backends::BackendPeers;
 use crate::peers::feed;
 use crate::peers::forward;
 use crate::peers::upgrade;
+use crate::replica::remote;
 use crate::socket::unlogged::UnloggedClass;
 
 /// Dispatches peer requests. A request for a component that has not started fails as unavailable.
@@ -229,7 +230,21 @@ impl PeerHandler for PeerDispatcher {
     async fn on_query(&self, request: QueryRequest) -> Result<PieceStream, Status> {
         let cluster = self.cluster()?;
         let queries = &group(&cluster, request.group)?.queries;
-        queries.respond(request).await
+        remote::respond(Box::pin(Arc::clone(queries).respond(request))).await
+    }
+
+    async fn on_read_events(
+        &self,
+        from: NodeId,
+        request: ReadEventsRequest,
+        rest: BoxStream<'static, Result<ReadEventsRequest, Status>>,
+    ) -> Result<PieceStream, Status> {
+        // A starting node already serves whole entries, which the reader then requests.
+        let cluster = self
+            .cluster()
+            .map_err(|it| Status::not_found(it.message()))?;
+        let history = Arc::clone(&group(&cluster, request.group)?.history);
+        remote::respond(Box::pin(history.respond(from, request, rest))).await
     }
 
     async fn on_ask(&self, _from: NodeId, request: AskRequest) -> Result<AskResponse, Status> {

@@ -10,7 +10,7 @@ use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
-use roomcast_raft::peers::{Outside, PeerHandler};
+use roomcast_raft::peers::{Outside, PeerHandler, Waits};
 use roomcast_raft::{Config, Consensus, StartError, StateMachine};
 use roomcast_state::{ExpiredSession, LEVEL_OF_THIN_GATEWAYS};
 use roomcast_types::ids::Entropy;
@@ -28,6 +28,7 @@ use crate::peers::gateways::{self, GatewayDirectory};
 use crate::peers::members::Membership;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::ServerEvents;
+use crate::replica::updates::UpdateBudget;
 use crate::replica::{Applied, Holding, Replica};
 use crate::tasks::digest::Digests;
 use crate::tasks::{backfill, expiries, leaders, renewal, retention};
@@ -80,9 +81,11 @@ impl Cluster {
         let holding = Holding::of(&start.consensus, start.may_be_thin());
         let peers = Arc::new(PeerDispatcher::default());
         let created = Mutex::new(Vec::new());
+        let budget = UpdateBudget::new(start.memory.gateway_update_bytes());
         let machine = |group| {
             let (effects, applied) = mpsc::channel::<Applied>(limits::EFFECTS_MAX);
-            let replica = Arc::new(Replica::new(group, effects).holding(holding));
+            let replica = Replica::new(group, effects).holding(holding);
+            let replica = Arc::new(replica.within(&budget));
             created.lock().push((Arc::clone(&replica), applied));
             replica as Arc<dyn StateMachine>
         };
@@ -93,11 +96,7 @@ impl Cluster {
             Consensus::start_within(start.memory, config, outside, peer, &machine, handler).await?;
         let created = created.into_inner();
         let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
-        if consensus.is_gateway() {
-            gateways::wait_for_support(&replicas, &waits).await;
-        }
-        let directory = Arc::new(GatewayDirectory(replicas.clone()));
-        consensus.peers().set_directory(directory);
+        discover_gateways(&consensus, replicas.clone(), &waits).await;
         let node = consensus.node_id();
         let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
         let server_events = Arc::new(ServerEvents::new(node, start.entropy.bits64()));
@@ -175,4 +174,13 @@ impl Cluster {
         }
         edge::spawn(expiries::run(Arc::downgrade(&self.server_events), expired));
     }
+}
+
+/// Waits until the cluster supports this node's role, and lets it find the gateways.
+async fn discover_gateways(consensus: &Consensus, replicas: Vec<Arc<Replica>>, waits: &Waits) {
+    if consensus.is_gateway() {
+        gateways::wait_for_support(&replicas, waits).await;
+    }
+    let directory = Arc::new(GatewayDirectory(replicas));
+    consensus.peers().set_directory(directory);
 }

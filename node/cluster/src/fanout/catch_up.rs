@@ -3,13 +3,13 @@
 //!
 //! The replay runs page by page, at the pace of the transport, until it reaches the fan-out. Each
 //! event is matched against the socket's rooms as they were at the event's position. The task holds
-//! one page of positions and a few entries while it reads, and nothing while it waits for the
-//! transport.
+//! one page while it reads, and nothing while it waits for the transport.
 
 use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use roomcast_engine::CloseReason;
 use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::{self, TrimReplay, op::Kind};
@@ -25,6 +25,7 @@ use crate::propose::submissions::Submissions;
 use crate::replica::Replica;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
+use crate::replica::remote::Wait;
 use crate::socket::encoded::{Encoded, event_frames, replayed_offset};
 use crate::socket::meta::MetaView;
 use crate::socket::{Advanced, Interrupted, LocalSocket};
@@ -39,7 +40,7 @@ const SKIP_PAUSE: Duration = Duration::from_micros(50);
 pub(crate) struct CatchUp {
     pub(crate) group: GroupId,
     pub(crate) replica: Arc<Replica>,
-    pub(crate) history: History,
+    pub(crate) history: Arc<History>,
     pub(crate) queries: Arc<Queries>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) submissions: Weak<Submissions>,
@@ -114,8 +115,10 @@ impl CatchUp {
         if due.len() < limits::REPLAY_PAGE_EVENTS && join.is_none() {
             self.socket.hold_live();
         }
-        for page in reads(&due) {
-            self.play(session, page, cursor).await?;
+        let mut rest = due.as_slice();
+        while !rest.is_empty() {
+            self.play(session, self.read(&mut rest).await?, cursor)?;
+            self.check_space(rest)?;
         }
         *cursor = pending.through.min(through).max(*cursor);
         if due.is_empty() && join.is_none() {
@@ -136,7 +139,8 @@ impl CatchUp {
             after,
             within: self.sent_of_join(after.next()).max(examined),
         };
-        let found = self.queries.run(query).await;
+        let found = self.queries.run(query, Wait::Unlimited);
+        let found = self.socket.unless_stopped(found).await?;
         let (_, page) = found.or(Err(Interrupted::Failed(CloseReason::NoQuorum)))?;
         // The session was taken over, disconnected or ended, so this socket gets nothing more.
         page.ok_or(Interrupted::Stopped)
@@ -149,14 +153,14 @@ impl CatchUp {
         sent.unwrap_or(ReplayPoint { join, event })
     }
 
-    /// Delivers the events at these positions, and advances the cursor after each one.
-    async fn play(
+    /// Delivers events, and advances the cursor after each one.
+    fn play(
         &self,
         session: &Session,
-        due: &[Position],
+        events: Vec<Event>,
         cursor: &mut Position,
     ) -> Result<(), Interrupted> {
-        for event in self.read(due).await? {
+        for event in events {
             if session.is_excepted(&event.except, event.position) {
                 continue;
             }
@@ -195,8 +199,9 @@ impl CatchUp {
             return Err(Interrupted::Failed(CloseReason::SlowConsumer));
         }
         let mut skipped = limits::REPLAY_PAGE_EVENTS as u32;
-        for due in reads(&page.positions) {
-            for event in self.read(due).await? {
+        let mut rest = page.positions.as_slice();
+        while !rest.is_empty() {
+            for event in self.read(&mut rest).await? {
                 let Some(rooms) = session.replayed_rooms(join, &event) else {
                     continue;
                 };
@@ -214,6 +219,7 @@ impl CatchUp {
                 skipped -= 1;
                 roomcast_platform::metrics::replayed().increment(1);
             }
+            self.check_space(rest)?;
         }
         *examined = point(page.through);
         if page.through == join {
@@ -250,21 +256,24 @@ impl CatchUp {
         }
     }
 
-    async fn read(&self, due: &[Position]) -> Result<Vec<Event>, Interrupted> {
-        let events = self.history.events(due).await;
+    /// Reads one page of events, and removes their positions from `due`.
+    async fn read(&self, due: &mut &[Position]) -> Result<Vec<Event>, Interrupted> {
+        let page = self
+            .history
+            .page(&self.socket.namespace, due, Wait::Unlimited);
+        let events = self.socket.unless_stopped(page).await?;
         // Neither this node nor a peer has the events.
-        events.map_err(|_| Interrupted::Failed(CloseReason::NoQuorum))
+        let events = events.or(Err(Interrupted::Failed(CloseReason::NoQuorum)))?;
+        *due = &due[events.len()..];
+        Ok(events)
     }
-}
 
-/// Splits ascending positions into parts that each need one bounded read of the log.
-fn reads(mut positions: &[Position]) -> impl Iterator<Item = &[Position]> {
-    std::iter::from_fn(move || {
-        let entries = positions.chunk_by(|a, b| a.index == b.index);
-        let count = entries
-            .take(limits::REPLAY_READ_ENTRIES)
-            .map(<[Position]>::len)
-            .sum();
-        positions.split_off(..count).filter(|part| !part.is_empty())
-    })
+    /// Interrupts the step rather than read events that the outbox would reject.
+    fn check_space(&self, due: &[Position]) -> Result<(), Interrupted> {
+        if due.is_empty() {
+            return Ok(());
+        }
+        let space = self.socket.space(0).now_or_never();
+        space.unwrap_or(Err(Interrupted::Full(0)))
+    }
 }

@@ -38,7 +38,8 @@ use crate::propose::proposer::Proposer;
 use crate::propose::result::OperationError;
 use crate::propose::submissions::Submissions;
 use crate::replica::history::History;
-use crate::replica::queries::{NoReplica, Queries};
+use crate::replica::queries::Queries;
+use crate::replica::remote::{ReadFailure, Wait};
 use crate::replica::setting_changes::Changes;
 use crate::replica::whole::WholeReplica;
 use crate::replica::{Applied, Replica};
@@ -63,7 +64,7 @@ pub struct GroupParts {
     leadership: Option<Arc<Leadership>>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) pending: Arc<Pending>,
-    pub history: History,
+    pub history: Arc<History>,
     pub(crate) queries: Arc<Queries>,
     pub(crate) recent_changes: RecentChanges,
     /// A human-readable reason why the group's leader rejects new events, if it does.
@@ -130,10 +131,7 @@ impl Group {
         let pending = Arc::new(Pending::default());
         let lease = Arc::new(Lease::new());
         let progress = Arc::new(Progress::default());
-        let history = History {
-            group: id,
-            consensus: setup.consensus.clone(),
-        };
+        let history = History::new(id, setup.consensus.clone(), Arc::clone(&replica));
         let queries = Arc::new(Queries::new(Arc::clone(&replica), history.clone()));
         let leadership = replica.whole().map(|whole| setup.leadership(id, whole));
         let (submissions, submitted) = Submissions::new();
@@ -231,8 +229,8 @@ impl Group {
     pub async fn query<Q: Query<Output: 'static> + 'static>(
         &self,
         query: Q,
-    ) -> Result<(Position, Q::Output), NoReplica> {
-        self.queries.run(query).await
+    ) -> Result<(Position, Q::Output), ReadFailure> {
+        self.queries.run(query, Wait::Limited).await
     }
 
     /// The feature level that all nodes are known to support.
@@ -395,7 +393,7 @@ impl Group {
 struct Starter {
     group: GroupId,
     replica: Arc<Replica>,
-    history: History,
+    history: Arc<History>,
     queries: Arc<Queries>,
     progress: Arc<Progress>,
     submissions: Weak<Submissions>,

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use crate::group::Group;
-use crate::replica::queries::pieces;
+use crate::replica::remote::pieces;
 use crate::replica::whole::WholeReplica;
 
 /// The interval of marks while only entries for other nodes are applied.
@@ -112,7 +112,8 @@ impl Feed {
         let page = edge::spawn_blocking(move || Page::encode_start(&view, origins)).await;
         let page = page.map_err(|_| stopping())?;
         metrics::transfer_sent_bytes("state").increment(page.len() as u64);
-        self.pieces.extend(pieces(page));
+        self.pieces
+            .extend(pieces(page, limits::GATEWAY_MESSAGE_BYTES_MAX));
         Ok(())
     }
 
@@ -179,7 +180,8 @@ impl Feed {
         let page = Page::encode(mark, header, &updates, |index| entries.remove(&index));
         let page = page.ok_or_else(|| Status::data_loss("the Raft log lacks a gateway's event"))?;
         self.sent_bytes.increment(page.len() as u64);
-        self.pieces.extend(pieces(page));
+        self.pieces
+            .extend(pieces(page, limits::GATEWAY_MESSAGE_BYTES_MAX));
         self.sent = through;
         self.marked = (through == applied).then(Instant::now);
         Ok(())

@@ -5,7 +5,7 @@ use roomcast_proto::offset::Offset;
 use roomcast_state::{OpResult, Refusal};
 use roomcast_types::ids::Position;
 
-use crate::replica::queries::NoReplica;
+use crate::replica::remote::ReadFailure;
 use crate::replica::{Replica, offset};
 
 /// The result of an operation.
@@ -67,9 +67,12 @@ pub enum OperationError {
     Overloaded,
 }
 
-impl From<NoReplica> for OperationError {
-    fn from(_: NoReplica) -> Self {
-        Self::Unavailable
+impl From<ReadFailure> for OperationError {
+    fn from(failure: ReadFailure) -> Self {
+        match failure {
+            ReadFailure::Unavailable => Self::Unavailable,
+            ReadFailure::Overloaded => Self::Overloaded,
+        }
     }
 }
 

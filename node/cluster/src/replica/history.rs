@@ -1,32 +1,125 @@
-//! Reads events back from the Raft log by position.
+//! Reads events back from the Raft log by position, one page at a time (docs/internals/design.md,
+//! "Reading events").
 //!
-//! Entries that are missing from this node's log are read from a peer. A read returns all requested
-//! events or fails.
+//! - `entries`: copies events out of entries, and merges the loads of an entry.
+//! - `peers`: reads events from other nodes, and for them.
+
+mod entries;
+mod peers;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use prost::Message;
-use roomcast_proto::command::{Command, op::Kind};
-use roomcast_proto::ops::Ops;
+use roomcast_platform::edge::is_planted;
+use roomcast_platform::memory::Reservation;
+use roomcast_platform::metrics;
+use roomcast_proto::command::{Op, op::Kind};
+use roomcast_proto::peer::LoggedEvent;
 use roomcast_raft::Consensus;
 use roomcast_state::Event;
 use roomcast_types::ids::{GroupId, Position};
-use roomcast_types::limits;
+use roomcast_types::limits::{PAGE_BYTES_MAX, READ_WAIT_DEADLINE};
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::Replica;
+use super::remote::{ReadFailure, Receiver, Wait, in_task};
+use super::shared::Shared;
+use entries::{Decoded, Loader, TURN_ENTRIES};
+
+/// How long a replica waits until it has applied as much as another node's read needs.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+/// After one read of the disk has taken this long, the other members are asked.
+const DISK_READ_MAX: Duration = Duration::from_secs(5);
+/// The events that are read at once if their sizes are unknown.
+const UNSIZED_EVENTS: usize = 8;
+/// What a thin gateway reserves per event until a member has reported a larger page.
+const GUESSED_EVENT_BYTES: usize = 8 * 1024;
+/// The memory of a read without its events: its tasks and the buffers of its call.
+const READ_OVERHEAD_BYTES: usize = 16 * 1024;
+/// The memory of an event in a read, without its operation.
+const EVENT_OVERHEAD_BYTES: usize = 256;
+
+type Found = BTreeMap<Position, LoggedEvent>;
+type PageResult = Result<Arc<[LoggedEvent]>, ReadFailure>;
 
 /// Reads a group's events.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct History {
     pub(crate) group: GroupId,
     pub consensus: Consensus,
+    replica: Arc<Replica>,
+    pub(super) receiver: Receiver,
+    /// The running reads. Equal ones share a result.
+    reads: Shared<Arc<Read>, OnceCell<PageResult>>,
+    disk: Arc<Loader>,
+    /// Loads whole entries from other nodes.
+    network: Arc<Loader>,
 }
 
-/// An event could not be read from any node.
-#[derive(Debug, thiserror::Error)]
-#[error("no node's Raft log has the event at {0}")]
-pub struct Unreadable(pub(crate) Position);
+/// A request for one page.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Read {
+    /// In the order of reading.
+    positions: Vec<Position>,
+    namespace: Arc<str>,
+    epoch: u64,
+    wait: Wait,
+}
+
+impl Read {
+    /// Cuts the read to one page, and returns its size. A thin gateway does not know the sizes.
+    fn cut(&mut self, replica: &Replica) -> Option<usize> {
+        replica.with_state(|state| {
+            let (state, mut bytes, mut count) = (state.whole()?, 0, 0);
+            for position in &self.positions {
+                // The log can still have an event that the state has just dropped.
+                let size = state.logged_bytes(&self.namespace, *position);
+                let size = size.map_or(PAGE_BYTES_MAX / UNSIZED_EVENTS, |size| size as usize);
+                if count > 0 && bytes + size > PAGE_BYTES_MAX {
+                    break;
+                }
+                (bytes, count) = (bytes + size, count + 1);
+            }
+            self.positions.truncate(count);
+            Some(bytes)
+        })
+    }
+
+    /// The memory that the read needs for a page of this size.
+    fn memory(&self, bytes: usize) -> usize {
+        bytes + READ_OVERHEAD_BYTES + EVENT_OVERHEAD_BYTES * self.positions.len()
+    }
+
+    fn last_index(&self) -> u64 {
+        self.positions.iter().max().map_or(0, |last| last.index)
+    }
+
+    /// Returns the events before the first one that is missing.
+    fn prefix(&self, mut found: Found) -> Vec<LoggedEvent> {
+        Vec::from_iter(self.positions.iter().map_while(|at| found.remove(at)))
+    }
+}
 
 impl History {
+    pub(crate) fn new(group: GroupId, consensus: Consensus, replica: Arc<Replica>) -> Arc<Self> {
+        Arc::new(Self {
+            group,
+            consensus,
+            replica,
+            receiver: Receiver::default(),
+            reads: Shared::default(),
+            disk: Arc::default(),
+            network: Arc::default(),
+        })
+    }
+
     /// The index of the last readable entry.
     pub(crate) fn applied(&self) -> u64 {
         self.consensus.status(self.group).applied
@@ -35,78 +128,155 @@ impl History {
     /// Waits until the entry at `index` is applied. Returns false on timeout.
     pub async fn reaches(&self, index: u64) -> bool {
         let reached = self.consensus.reaches(self.group, index);
-        let reached = tokio::time::timeout(limits::READ_WAIT_DEADLINE, reached);
-        reached.await.unwrap_or(false)
+        timeout(READ_WAIT_DEADLINE, reached).await == Ok(true)
     }
 
-    /// Reads the events at `positions`, which must be in ascending order.
-    pub async fn events(&self, positions: &[Position]) -> Result<Vec<Event>, Unreadable> {
+    /// Like [`Self::reaches`], for the read of a node that can ask another replica.
+    pub(super) async fn reaches_for_peer(&self, index: u64) -> Result<(), Status> {
+        let reached = timeout(CATCH_UP_MAX, self.consensus.reaches(self.group, index)).await;
+        let behind = || Status::out_of_range("this replica is behind the reader");
+        (reached == Ok(true)).then_some(()).ok_or_else(behind)
+    }
+
+    /// Reads a namespace's events at the first of `positions`: about [`PAGE_BYTES_MAX`], and at
+    /// least one event. The events keep no entry in memory. Dropping the future cancels the read.
+    pub fn page<'a>(
+        self: &'a Arc<Self>,
+        namespace: &'a str,
+        positions: &'a [Position],
+        wait: Wait,
+    ) -> BoxFuture<'a, Result<Vec<Event>, ReadFailure>> {
+        Box::pin(async move {
+            if positions.is_empty() {
+                return Ok(Vec::new());
+            }
+            let read = Read {
+                positions: positions.to_vec(),
+                namespace: namespace.into(),
+                epoch: self.replica.epoch(),
+                wait,
+            };
+            let page = in_task(Arc::clone(self).read_merged(read)).await;
+            let page = page.or(Err(ReadFailure::Unavailable))??;
+            let events = positions.iter().zip(&*page);
+            let events = events.map(|(at, logged)| decode(*at, logged));
+            Option::from_iter(events).ok_or(ReadFailure::Unavailable)
+        })
+    }
+
+    async fn read_merged(self: Arc<Self>, mut read: Read) -> PageResult {
         // A view of the state can be slightly ahead of the Raft log's applied index. A thin
         // gateway has its positions from a replica that can already read them.
-        if let Some(last) = positions.last()
-            && !self.consensus.is_thin(self.group)
-            && !self.reaches(last.index).await
-        {
-            return Err(Unreadable(*last));
+        if !self.consensus.is_thin(self.group) && !self.reaches(read.last_index()).await {
+            return Err(ReadFailure::Unavailable);
         }
-        let mut indexes: Vec<u64> = positions.iter().map(|position| position.index).collect();
-        indexes.dedup();
-        let entries = self.entries(&indexes).await;
-        let mut events = Vec::with_capacity(positions.len());
-        let mut current: Option<(u64, Decoded)> = None;
-        for &position in positions {
-            if current
-                .as_ref()
-                .is_none_or(|(index, _)| *index != position.index)
+        if is_planted("replay-reads-whole-batches") {
+            return self
+                .read_planted(&read)
+                .boxed()
+                .await
+                .ok_or(ReadFailure::Unavailable);
+        }
+        let size = read.cut(&self.replica);
+        let read = Arc::new(read);
+        let result = self.reads.hold(Arc::clone(&read));
+        result.get_or_init(|| self.read(&read, size)).await.clone()
+    }
+
+    async fn read(&self, read: &Read, size: Option<usize>) -> PageResult {
+        let guess = PAGE_BYTES_MAX.min(GUESSED_EVENT_BYTES * read.positions.len());
+        let (mut bytes, mut is_exact) = (size.unwrap_or(guess), size.is_some());
+        loop {
+            let _reserved = self.reserve(read, bytes).await?;
+            let mut found = Found::new();
+            // These futures are boxed, so that a read is small while it waits for the pool.
+            if size.is_some() {
+                self.read_local(read, &mut found).boxed().await;
+            }
+            let bytes_max = if is_exact { usize::MAX } else { bytes };
+            if found.len() < read.positions.len()
+                && let Some(needed) = self.fetch(read, bytes_max, &mut found).boxed().await?
             {
-                let decoded = entries.get(&position.index).and_then(decode);
-                current = decoded.map(|decoded| (position.index, decoded));
+                (bytes, is_exact) = (needed, true);
+                continue;
             }
-            let event = current
-                .as_mut()
-                .and_then(|(_, decoded)| decoded.event(position));
-            events.push(event.ok_or(Unreadable(position))?);
+            let events = read.prefix(found);
+            if events.is_empty() {
+                tracing::warn!(group = self.group, position = %read.positions[0],
+                    "cannot read an event from this node or any peer");
+                return Err(ReadFailure::Unavailable);
+            }
+            return Ok(events.into());
         }
-        Ok(events)
     }
 
-    async fn entries(&self, indexes: &[u64]) -> BTreeMap<u64, Bytes> {
-        if indexes.is_empty() {
-            return BTreeMap::new();
-        }
-        match self.consensus.read_anywhere(self.group, indexes).await {
-            Ok(entries) => entries.into_iter().collect(),
-            Err(error) => {
-                tracing::warn!(group = self.group, %error,
-                    "cannot read Raft log entries from this node or any peer");
-                BTreeMap::new()
+    async fn reserve(&self, read: &Read, bytes: usize) -> Result<Reservation, ReadFailure> {
+        let pool = &self.consensus.peers().memory.reads;
+        let reserved = pool.reserve(&read.namespace, read.memory(bytes));
+        read.wait.for_turn(READ_WAIT_DEADLINE, reserved).await
+    }
+
+    /// Adds the events that are in this node's memory or on its disk.
+    async fn read_local(&self, read: &Read, found: &mut Found) {
+        let (group, positions) = (self.group, missing(&read.positions, found));
+        let entries = Vec::from_iter(positions.chunk_by(|a, b| a.index == b.index));
+        for (count, of_entry) in (1..).zip(entries) {
+            let command = self.consensus.read_cached(group, of_entry[0].index);
+            if let Some(mut entry) = command.and_then(Decoded::new) {
+                found.extend(
+                    of_entry
+                        .iter()
+                        .filter_map(|at| Some((*at, entry.copy(*at)?))),
+                );
+            }
+            if count % TURN_ENTRIES == 0 {
+                tokio::task::yield_now().await;
             }
         }
+        if found.len() == positions.len() || self.consensus.is_gateway() {
+            return;
+        }
+        let source = |indexes: Vec<u64>| {
+            let consensus = self.consensus.clone();
+            let load = async move {
+                let loaded = consensus.read_local(group, &indexes, PAGE_BYTES_MAX).await;
+                let failed = |error| tracing::warn!(group, %error, "cannot read the Raft log");
+                let (commands, count) = loaded.map_err(failed).ok()?;
+                let bytes: usize = commands.values().map(Bytes::len).sum();
+                metrics::read_bytes("disk").increment(bytes as u64);
+                Some((commands, count))
+            };
+            load.boxed()
+        };
+        let rest = missing(&positions, found);
+        found.extend(self.disk.load(read, &rest, DISK_READ_MAX, &source).await);
+    }
+
+    /// The planted fault: every read loads whole entries for itself, outside the pool.
+    async fn read_planted(&self, read: &Read) -> Option<Arc<[LoggedEvent]>> {
+        let mut indexes = Vec::from_iter(read.positions.iter().map(|at| at.index));
+        indexes.dedup();
+        let mut entries = BTreeMap::new();
+        for some in indexes.chunks(UNSIZED_EVENTS) {
+            entries.extend(self.consensus.read_anywhere(self.group, some).await.ok()?);
+        }
+        let copy = |at: &Position| Decoded::new(entries.get(&at.index)?.clone())?.copy(*at);
+        read.positions.iter().map(copy).collect()
     }
 }
 
-/// An entry that is decoded only up to the last requested event. Reading an event costs no more
-/// than skipping the operations before it, however large the batch is.
-struct Decoded {
-    wall_ms: u64,
-    ops: Ops,
+/// Returns the positions whose events have not been found, in ascending order.
+fn missing(positions: &[Position], found: &Found) -> Vec<Position> {
+    let mut missing = positions.to_vec();
+    missing.retain(|at| !found.contains_key(at));
+    missing.sort_unstable();
+    missing
 }
 
-fn decode(command: &Bytes) -> Option<Decoded> {
-    let command = Command::decode(command.clone()).ok()?;
-    Some(Decoded {
-        wall_ms: command.wall_ms,
-        ops: Ops::of_command(command.body?)?,
-    })
-}
-
-impl Decoded {
-    /// Decodes the event at `position`, which must follow all positions requested earlier.
-    fn event(&mut self, position: Position) -> Option<Event> {
-        match self.ops.advance_to(position.op)?.kind {
-            Some(Kind::Publish(publish)) => Some(Event::of(publish, position, self.wall_ms)),
-            _ => None,
-        }
+fn decode(position: Position, logged: &LoggedEvent) -> Option<Event> {
+    match Op::decode(logged.op.clone()).ok()?.kind? {
+        Kind::Publish(publish) => Some(Event::of(publish, position, logged.wall_ms)),
+        _ => None,
     }
 }
 

@@ -6,6 +6,8 @@
 //! - `whole`: access to the whole state, which a thin gateway cannot obtain.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
+//! - `remote`: carries a read to another node, and its result back.
+//! - `shared`: values that concurrent reads share.
 //! - `updates`: a replica's recent updates, and the feeds that wait for them.
 //! - `setting_changes`: which node changed each setting, and when.
 //! - `apply_time`: the longest time that an entry has recently taken.
@@ -13,7 +15,9 @@
 pub(crate) mod apply_time;
 pub(crate) mod history;
 pub(crate) mod queries;
+pub(crate) mod remote;
 pub(crate) mod setting_changes;
+mod shared;
 pub(crate) mod updates;
 pub(crate) mod whole;
 
@@ -41,7 +45,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use apply_time::ApplyTime;
 use setting_changes::Changes;
-use updates::Updates;
+use updates::{UpdateBudget, Updates};
 
 /// The exit code when a committed entry cannot be applied (`EX_SOFTWARE`).
 const EXIT_CANNOT_APPLY: i32 = 70;
@@ -159,6 +163,12 @@ impl Replica {
     /// Sets how the state is held. The default is that of a member.
     pub(crate) fn holding(self, holding: Holding) -> Self {
         Self { holding, ..self }
+    }
+
+    /// Limits the memory of the updates for gateways.
+    pub(crate) fn within(self, budget: &Arc<UpdateBudget>) -> Self {
+        let updates = Opaque::new(Updates::within(budget));
+        Self { updates, ..self }
     }
 
     /// Subscribes to the applied index. A view taken after a notification includes that entry.

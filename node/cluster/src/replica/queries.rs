@@ -5,42 +5,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures_util::future::BoxFuture;
-use futures_util::{StreamExt, stream};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, is_planted};
 use roomcast_platform::metrics;
-use roomcast_proto::peer::{Piece, QueryRequest};
-use roomcast_raft::peers::{Class, PieceStream};
+use roomcast_proto::peer::QueryRequest;
+use roomcast_raft::peers::Class;
 use roomcast_state::queries::{self, Query};
 use roomcast_state::thin::LocalState;
 use roomcast_types::ids::{NodeId, Position};
 use roomcast_types::limits;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
 use super::Replica;
 use super::history::History;
+use super::remote::{ReadFailure, SILENCE_MAX, Wait, in_task, shutting_down};
 
-/// How long a replica waits until it has applied as much as the gateway has seen.
-const CATCH_UP_MAX: Duration = Duration::from_secs(1);
-/// How long a gateway waits for each message of a result before it asks the next replica.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same for a slow query.
-const SLOW_MESSAGE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// No replica has responded to a thin gateway's query.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no member that has the group's state responds to this gateway")]
-pub struct NoReplica;
+/// How long a replica may be silent during a slow query. Earlier releases send no empty pieces.
+const SLOW_SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// Runs the queries of one group.
 #[derive(Debug)]
 pub(crate) struct Queries {
     replica: Arc<Replica>,
-    history: History,
+    history: Arc<History>,
     /// The free slots of each kind of query, so that one kind cannot starve another.
     slots: Mutex<BTreeMap<Option<u8>, Arc<Semaphore>>>,
     /// Lets the unpaged queries of all gateways occupy at most one thread of this replica.
@@ -50,7 +40,7 @@ pub(crate) struct Queries {
 }
 
 impl Queries {
-    pub(crate) fn new(replica: Arc<Replica>, history: History) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>, history: Arc<History>) -> Self {
         Self {
             replica,
             history,
@@ -63,40 +53,47 @@ impl Queries {
     /// Returns a query's result, and the position of the state that it was read from. That state
     /// has everything that this node has applied, and everything that earlier results had.
     pub(crate) async fn run<Q: Query + 'static>(
-        &self,
+        self: &Arc<Self>,
         query: Q,
-    ) -> Result<(Position, Q::Output), NoReplica>
+        wait: Wait,
+    ) -> Result<(Position, Q::Output), ReadFailure>
     where
         Q::Output: 'static,
     {
         if let Some(view) = self.replica.whole_view() {
             let run = move || (view.position(), query.run(&view));
             return match Q::IS_SLOW {
-                true => edge::spawn_blocking(run).await.or(Err(NoReplica)),
+                true => edge::spawn_blocking(run)
+                    .await
+                    .or(Err(ReadFailure::Unavailable)),
                 false => Ok(run()),
             };
         }
         let restores = self.replica.restores();
-        let response = self.send(query.encode()).await?;
+        let response = Arc::clone(self).send(query.encode(), wait).await;
+        let response = response.or(Err(ReadFailure::Unavailable))??;
         let (position, output) = Q::decode(&response).map_err(|error| {
             tracing::warn!(%error, "a replica's response to a query cannot be decoded");
-            NoReplica
+            ReadFailure::Unavailable
         })?;
         let mut seen = self.seen.lock();
         *seen = (restores, position.index).max(*seen);
         Ok((position, output))
     }
 
-    /// Asks one replica after the other. The future is boxed, because it would enlarge those of all
-    /// callers.
-    fn send(&self, query: Bytes) -> BoxFuture<'_, Result<Bytes, NoReplica>> {
-        Box::pin(async move {
+    /// Asks one replica after the other.
+    fn send(
+        self: Arc<Self>,
+        query: Bytes,
+        wait: Wait,
+    ) -> AbortOnDropHandle<Result<Bytes, ReadFailure>> {
+        in_task(async move {
             let (consensus, group) = (&self.history.consensus, self.history.group);
             let slots = self.slots_of(&query);
-            let turn = timeout(limits::GATEWAY_QUERY_DEADLINE, slots.acquire());
+            let turn = wait.for_turn(limits::GATEWAY_QUERY_DEADLINE, slots.acquire());
             let Ok(Ok(_turn)) = turn.await else {
                 metrics::gateway_queries("overloaded").increment(1);
-                return Err(NoReplica);
+                return Err(ReadFailure::Overloaded);
             };
             let nodes = consensus.replicas_to_read(group);
             // A sole replica is asked twice, because the connection to it may just have broken.
@@ -120,7 +117,7 @@ impl Queries {
                 }
             }
             metrics::gateway_queries("failed").increment(1);
-            Err(NoReplica)
+            Err(ReadFailure::Unavailable)
         })
     }
 
@@ -132,8 +129,8 @@ impl Queries {
 
     async fn send_to(&self, node: NodeId, query: Bytes) -> Result<Bytes, Status> {
         let (class, limit) = match queries::is_slow(&query) {
-            true => (Class::Bulk, SLOW_MESSAGE_TIMEOUT),
-            false => (Class::Forward, MESSAGE_TIMEOUT),
+            true => (Class::Bulk, SLOW_SILENCE_MAX),
+            false => (Class::Read, SILENCE_MAX),
         };
         let peers = self.history.consensus.peers();
         let mut client = peers.try_client(node, class)?;
@@ -144,17 +141,8 @@ impl Queries {
             index_min: self.index_min(),
             query,
         };
-        let late = |_| Status::deadline_exceeded("the replica did not respond in time");
-        let pieces = timeout(limit, client.query(request)).await.map_err(late)?;
-        let (mut pieces, mut response) = (pieces?.into_inner(), BytesMut::new());
-        // Read to the end, because dropping an open stream costs both nodes a reset.
-        let mut is_whole = false;
-        while let Some(piece) = timeout(limit, pieces.message()).await.map_err(late)?? {
-            response.extend_from_slice(&piece.data);
-            is_whole = !piece.more;
-        }
-        let truncated = || Status::unavailable("the response is truncated");
-        is_whole.then(|| response.freeze()).ok_or_else(truncated)
+        let receiver = &self.history.receiver;
+        receiver.receive(node, limit, client.query(request)).await
     }
 
     fn index_min(&self) -> u64 {
@@ -168,14 +156,8 @@ impl Queries {
     }
 
     /// Responds to a thin gateway's query.
-    pub(crate) async fn respond(&self, request: QueryRequest) -> Result<PieceStream, Status> {
-        let (consensus, group) = (&self.history.consensus, self.history.group);
-        let reaches = async |index| {
-            let reached = timeout(CATCH_UP_MAX, consensus.reaches(group, index)).await;
-            let behind = || Status::out_of_range("this replica is behind the gateway");
-            (reached == Ok(true)).then_some(()).ok_or_else(behind)
-        };
-        reaches(request.index_min).await?;
+    pub(crate) async fn respond(self: Arc<Self>, request: QueryRequest) -> Result<Bytes, Status> {
+        self.history.reaches_for_peer(request.index_min).await?;
         let is_unpaged = queries::is_unpaged(&request.query);
         let turn = match is_unpaged && !queries::is_slow(&request.query) {
             true => Arc::clone(&self.unpaged).acquire_owned().await.ok(),
@@ -195,19 +177,10 @@ impl Queries {
             true => edge::spawn_blocking(respond).await,
             false => Ok(respond()),
         };
-        let response = response.map_err(|_| Status::unavailable("this node is shutting down"))?;
+        let response = response.map_err(|_| shutting_down())?;
         let response = response.map_err(|error| Status::invalid_argument(error.to_string()))?;
         // The gateway may next read the entries that the result names.
-        reaches(index).await?;
-        Ok(stream::iter(pieces(response).map(Ok)).boxed())
+        self.history.reaches_for_peer(index).await?;
+        Ok(response)
     }
-}
-
-/// Splits a page or a query result into messages.
-pub(crate) fn pieces(mut rest: Bytes) -> impl Iterator<Item = Piece> {
-    std::iter::from_fn(move || {
-        let data = rest.split_to(rest.len().min(limits::GATEWAY_MESSAGE_BYTES_MAX));
-        let more = !rest.is_empty();
-        (!data.is_empty()).then_some(Piece { data, more })
-    })
 }

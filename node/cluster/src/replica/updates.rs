@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,6 +17,35 @@ use tokio::time::Instant;
 /// How long a header is reused while only its counts change.
 const HEADER_REUSED_FOR: Duration = Duration::from_millis(500);
 
+/// The memory for the updates of all groups.
+#[derive(Debug, Default)]
+pub(crate) struct UpdateBudget {
+    capacity: usize,
+    groups: AtomicUsize,
+    used: AtomicUsize,
+}
+
+impl UpdateBudget {
+    pub(crate) fn new(capacity: usize) -> Arc<Self> {
+        Arc::new(Self {
+            capacity,
+            ..Self::default()
+        })
+    }
+
+    /// The limit of a group that holds `own` bytes: an equal part, or all that the others leave.
+    fn limit(&self, own: usize) -> usize {
+        let left = self.capacity.saturating_sub(self.used.load(Relaxed) - own);
+        left.max(self.capacity / self.groups.load(Relaxed).max(1))
+    }
+
+    fn record(&self, before: usize, after: usize) {
+        if before != after {
+            self.used.fetch_add(after.wrapping_sub(before), Relaxed);
+        }
+    }
+}
+
 /// The updates of one group.
 #[derive(Debug, Default)]
 pub(crate) struct Updates(Mutex<Inner>);
@@ -23,6 +53,7 @@ pub(crate) struct Updates(Mutex<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     router: Router,
+    budget: Arc<UpdateBudget>,
     /// The last entry that each gateway's feed must send at once.
     feeds: BTreeMap<NodeId, watch::Sender<u64>>,
     /// The last applied entry.
@@ -33,19 +64,28 @@ struct Inner {
 }
 
 impl Updates {
+    pub(crate) fn within(budget: &Arc<UpdateBudget>) -> Self {
+        budget.groups.fetch_add(1, Relaxed);
+        Self(Mutex::new(Inner {
+            budget: Arc::clone(budget),
+            ..Inner::default()
+        }))
+    }
+
     /// Stores the updates of the entry that `state` has just applied, and wakes their feeds.
     pub(crate) fn applied(&self, state: &GroupState, entry: &AppliedEntry) {
         let (inner, index) = (&mut *self.0.lock(), state.position().index);
         inner.applied = index;
         // The newest updates stay even if they alone exceed the limit.
-        let bytes_max = limits::GATEWAY_UPDATE_BYTES_MAX as u64;
-        let bytes_max = tuned("gateway_update_bytes", bytes_max);
+        let before = inner.router.bytes();
+        let bytes_max = tuned("gateway_update_bytes", inner.budget.limit(before) as u64);
         inner.router.shrink_to(bytes_max as usize);
         for gateway in inner.router.route(state, entry) {
             if let Some(feed) = inner.feeds.get(&gateway) {
                 feed.send_replace(index);
             }
         }
+        inner.budget.record(before, inner.router.bytes());
         if entry.changes_header {
             inner.header_changed = index;
             inner.feeds.retain(|_, feed| feed.send(index).is_ok());
@@ -58,6 +98,7 @@ impl Updates {
         let inner = &mut *self.0.lock();
         inner.applied = state.position().index;
         inner.header_changed = inner.applied;
+        inner.budget.record(inner.router.bytes(), 0);
         std::mem::replace(&mut inner.router, Router::starting_at(state))
     }
 
@@ -93,5 +134,23 @@ impl Updates {
     /// The approximate memory of the retained updates.
     pub(crate) fn bytes(&self) -> usize {
         self.0.lock().router.bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_borrows_only_the_memory_that_the_others_leave() {
+        let budget = UpdateBudget::new(1000);
+        let _groups = [(); 4].map(|()| Updates::within(&budget));
+        assert_eq!(budget.limit(0), 1000);
+        budget.record(0, 1000);
+        assert_eq!((budget.limit(1000), budget.limit(0)), (1000, 250));
+        budget.record(0, 250);
+        assert_eq!(budget.limit(1000), 750);
+        budget.record(1000, 100);
+        assert_eq!(budget.limit(250), 900);
     }
 }

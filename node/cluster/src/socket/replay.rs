@@ -51,6 +51,18 @@ impl LocalSocket {
     /// # Errors
     /// [`Interrupted::Stopped`].
     pub(crate) async fn space(&self, bytes: usize) -> Result<(), Interrupted> {
+        let space = self.unless_stopped(self.session.space(bytes)).await?;
+        space.map_err(|_| Interrupted::Stopped)
+    }
+
+    /// Waits for `work`, or drops it when the socket stops.
+    ///
+    /// # Errors
+    /// [`Interrupted::Stopped`].
+    pub(crate) async fn unless_stopped<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, Interrupted> {
         let mut stopped = pin!(self.stopped.notified());
         stopped.as_mut().enable();
         // The transport can outlive this socket, and may even carry a newer one in its namespace.
@@ -60,7 +72,7 @@ impl LocalSocket {
         tokio::select! {
             biased;
             () = stopped => Err(Interrupted::Stopped),
-            space = self.session.space(bytes) => space.map_err(|_| Interrupted::Stopped),
+            done = work => Ok(done),
         }
     }
 

@@ -89,6 +89,12 @@ impl Memory {
         part_of(self.limit).min(limits::LOG_CACHE_BYTES_MAX)
     }
 
+    /// The bytes for the recent updates of thin gateways in all groups.
+    #[must_use]
+    pub fn gateway_update_bytes(&self) -> usize {
+        part_of(self.limit)
+    }
+
     /// All pools.
     #[must_use]
     pub fn pools(&self) -> [&Arc<Pool>; 5] {

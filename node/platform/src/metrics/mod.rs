@@ -362,6 +362,8 @@ metrics_table! {
         "Times this thin gateway could not continue a group's effects, and closed its sockets";
     Counter gateway_queries(outcome) "roomcast_gateway_queries_total"
         "Reads that this thin gateway sent to a member, by outcome: done, failed or overloaded";
+    Counter read_bytes(source) "roomcast_read_bytes_total"
+        "Bytes read for replays, history and streams, by source: disk or peer";
     Gauge gateway_update_bytes(group) "roomcast_gateway_update_bytes"
         "Bytes of recent effects that this member retains for thin gateways, by group";
     Gauge sessions_held(group) "roomcast_sessions_held"

@@ -79,7 +79,7 @@ pub type BackendStream = BoxStream<'static, Result<pb::BackendResponse, Status>>
 /// The status reports and pages for a thin gateway.
 pub type EffectsStream = BoxStream<'static, Result<pb::FollowEffectsResponse, Status>>;
 
-/// The parts of a query's result.
+/// The parts of a read's result.
 pub type PieceStream = BoxStream<'static, Result<pb::Piece, Status>>;
 
 /// Handles the RPCs of the layers above Raft.
@@ -186,6 +186,17 @@ pub trait PeerHandler: Send + Sync + 'static {
     async fn on_query(&self, request: pb::QueryRequest) -> Result<PieceStream, Status> {
         let _: pb::QueryRequest = request;
         Err(no_thin_gateways())
+    }
+    /// Reads a page of events for another node. `rest` ends when that node has the page.
+    #[doc(hidden)]
+    async fn on_read_events(
+        &self,
+        from: NodeId,
+        request: pb::ReadEventsRequest,
+        rest: BoxStream<'static, Result<pb::ReadEventsRequest, Status>>,
+    ) -> Result<PieceStream, Status> {
+        let _ = (from, request, rest);
+        Err(Status::unimplemented("this node does not serve events"))
     }
     /// Handles a query about this node that arrived at another node's API port.
     async fn on_ask(

@@ -62,6 +62,8 @@ pub enum Class {
     Forward,
     /// Calls to backends.
     Backend,
+    /// Queries, and reads of events.
+    Read,
 }
 
 /// The address book and connection pool for other nodes.

@@ -35,6 +35,7 @@ impl Peer for PeerPort {
     type SnapshotStream = SnapshotStream;
     type FollowStream = FollowStream;
     type FollowEffectsStream = EffectsStream;
+    type ReadEventsStream = PieceStream;
     type QueryStream = PieceStream;
     type ProposeStream = ProposeStream;
     type UpgradeStream = UpgradeStream;
@@ -136,6 +137,16 @@ impl Peer for PeerPort {
         self.peers.check(request.header.as_ref())?;
         let response = self.raft.on_read_entries(request).await;
         response.map(Response::new)
+    }
+
+    async fn read_events(
+        &self,
+        request: Request<Streaming<pb::ReadEventsRequest>>,
+    ) -> Result<Response<PieceStream>, Status> {
+        let (first, rest) = split_first(request).await?;
+        let from = self.peers.check(first.header.as_ref())?;
+        let pieces = self.handler.on_read_events(from, first, rest.boxed());
+        pieces.await.map(Response::new)
     }
 
     async fn follow(

@@ -18,7 +18,7 @@ pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const KEEPALIVE_SERVER_INTERVAL: Duration = Duration::from_secs(3);
 /// The connection is closed if a ping gets no response within this time.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for a short query to one peer, such as identify or read entries.
+/// The timeout for a short query to one peer, such as identify.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The flow-control window of one stream.

@@ -145,7 +145,12 @@ impl LogStore {
                 if bytes > bytes_max && !found.is_empty() {
                     return Ok((found, at));
                 }
+                // Do not read the next entry if one of this size would be discarded.
+                let is_full = bytes + command.len() > bytes_max;
                 found.push(entry);
+                if is_full {
+                    return Ok((found, at + 1));
+                }
             }
         }
         Ok((found, indexes.len()))

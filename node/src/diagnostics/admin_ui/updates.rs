@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_cluster::{Cluster, NoReplica, Stamped};
+use roomcast_cluster::{Cluster, ReadFailure, Stamped};
 use roomcast_state::queries::{ConnectedSessions, RecentRecords};
 use roomcast_state::{Event, Source};
 use roomcast_types::ids::{NodeId, Position};
@@ -83,7 +83,7 @@ impl Updates {
 
     /// Sends the connected sockets, up to a limit. Returns each group's position, after which
     /// changes must be sent.
-    async fn begin(&self, cluster: &Cluster) -> Result<Vec<Position>, NoReplica> {
+    async fn begin(&self, cluster: &Cluster) -> Result<Vec<Position>, ReadFailure> {
         let (mut sockets, mut bytes) = (Vec::new(), 0);
         let mut through = Vec::new();
         for group in cluster.groups() {

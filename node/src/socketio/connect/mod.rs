@@ -26,7 +26,7 @@ use errors::{full, invalid_subscriber, subscriber_error, token_revoked, too_many
 use payload::{ConnectPayload, PreviousSession, Subscriber};
 use queue::ConnectQueue;
 use roomcast_cluster::{
-    Attach, Attached, Cluster, Completion, Group, LocalSocket, NoReplica, Opening, OperationError,
+    Attach, Attached, Cluster, Completion, Group, LocalSocket, Opening, OperationError, ReadFailure,
 };
 use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
@@ -448,7 +448,7 @@ impl Connecting {
         &self,
         payload: &ConnectPayload,
         new_id: SocketId,
-    ) -> Result<(Option<u64>, Option<Arc<Session>>), NoReplica> {
+    ) -> Result<(Option<u64>, Option<Arc<Session>>), ReadFailure> {
         let Some(previous) = &payload.previous else {
             return Ok((None, None));
         };

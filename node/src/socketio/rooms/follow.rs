@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_cluster::Group;
+use roomcast_cluster::{Group, Wait};
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::public::Event;
@@ -324,8 +324,9 @@ impl Follow {
     ) -> Result<Option<VecDeque<(Followed, Source)>>, OperationError> {
         let positions: Vec<Position> = items.iter().filter_map(event_position).collect();
         let mut events = Vec::with_capacity(positions.len());
-        for chunk in positions.chunks(limits::REPLAY_READ_ENTRIES) {
-            match self.group.history.events(chunk).await {
+        while events.len() < positions.len() {
+            let (history, rest) = (&self.group.history, &positions[events.len()..]);
+            match history.page(&self.namespace, rest, Wait::Unlimited).await {
                 Ok(read) => events.extend(read),
                 Err(error) => {
                     let now = self.find(StreamFrom::Cursor(cursor)).await?;

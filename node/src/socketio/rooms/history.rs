@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_cluster::{MetaView, offset};
+use roomcast_cluster::{MetaView, Wait, offset};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_state::Event as StoredEvent;
 use roomcast_state::public::Event;
@@ -171,7 +171,7 @@ impl Io {
     ///
     /// # Errors
     /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
-    /// peer can read the events.
+    /// peer can read the events. `Overloaded` if the read waits too long for memory.
     pub async fn history(
         &self,
         room: &str,
@@ -211,26 +211,18 @@ impl Io {
         }
         let located = query.locate(self, room).await?;
         let is_backward = query.before.is_some();
-        let mut chunks = located.positions.chunks(limits::HISTORY_READ_EVENTS);
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        // Stop only after an event that does not fit, so that `keep_while` cuts the page.
-        while (bytes <= limits::PAGE_BYTES_MAX || entries.len() < 2)
-            && let Some(chunk) = if is_backward {
-                chunks.next_back()
-            } else {
-                chunks.next()
-            }
-        {
-            let read = group.history.events(chunk).await.map_err(|error| {
-                tracing::warn!(group = group.id, %error, "a history page cannot be read");
-                OperationError::Unavailable
-            })?;
-            for event in read {
-                bytes += entry_bytes(&event);
-                let at = group.replica.event_offset(epoch, event.position);
-                entries.push((at, event));
-            }
+        let mut positions = located.positions;
+        if is_backward {
+            positions.reverse();
         }
+        let events = group
+            .history
+            .page(&self.namespace, &positions, Wait::Limited);
+        let events = events.await?;
+        let offset_of = |position| group.replica.event_offset(epoch, position);
+        let last = events.last().map(|event| event.position);
+        let cut_at = last.filter(|_| events.len() < positions.len());
+        let mut entries = Vec::from_iter(events.into_iter().map(|it| (offset_of(it.position), it)));
         // Check the lease last, so that it covers the read even if the process was paused.
         if !group.holds_lease() || group.epoch() != epoch {
             return Err(OperationError::Unavailable);
@@ -239,8 +231,8 @@ impl Io {
         let mut page = HistoryEntries {
             entries,
             complete: located.complete,
-            more: located.more,
-            offset: group.replica.event_offset(epoch, located.through),
+            more: located.more || cut_at.is_some(),
+            offset: offset_of(cut_at.unwrap_or(located.through)),
             is_backward,
         };
         if let Some(before) = query.before

@@ -9,7 +9,7 @@ pub const BACKUP_CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
 /// is still sent.
 pub const BACKUP_PAGE_BYTES: usize = 1024 * 1024;
 /// Parts of a backup queued for its reader. Above this, reading from the log pauses.
-pub const BACKUP_PARTS_QUEUED_MAX: usize = 4;
+pub const BACKUP_PARTS_QUEUED_MAX: usize = 1;
 /// Bytes of one part of a backup file: a page plus the largest entry. A larger part is corrupt and
 /// is not read.
 pub const BACKUP_PART_BYTES_MAX: usize = 16 * 1024 * 1024;

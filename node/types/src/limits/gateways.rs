@@ -5,15 +5,13 @@ use std::time::Duration;
 /// How long, in log time, a replica retains the updates for gateways, unless the lease is longer. A
 /// gateway that lags further on every replica starts again, and its clients resume.
 pub const GATEWAY_UPDATES_RETAINED: Duration = Duration::from_secs(10);
-/// Bytes of those updates in one group. The gateway that has the most loses its oldest ones. They
-/// hold no payloads, so this is enough for about 300,000 of them.
-pub const GATEWAY_UPDATE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Updates in one page for a gateway. Further ones go into the next page.
 pub const GATEWAY_PAGE_UPDATES_MAX: usize = 256;
-/// Bytes of one message to a gateway. A larger page or query result is sent in several messages.
+/// Bytes of one message to a gateway. A larger page is sent in several messages.
 pub const GATEWAY_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Queries of one kind and group that a gateway has in flight. Further ones wait, up to
 /// [`GATEWAY_QUERY_DEADLINE`].
 pub const GATEWAY_QUERIES_MAX: usize = 32;
-/// How long a query may wait for its turn. After that, the read fails with `unavailable`.
+/// How long a query may wait for its turn. After that, the read fails with `overloaded`. A
+/// replay waits without a limit.
 pub const GATEWAY_QUERY_DEADLINE: Duration = Duration::from_secs(5);

@@ -218,13 +218,11 @@ pub const OMITTED_BYTES_MIN: usize = 256;
 /// The largest message between nodes: an entry and its envelope.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 9 * 1024 * 1024;
 /// How long a read waits for this node to apply the position that the caller has seen elsewhere.
-/// After that it fails with `unavailable`: a node that lags more is of no use to the caller.
+/// After that it fails with `unavailable`: a node that lags more is of no use to the caller. A
+/// request waits equally long for the pool `reads`, and then fails with `overloaded`.
 pub const READ_WAIT_DEADLINE: Duration = Duration::from_secs(2);
 /// Events per page of a replay.
 pub const REPLAY_PAGE_EVENTS: usize = 256;
-/// Log entries that one replay holds in memory. Each may be a whole batch, however few of its
-/// events are for the socket, and all clients of a failed node replay at the same time.
-pub const REPLAY_READ_ENTRIES: usize = 8;
 /// Acknowledgements, and events that request one, held for a socket that is catching up or has
 /// operations in flight. Above this, its transport is closed and it resumes.
 pub const SOCKET_ANSWERS_HELD_MAX: usize = 4096;
@@ -340,8 +338,6 @@ pub const MEMBERS_PAGE_MAX: usize = 1000;
 pub const PAGE_BYTES_MAX: usize = 256 * 1024;
 /// Events per page of history.
 pub const HISTORY_PAGE_MAX: usize = 500;
-/// Events read from the log at once for a page of history.
-pub const HISTORY_READ_EVENTS: usize = 32;
 /// Expired sessions queued for this node's expiry handler. Above this, they are dropped and
 /// counted. It equals the sessions of a full node.
 pub const EXPIRIES_QUEUED_MAX: usize = 100_000;

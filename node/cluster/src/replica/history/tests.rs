@@ -1,8 +1,11 @@
 //! Tests that whole entries and entries trimmed for an archive yield the same events.
 
 mod costs;
+mod loader;
 
-use roomcast_proto::command::{Batch, Founding, Join, Op, Publish, Register, command::Body};
+use roomcast_proto::command::{
+    Batch, Command, Founding, Join, Op, Publish, Register, command::Body,
+};
 use roomcast_proto::kept::trim;
 use roomcast_state::{COMMAND_VERSION, GroupState, Payload};
 
@@ -80,8 +83,8 @@ fn publish(namespace: &str, bytes: usize) -> Publish {
 
 /// The events at these positions, as text.
 fn events(entry: &Bytes, positions: &[Position]) -> Vec<Option<String>> {
-    let mut decoded = decode(entry).unwrap();
-    let event = |position: &Position| Some(format!("{:?}", decoded.event(*position)?));
+    let mut decoded = Decoded::new(entry.clone()).unwrap();
+    let event = |at: &Position| Some(format!("{:?}", decode(*at, &decoded.copy(*at)?)?));
     positions.iter().map(event).collect()
 }
 

@@ -53,6 +53,14 @@ impl GroupState {
         payloads
     }
 
+    /// Returns the approximate size of a retained event in the log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn logged_bytes(&self, namespace: &str, position: Position) -> Option<u64> {
+        let event = self.namespaces.get(namespace)?.event(position)?;
+        Some(event.logged_bytes(namespace))
+    }
+
     /// Returns the entries that hold a replayable payload, in ascending order.
     #[must_use]
     pub fn needed_entries(&self) -> Vec<u64> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::GATEWAY_UPDATES_RETAINED;
 
-use super::update::{Update, split};
+use super::update::{UPDATE_BYTES, Update, split};
 use crate::effect::Effect;
 use crate::group::{AppliedEntry, GroupState};
 use crate::recent_requests::RecentRequests;
@@ -123,6 +123,12 @@ impl Router {
             && let Some(largest) = self.queues.values_mut().max_by_key(|queue| queue.bytes)
         {
             self.bytes -= largest.evict(u64::MAX);
+        }
+        // Only a gateway's last evicted update must stay in the order: it expires the queue.
+        if self.order.len() > 2 * (self.bytes / UPDATE_BYTES + self.queues.len()) {
+            let evicted = |node: &NodeId| self.queues.get(node).map_or(0, |queue| queue.evicted);
+            self.order
+                .retain(|(_, node, index)| *index >= evicted(node));
         }
     }
 

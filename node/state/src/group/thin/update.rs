@@ -21,7 +21,7 @@ use crate::recipients::Recipients;
 use crate::wire::{Decoded, Wire, wire_enum};
 
 /// The approximate memory of an update, without its contents.
-const UPDATE_BYTES: usize = 192;
+pub(super) const UPDATE_BYTES: usize = 192;
 
 /// The encoded update of one entry for one gateway.
 #[derive(Debug)]

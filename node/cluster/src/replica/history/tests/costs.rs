@@ -10,9 +10,9 @@ fn an_event_is_replayed() {
     group.batch((0..OPERATIONS).map(|_| Kind::Publish(publish("/chat", 50))));
     let entry = &group.entries[&3];
     let found = counted(|| {
-        let mut decoded = decode(entry).unwrap();
+        let mut decoded = Decoded::new(entry.clone()).unwrap();
         let positions = (0..OPERATIONS as u32).map(|op| Position::new(3, op));
-        let events = positions.filter_map(|position| decoded.event(position));
+        let events = positions.filter_map(|at| decode(at, &decoded.copy(at)?));
         events.count()
     });
     assert_eq!(found, OPERATIONS);
