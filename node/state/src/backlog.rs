@@ -1,11 +1,25 @@
 //! The work that no client waits for (docs/internals/design.md, "Bounded work").
 
+use std::sync::Arc;
+
 use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{read_producer, write_producer};
 use crate::producer::Producer;
+use crate::versions::FORMAT_OF_BOUNDED_ENTRIES;
+
+/// Why the server closes a session. The numbers are part of the format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Closure {
+    /// The server disconnects the socket, and the session ends.
+    Kicked = 0,
+    /// The session's token was revoked, and the session ends.
+    Revoked = 1,
+    /// One of the session's room tokens was revoked, and the session loses its transport.
+    GrantRevoked = 2,
+}
 
 /// Unfinished work, which later entries continue. Due timers are unfinished work too.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,7 +27,7 @@ pub(super) struct Backlog {
     /// Detached incarnations whose sessions are not all marked as away yet, with the position of
     /// the detach.
     pub(super) detached: OrdMap<Incarnation, (Position, Producer)>,
-    /// The most sessions of `detached` that one entry marks; 0 leaves that to the budget.
+    /// The most sessions of `detached` or `closing` per entry; 0 leaves that to the budget.
     pub(super) sweep_sessions_max: u32,
     /// Incarnations whose cursor may have passed held sessions.
     pub(super) releases: OrdSet<Incarnation>,
@@ -21,6 +35,12 @@ pub(super) struct Backlog {
     pub(super) unpins: OrdSet<SocketId>,
     /// Durable subscribers that were found to be over their limits.
     pub(super) over_limit: OrdSet<SocketId>,
+    /// Sessions that an operation has selected, but not closed yet.
+    pub(super) closing: OrdMap<SocketId, Closure>,
+    /// Namespaces that have yet to meet their size limits, and whether evictions raise alerts.
+    pub(super) oversized: OrdMap<Arc<str>, bool>,
+    /// Events that have lost their last pin. Snapshots omit this set, because it can be derived.
+    pub(super) unpinned: OrdSet<(Arc<str>, Position)>,
 }
 
 impl Backlog {
@@ -29,6 +49,9 @@ impl Backlog {
             && self.releases.is_empty()
             && self.unpins.is_empty()
             && self.over_limit.is_empty()
+            && self.closing.is_empty()
+            && self.oversized.is_empty()
+            && self.unpinned.is_empty()
     }
 
     pub(super) fn write(&self, out: &mut Writer, version: u8) {
@@ -44,6 +67,18 @@ impl Backlog {
             out.count(sockets.len());
             sockets.iter().for_each(|id| out.raw(&id.0));
         }
+        if version >= FORMAT_OF_BOUNDED_ENTRIES {
+            out.count(self.closing.len());
+            for (id, closure) in &self.closing {
+                out.raw(&id.0);
+                out.byte(*closure as u8);
+            }
+            out.count(self.oversized.len());
+            for (name, is_reported) in &self.oversized {
+                out.text(name);
+                out.flag(*is_reported);
+            }
+        }
     }
 
     pub(super) fn read(from: &mut Reader<'_>, version: u8) -> Result<Self, SnapshotError> {
@@ -52,12 +87,28 @@ impl Backlog {
             Ok((producer.incarnation, (position, producer)))
         })?;
         let socket = |from: &mut Reader<'_>| Ok(SocketId(from.array()?));
-        Ok(Self {
+        let mut backlog = Self {
             detached: detached.into_iter().collect(),
             sweep_sessions_max: from.int32()?,
             releases: from.list(Reader::int)?.into_iter().collect(),
             unpins: from.list(socket)?.into_iter().collect(),
             over_limit: from.list(socket)?.into_iter().collect(),
-        })
+            ..Self::default()
+        };
+        if version >= FORMAT_OF_BOUNDED_ENTRIES {
+            let closure = |from: &mut Reader<'_>| match from.byte()? {
+                0 => Ok(Closure::Kicked),
+                1 => Ok(Closure::Revoked),
+                2 => Ok(Closure::GrantRevoked),
+                _ => Err(SnapshotError::Invalid("closure")),
+            };
+            backlog
+                .closing
+                .extend(from.list(|from| Ok((socket(from)?, closure(from)?)))?);
+            backlog
+                .oversized
+                .extend(from.list(|from| Ok((from.text()?, from.flag()?)))?);
+        }
+        Ok(backlog)
     }
 }

@@ -193,6 +193,7 @@ fn effect_of(effect: effect::Effect) -> Option<Effect> {
         Registered { node, incarnation },
         Detached { position, node, incarnation },
         Founded { epoch, group };
+        effect::Effect::Suspended { .. } => return None,
         effect::Effect::Published(event) => {
             Effect::Published(Arc::new(Arc::unwrap_or_clone(event).into()))
         }

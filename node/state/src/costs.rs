@@ -221,3 +221,24 @@ fn a_pinned_event_is_released() {
     counted(|| group.apply(&[release]));
     assert_eq!(group.state.counts().spared, 1);
 }
+
+/// The cost of the entry must not grow with the number of retained events.
+#[test]
+fn a_size_limit_is_changed() {
+    let limit = |count: usize| {
+        Some(command::Settings {
+            retention_count: count as u64,
+            ..command::Settings::default()
+        })
+    };
+    let mut group = Group::with_settings(limit(8 * OPERATIONS));
+    let mut entries = group.batches(connect);
+    (0..8).for_each(|_| entries.extend(group.batches(publish)));
+    group.apply(&entries);
+    let change = group.entry(Body::Configure(command::Configure {
+        settings: limit(OPERATIONS),
+        node_id: 1,
+    }));
+    counted(|| group.apply(&[change]));
+    assert!(group.state.has_backlog());
+}

@@ -92,6 +92,11 @@ pub enum Effect {
         position: Position,
         result: OpResult,
     },
+    /// The entry has applied only a part of a batch. The batch continues when it is sent again.
+    Suspended {
+        incarnation: Incarnation,
+        sequence: u64,
+    },
     /// A batch was neither the next in sequence nor a repeat. None of it was applied.
     Gap {
         incarnation: Incarnation,

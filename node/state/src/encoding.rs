@@ -14,14 +14,16 @@ use crate::identity::GroupIdentity;
 use crate::join_replays::JoinReplays;
 use crate::namespace::EventMeta;
 use crate::overrides::{RETENTION_MS, RetentionOverride, RetentionOverrides};
-use crate::producer::{AppliedBatch, Producer};
+use crate::producer::{AppliedBatch, Producer, Progress};
 use crate::room_grant::RoomGrant;
 use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
 use crate::settings::{CrowdPolicy, Settings};
 use crate::subscribers::Subscription;
 use crate::token::Token;
 use crate::tombstones::Tombstones;
-use crate::versions::{FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS};
+use crate::versions::{
+    FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS,
+};
 
 /// The most operations of a batch: an entry has at most 8 MiB, and an operation at least 4 bytes.
 /// A repeated batch produces one effect per operation.
@@ -187,6 +189,7 @@ pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer)
         incarnation,
         gateway,
         sequence,
+        suspended,
         recent,
         sessions: _,
         cursor,
@@ -198,6 +201,12 @@ pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer)
     out.position(*cursor);
     if version > 6 {
         out.option(gateway.as_deref(), Writer::text);
+    }
+    if version >= FORMAT_OF_BOUNDED_ENTRIES {
+        out.option(*suspended, |out, progress| {
+            out.int(u64::from(progress.op));
+            out.flag(progress.is_closing);
+        });
     }
     out.count(recent.len());
     for batch in recent {
@@ -227,6 +236,12 @@ pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Produc
     }
     if version > 6 {
         producer.gateway = from.option(Reader::text)?;
+    }
+    if version >= FORMAT_OF_BOUNDED_ENTRIES {
+        producer.suspended = from.option(|from| {
+            let (op, is_closing) = (from.int32()?, from.flag()?);
+            Ok(Progress { op, is_closing })
+        })?;
     }
     let recent = from.list(|from| {
         Ok(Arc::new(AppliedBatch {

@@ -15,6 +15,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_types::ids::Position;
 
 use crate::accounts::{Accounts, Item};
+use crate::budget::{Budget, LOOKUPS_PER_UNIT};
 
 /// The limits of a queue.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +40,9 @@ pub(super) struct FairQueue<T: Item> {
     accounts: Accounts,
     protected: Accounts,
     protected_items: OrdSet<Position>,
+    /// Set while the accounts are rebuilt: the items from this position on are in no account. At
+    /// position zero, the old accounts have not been discarded yet.
+    pub(super) unweighed: Option<Position>,
     recent: Vector<T>,
     recent_bytes: u64,
 }
@@ -48,6 +52,7 @@ impl<T: Item + PartialEq> PartialEq for FairQueue<T> {
     fn eq(&self, other: &Self) -> bool {
         self.charged == other.charged
             && self.recent == other.recent
+            && self.unweighed == other.unweighed
             && self.protected_items == other.protected_items
             && (self.charged_bytes, self.recent_bytes) == (other.charged_bytes, other.recent_bytes)
     }
@@ -69,6 +74,7 @@ impl<T: Item> FairQueue<T> {
             accounts: Accounts::new(capacity.unit()),
             protected: Accounts::new(capacity.unit()),
             protected_items: OrdSet::new(),
+            unweighed: None,
             recent: Vector::new(),
             recent_bytes: 0,
         }
@@ -171,8 +177,7 @@ impl<T: Item> FairQueue<T> {
 
     /// Charges the next item that lies beyond half of the capacity, and returns its position.
     pub(super) fn charge_overflow(&mut self, capacity: Capacity) -> Option<Position> {
-        if self.recent_bytes <= capacity.bytes / 2 && self.recent.len() as u64 <= capacity.count / 2
-        {
+        if !self.has_overflow(capacity) {
             return None;
         }
         let position = self.recent.front()?.position();
@@ -191,6 +196,7 @@ impl<T: Item> FairQueue<T> {
         }
         if let Some(item) = self.charged.get(&position)
             && self.protected_items.insert(position).is_none()
+            && self.is_weighed(position)
         {
             self.accounts.remove(item);
             self.protected.add(item);
@@ -207,19 +213,18 @@ impl<T: Item> FairQueue<T> {
             let Some(item) = self.pop_recent() else {
                 return;
             };
-            self.accounts.add(&item);
+            if self.is_weighed(item.position()) {
+                self.accounts.add(&item);
+            }
             self.charged_bytes += item.bytes();
             self.charged.insert(item.position(), item);
         }
     }
 
     /// Removes one item if the queue exceeds its capacity. If no item is charged, that is the
-    /// oldest item.
+    /// oldest item. [`Self::reweigh`] must have finished.
     pub(super) fn evict(&mut self, capacity: Capacity) -> Option<T> {
-        if self.accounts.unit() != capacity.unit() {
-            self.reweigh(capacity.unit());
-        }
-        if self.bytes() <= capacity.bytes && self.len() as u64 <= capacity.count {
+        if !self.exceeds(capacity) {
             return None;
         }
         let limit = capacity
@@ -237,12 +242,53 @@ impl<T: Item> FairQueue<T> {
         }
     }
 
-    /// Rebuilds the accounts, which visits every charged item.
-    fn reweigh(&mut self, unit: u64) {
-        (self.accounts, self.protected) = (Accounts::new(unit), Accounts::new(unit));
-        for item in self.charged.clone().values() {
-            self.accounts_of(item.position()).add(item);
+    /// Whether no item is left to weigh, to charge or to evict.
+    pub(super) fn fits(&self, capacity: Capacity) -> bool {
+        self.unweighed.is_none() && !self.has_overflow(capacity) && !self.exceeds(capacity)
+    }
+
+    pub(super) fn exceeds(&self, capacity: Capacity) -> bool {
+        self.bytes() > capacity.bytes || self.len() as u64 > capacity.count
+    }
+
+    fn has_overflow(&self, capacity: Capacity) -> bool {
+        self.recent_bytes > capacity.bytes / 2 || self.recent.len() as u64 > capacity.count / 2
+    }
+
+    /// Rebuilds the accounts within a budget, if a new capacity has changed the items' weights.
+    pub(super) fn reweigh(&mut self, capacity: Capacity, budget: &mut Budget) {
+        let unit = capacity.unit();
+        if self.accounts.unit() != unit {
+            self.unweighed = Some(Position::ZERO);
         }
+        while let Some(next) = self.unweighed
+            && budget.has_work()
+        {
+            if next == Position::ZERO {
+                budget.spend(self.charged.len() / LOOKUPS_PER_UNIT);
+                (self.accounts, self.protected) = (Accounts::new(unit), Accounts::new(unit));
+            }
+            budget.spend(1);
+            let item = self.charged.get_next(&next).map(|(_, item)| item.clone());
+            self.unweighed = item.map(|item| {
+                self.accounts_of(item.position()).add(&item);
+                item.position().next()
+            });
+        }
+    }
+
+    /// Builds the accounts of a queue that was decoded with all of its items unweighed.
+    pub(super) fn restore_accounts(&mut self, unweighed: Option<Position>) {
+        self.unweighed = unweighed;
+        for (position, item) in &self.charged.clone() {
+            if self.is_weighed(*position) {
+                self.accounts_of(*position).add(item);
+            }
+        }
+    }
+
+    fn is_weighed(&self, position: Position) -> bool {
+        self.unweighed.is_none_or(|first| position < first)
     }
 
     fn accounts_of(&mut self, position: Position) -> &mut Accounts {
@@ -266,7 +312,9 @@ impl<T: Item> FairQueue<T> {
     fn remove_charged(&mut self, position: Position) -> Option<T> {
         let item = self.charged.remove(&position)?;
         self.charged_bytes -= item.bytes();
-        self.accounts_of(position).remove(&item);
+        if self.is_weighed(position) {
+            self.accounts_of(position).remove(&item);
+        }
         self.protected_items.remove(&position);
         Some(item)
     }

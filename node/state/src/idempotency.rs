@@ -98,18 +98,26 @@ impl Keys {
     /// Evicts the server's keys beyond `keys_max`, and the clients' keys beyond `keys_max`.
     /// `charges_max` is `None` in a group without shares, where all keys count together. Returns
     /// the number of evicted keys.
-    pub(super) fn shrink(&mut self, keys_max: u32, charges_max: Option<usize>) -> usize {
+    pub(super) fn shrink(
+        &mut self,
+        keys_max: u32,
+        charges_max: Option<usize>,
+        budget: &mut Budget,
+    ) -> usize {
         let before = self.len();
         if let Some(charges_max) = charges_max {
-            let (count, bytes) = (keys_max.into(), keys_max.into());
-            let capacity = Capacity { count, bytes };
+            let capacity = capacity_of(keys_max);
             for _ in 0..charges_max {
-                if self.of_clients.charge_overflow(capacity).is_none() {
+                if !budget.has_work() || self.of_clients.charge_overflow(capacity).is_none() {
                     break;
                 }
+                budget.spend(1);
             }
             for queue in [&mut self.of_server, &mut self.of_clients] {
-                while let Some((_, name)) = queue.evict(capacity) {
+                while budget.has_work()
+                    && let Some((_, name)) = queue.evict(capacity)
+                {
+                    budget.spend(1);
                     self.by_name.remove(&name);
                     self.footprint -= footprint::key(&name.key);
                 }
@@ -120,6 +128,12 @@ impl Keys {
             }
         }
         before - self.len()
+    }
+
+    /// Whether [`Self::shrink`] has nothing to do in a group with shares.
+    pub(super) fn fits(&self, keys_max: u32) -> bool {
+        let capacity = capacity_of(keys_max);
+        self.of_clients.fits(capacity) && !self.of_server.exceeds(capacity)
     }
 
     /// Removes the keys that were first used at or before `at_us`, within a budget.
@@ -171,6 +185,11 @@ impl Keys {
             self.footprint -= footprint::key(&name.key);
         }
     }
+}
+
+fn capacity_of(keys_max: u32) -> Capacity {
+    let (count, bytes) = (keys_max.into(), keys_max.into());
+    Capacity { count, bytes }
 }
 
 /// Computes the digest of a publish. Every part is length-prefixed, so that the boundaries between

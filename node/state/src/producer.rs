@@ -23,6 +23,8 @@ pub(super) struct Producer {
     pub(super) gateway: Option<Arc<str>>,
     /// The sequence number of its last applied batch; 0 before the first.
     pub(super) sequence: u64,
+    /// How far the next batch has come, if an entry has applied a part of it.
+    pub(super) suspended: Option<Progress>,
     /// Its most recent batches, oldest first.
     pub(super) recent: Vector<Arc<AppliedBatch>>,
     /// Connected sessions that it owns.
@@ -31,6 +33,15 @@ pub(super) struct Producer {
     pub(super) cursor: Position,
     /// The connected sessions that do not follow it yet, by the position at which they are held.
     pub(super) held: OrdSet<(Position, SocketId)>,
+}
+
+/// Where a suspended batch continues.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Progress {
+    /// The first operation without a result.
+    pub(super) op: u32,
+    /// Whether that operation has been applied, and only waits for its sessions to be closed.
+    pub(super) is_closing: bool,
 }
 
 /// The results of an applied batch.
@@ -66,7 +77,7 @@ pub(super) enum SequenceCheck {
     Next,
     /// The batch was applied before, with these results.
     Repeat(Arc<AppliedBatch>),
-    /// The batch was applied so long ago that its producer no longer waits for the results.
+    /// The batch was applied long ago or in several entries, so its results are not stored.
     Old,
     /// A batch before this one is missing.
     Gap {
@@ -82,6 +93,7 @@ impl Producer {
             incarnation,
             gateway: None,
             sequence: 0,
+            suspended: None,
             recent: Vector::new(),
             sessions: OrdSet::new(),
             cursor: Position::ZERO,
@@ -112,6 +124,9 @@ impl Producer {
     /// Records the batch that was just applied.
     pub(super) fn applied(&mut self, batch: AppliedBatch) {
         self.sequence = batch.sequence;
+        if self.suspended.take().is_some() {
+            return;
+        }
         self.recent.push_back(Arc::new(batch));
         if self.recent.len() > RECENT_MAX {
             self.recent.pop_front();

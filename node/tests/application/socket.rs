@@ -94,6 +94,28 @@ async fn a_client_acknowledges_where_the_application_has_no_ack_of_its_own() {
 }
 
 #[tokio::test]
+async fn operations_that_need_several_entries_complete_in_order() {
+    let (namespace, mut handed) = handing();
+    let node = Node::serve(namespace).await;
+    let rooms: Vec<String> = (0..900).map(|number| format!("r{number}")).collect();
+    let mut people = Vec::new();
+    for number in 0..40 {
+        people.push(node.join(&format!("user{number}")).await);
+        let socket = handed.recv().await.expect("it connects");
+        socket.join(rooms.clone()).await.expect("it joins");
+    }
+    let io = node.server.io().of("/app");
+    let (kick, emit) = tokio::join!(
+        biased;
+        io.to("r0").disconnect_sockets(false),
+        io.emit("e", "x".repeat(900_000)),
+    );
+    let (kick, emit) = (kick.expect("completed"), emit.expect("written"));
+    assert!((kick.index, kick.op) < (emit.index, emit.op));
+    node.end().await;
+}
+
+#[tokio::test]
 async fn emits_reach_their_targets_in_order() {
     let mut three = Three::start().await;
     let ann = &three.sockets[0];

@@ -292,6 +292,7 @@ impl<S: SocketHooks> Fanout<S> {
                     }
                 }
             }
+            Effect::Suspended { incarnation, .. } => self.pending.suspend(incarnation),
             Effect::Registered { incarnation, .. } if self.pending.registered(incarnation) => {
                 // This entry detaches any sockets that an earlier incarnation left.
                 self.close_all(CloseReason::Fenced);

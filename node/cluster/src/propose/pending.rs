@@ -26,13 +26,17 @@ struct Inner {
     registered: bool,
     /// Whether the proposer holds operations that are in no batch yet.
     has_queued: bool,
+    /// Whether a suspension requires the oldest batch to be sent again.
+    must_resend: bool,
     batches: BTreeMap<u64, Batch>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Batch {
     completions: Vec<Completion>,
     open: usize,
+    /// Whether an entry has applied a part of the batch.
+    is_begun: bool,
 }
 
 impl Pending {
@@ -43,6 +47,7 @@ impl Pending {
         inner.incarnation = incarnation;
         inner.registered = false;
         inner.has_queued = false;
+        inner.must_resend = false;
         let left = std::mem::take(&mut inner.batches);
         left.into_values()
             .flat_map(|batch| batch.completions)
@@ -59,10 +64,14 @@ impl Pending {
 
     pub(crate) fn add(&self, sequence: u64, completions: Vec<Completion>) {
         let open = completions.len();
-        self.inner
-            .lock()
-            .batches
-            .insert(sequence, Batch { completions, open });
+        self.inner.lock().batches.insert(
+            sequence,
+            Batch {
+                completions,
+                open,
+                ..Batch::default()
+            },
+        );
     }
 
     pub(crate) fn set_has_queued(&self, has_queued: bool) {
@@ -95,10 +104,29 @@ impl Pending {
         });
         batch.open = batch.open.saturating_sub(1);
         if batch.open == 0 {
+            // While this batch was suspended, apply has rejected the next one.
+            inner.must_resend = batch.is_begun;
             inner.batches.remove(&sequence);
             self.changed.notify_one();
         }
         completion
+    }
+
+    /// Records that an entry has applied only a part of the oldest batch.
+    pub(crate) fn suspend(&self, incarnation: Incarnation) {
+        let mut inner = self.inner.lock();
+        if inner.incarnation == incarnation
+            && let Some(batch) = inner.batches.values_mut().next()
+        {
+            batch.is_begun = true;
+            inner.must_resend = true;
+            self.changed.notify_one();
+        }
+    }
+
+    /// Whether the oldest batch must be sent again, because it or its predecessor was suspended.
+    pub(crate) fn take_resend(&self) -> bool {
+        std::mem::take(&mut self.inner.lock().must_resend)
     }
 
     /// Fails the callbacks of an overdue batch with an unknown outcome. The batch stays in flight.
@@ -135,7 +163,8 @@ impl Pending {
     }
 
     /// Ends the incarnation, if it is the current one, and fails its pending operations. They were
-    /// certainly not applied if this node saw every entry up to the end.
+    /// certainly not applied if this node saw every entry up to the end, unless their batch was
+    /// suspended.
     pub(crate) fn end(&self, incarnation: Incarnation, failure: OperationError) -> bool {
         let left = {
             let mut inner = self.inner.lock();
@@ -147,8 +176,15 @@ impl Pending {
             inner.registered = false;
             std::mem::take(&mut inner.batches)
         };
-        for completion in left.into_values().flat_map(|batch| batch.completions) {
-            completion.fail(failure);
+        for batch in left.into_values() {
+            let failure = match batch.is_begun {
+                true => OperationError::UnknownOutcome,
+                false => failure,
+            };
+            batch
+                .completions
+                .into_iter()
+                .for_each(|it| it.fail(failure));
         }
         self.changed.notify_one();
         true
@@ -261,6 +297,18 @@ mod tests {
         assert!(!run(pending.take(7, 1, 0)));
         assert!(matches!(pending.take(7, 1, 1), Completion::Attach(_)));
         assert!(!pending.is_busy());
+    }
+
+    #[test]
+    fn after_a_detach_the_outcome_of_a_suspended_batch_is_unknown() {
+        let (pending, outcomes) = (registered(7), Outcomes::default());
+        pending.add(1, vec![call("a", &outcomes)]);
+        pending.suspend(7);
+        pending.end(7, OperationError::Unavailable);
+        assert_eq!(
+            *outcomes.lock(),
+            [("a", Err(OperationError::UnknownOutcome))]
+        );
     }
 
     #[test]

@@ -196,14 +196,18 @@ impl<L: Leader> Proposer<L> {
                 // Polled last: without a leader it is always ready, and would starve the deadlines.
                 () = self.leader.send_failed() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
-                    self.resend().await;
+                    self.resend(usize::MAX).await;
                 }
             }
             if !self.pending.is_registered() {
                 return Ended::Incarnation;
             }
             now = Instant::now();
+            let must_resend = self.pending.take_resend();
             self.remove_applied(now);
+            if must_resend {
+                self.resend(1).await;
+            }
             while self.may_send(now) {
                 self.send_batch(incarnation).await;
             }
@@ -318,9 +322,9 @@ impl<L: Leader> Proposer<L> {
         self.in_flight.push_back(batch);
     }
 
-    /// Resends all in-flight batches in order. The state machine ignores duplicates.
-    async fn resend(&mut self) {
-        for batch in &mut self.in_flight {
+    /// Resends the oldest in-flight batches in order. The state machine ignores duplicates.
+    async fn resend(&mut self, count: usize) {
+        for batch in self.in_flight.iter_mut().take(count) {
             batch.sent = Instant::now();
             self.metrics.sent_again.increment(1);
             self.leader.send(batch.command.clone()).await;
@@ -379,7 +383,7 @@ impl<L: Leader> Proposer<L> {
             .is_some_and(|batch| batch.sent + self.resend_after <= now)
         {
             self.resend_after = RESEND_AFTER + 2 * self.leader.round_trip();
-            self.resend().await;
+            self.resend(usize::MAX).await;
         }
     }
 }
@@ -393,12 +397,13 @@ fn is_churn(op: &Op) -> bool {
     )
 }
 
-/// The number of rooms that the operation adds to a session or removes from it by name.
+/// What the operation counts towards [`limits::BATCH_ROOMS_MAX`].
 fn room_count(op: &Op) -> usize {
     match &op.kind {
         Some(Kind::Connect(connect)) => connect.rooms.len(),
         Some(Kind::Join(join)) => join.rooms.len(),
         Some(Kind::Leave(leave)) => leave.rooms.len(),
+        Some(Kind::Publish(publish)) => publish.rooms.len() / 8,
         _ => 0,
     }
 }

@@ -321,7 +321,7 @@ impl GroupState {
             return Ok(Vec::new());
         };
         let all = self.session_index.of_identity_in(identity, namespace);
-        let all = all.filter(|id| Some(*id) != replaced);
+        let all = all.filter(|id| Some(*id) != replaced && !self.is_cut_off(id));
         // If there are more sessions than this, choosing among the oldest is enough.
         let all: Vec<SocketId> = all.take(max + EVICTED_MAX).collect();
         let excess = (all.len() + 1).saturating_sub(max).min(EVICTED_MAX);
@@ -374,6 +374,11 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let token = self.check_token(resume.identity.as_deref(), resume.token.as_ref())?;
+        // A move checks no permissions, so it must not save a connection that is to be closed.
+        let is_closing = |session: &Session| self.backlog.closing.contains_key(&session.id);
+        if resume.moved && self.find_resumable(resume).is_ok_and(is_closing) {
+            return Err(Refusal::Stale);
+        }
         self.settle_resumed(ctx, resume, effects);
         let (socket, (start, point), restricted) = match self.decide_resume(ctx.position, resume) {
             Ok(decision) => decision,
@@ -424,6 +429,7 @@ impl GroupState {
         {
             let (socket, is_orphan) = (session.id, self.is_orphan(session));
             self.unpin_acknowledged(&socket);
+            self.settle_closure(ctx, socket, effects);
             if is_orphan {
                 self.settle_orphan(ctx, &socket, effects);
             }
@@ -431,7 +437,10 @@ impl GroupState {
     }
 
     /// Finds the session to resume: a durable subscriber by name, any other session by pid.
-    fn find_resumable(&self, resume: &command::Resume) -> Result<&Session, ResumeRefusal> {
+    pub(super) fn find_resumable(
+        &self,
+        resume: &command::Resume,
+    ) -> Result<&Session, ResumeRefusal> {
         if let Some(name) = &resume.subscriber {
             return self.find_subscriber(&resume.namespace, resume.identity.as_deref(), name);
         }

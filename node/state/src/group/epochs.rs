@@ -21,7 +21,10 @@ impl GroupState {
         self.lineage
             .branch(previous, new.shared_through, self.index);
         self.lineage.copies = self.lineage.ancestors.len().min(self.lineage.copies + 1);
-        let producers = self.producers.values().filter(|it| it.sequence > 0);
+        let producers = self
+            .producers
+            .values()
+            .filter(|it| it.sequence > 0 || it.suspended.is_some());
         let producers: Vec<Incarnation> = producers.map(|it| it.incarnation).collect();
         for incarnation in producers {
             self.detach(ctx, incarnation, effects);

@@ -3,6 +3,8 @@
 //! - `connect`: the connect and resume operations.
 //! - `sessions`: how sessions go away and end, and their lifecycle records.
 //! - `detach`: detaching an incarnation, and marking its sessions as away.
+//! - `closures`: closing the many sessions that one operation selects.
+//! - `work`: the limit on an entry's work, and the evictions and drops beyond it.
 //! - `epochs`: starting a new epoch, and the offsets of earlier ones.
 //! - `tokens`: token renewal, and the grants of room tokens.
 //! - `rooms`: join, leave, publish, and the server's operations on many sockets.
@@ -20,6 +22,7 @@
 //! backlog continues, acknowledged events are dropped early, subscribers over their limits end, and
 //! the lifecycle records are stored. Each operation of a batch is applied whole or rejected whole.
 
+mod closures;
 mod connect;
 mod detach;
 mod epochs;
@@ -35,6 +38,7 @@ mod shares;
 mod snapshot;
 pub mod thin;
 mod tokens;
+mod work;
 
 use std::sync::Arc;
 
@@ -61,7 +65,7 @@ use crate::effect::{Effect, OpResult, WindowCuts};
 use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
 use crate::namespace::Namespace;
-use crate::producer::{AppliedBatch, Producer, SequenceCheck};
+use crate::producer::{AppliedBatch, Producer, Progress, SequenceCheck};
 use crate::public;
 use crate::records::{Records, WallClock};
 use crate::revocations::Revocations;
@@ -81,8 +85,8 @@ use crate::wire::wire_struct;
 /// of the format.
 pub const SERVER_TARGETS_MAX: usize = 16_384;
 
-/// The most memberships that one operation may change, or sessions that it may end. Every replica
-/// pauses while it runs. It equals the sessions of a full node. Part of the format.
+/// The most memberships that one operation may change, or sessions that it may select. Every
+/// replica pauses meanwhile. It equals the sessions of a full node. Part of the format.
 const AFFECTED_MAX: usize = 100_000;
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
@@ -170,6 +174,10 @@ pub struct GroupState {
     backlog: Backlog,
     /// What the current entry may still do of that work. Zero between entries.
     budget: Budget,
+    /// The work that the current entry has done, or its batch has. Zero between entries.
+    work: usize,
+    /// Whether the current operation has left sessions to the backlog. False between operations.
+    awaits_closures: bool,
     /// Namespaces that have a session, a replayable event or a key, plus the dormant ones.
     namespaces: OrdMap<Arc<str>, Arc<Namespace>>,
     /// Empty namespaces that once had events, ordered by low-water mark; at most `DORMANT_MAX`.
@@ -262,6 +270,8 @@ impl GroupState {
             pinning: OrdSet::new(),
             backlog: Backlog::default(),
             budget: Budget::default(),
+            work: 0,
+            awaits_closures: false,
             namespaces: OrdMap::new(),
             dormant: OrdSet::new(),
             creators: OrdSet::new(),
@@ -347,7 +357,7 @@ impl GroupState {
             (None, _) => {}
         }
         self.count_sessions();
-        self.budget = Budget::default();
+        (self.budget, self.work) = (Budget::default(), 0);
         Ok(AppliedEntry {
             effects,
             is_tick: command.body.is_none(),
@@ -386,6 +396,15 @@ impl GroupState {
     fn finish_entry(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
         let position = self.position();
         self.budget.reserve();
+        if !self.backlog.is_empty() {
+            self.budget =
+                self.continue_closures(OpContext { position, ..ctx }, self.budget, effects);
+            self.budget.reserve();
+            self.fit_oversized();
+            self.budget.reserve();
+            self.drop_unpinned();
+            self.budget.reserve();
+        }
         self.sweep(OpContext { position, ..ctx }, effects);
         self.budget.reserve();
         self.release_acknowledged();
@@ -449,6 +468,11 @@ impl GroupState {
             self.records.clear();
         }
         let names: Vec<_> = self.namespaces.keys().cloned().collect();
+        // In a bounded entry, `fit` does the work. The queues only note the new limits here.
+        let (mut unsliced, work) = match self.is_bounded() {
+            true => (Budget::default(), self.budget.left()),
+            false => (Budget::UNLIMITED, 0),
+        };
         for name in names {
             let (settings, has_shares) = (&self.settings, self.has_shares());
             if let Some(namespace) = self.namespaces.get_mut(&name) {
@@ -460,10 +484,16 @@ impl GroupState {
                     settings.event_capacity(),
                     charges_max,
                     (self.log_time_us, 0),
+                    &mut unsliced,
                 );
-                namespace.keys.shrink(settings.keys_max, charges_max);
+                namespace
+                    .keys
+                    .shrink(settings.keys_max, charges_max, &mut unsliced);
             }
             self.reconcile_namespace(&name);
+            if self.is_bounded() {
+                self.fit(&name, work.saturating_sub(self.work), false);
+            }
         }
         self.mark_over_limit();
     }
@@ -558,17 +588,51 @@ impl GroupState {
                 return;
             }
         }
-        let index = ctx.position.index;
+        let start = producer.suspended.unwrap_or_default();
+        self.apply_operations(
+            OpContext { incarnation, ..ctx },
+            (sequence, start),
+            ops,
+            effects,
+        );
+    }
+
+    /// Applies a batch from `start` on, and suspends it when the entry has done enough work.
+    fn apply_operations(
+        &mut self,
+        ctx: OpContext,
+        (sequence, start): (u64, Progress),
+        ops: Vec<command::Op>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (index, incarnation) = (ctx.position.index, ctx.incarnation);
+        // Due timers must not keep the batch from advancing.
+        self.work = 0;
         let op_count = u32::try_from(ops.len()).expect("an entry is smaller than 4 GiB");
         let mut notable = Vec::new();
-        for (op, operation) in (0..).zip(ops) {
+        for (op, operation) in (0..).zip(ops).skip(start.op as usize) {
             let position = Position::new(index, op);
-            let ctx = OpContext {
-                position,
-                incarnation,
-                ..ctx
+            let ctx = OpContext { position, ..ctx };
+            let result = if op == start.op && start.is_closing {
+                self.continue_closures(ctx, self.allowance(), effects);
+                self.awaits_closures = !self.backlog.closing.is_empty();
+                Some(OpResult::Done)
+            } else if self.allowance().has_work() {
+                self.work += self.base_work(&operation);
+                Some(self.apply_operation(ctx, operation, effects))
+            } else {
+                None
             };
-            let result = self.apply_operation(ctx, operation, effects);
+            let is_closing = std::mem::take(&mut self.awaits_closures);
+            let Some(result) = result.filter(|_| !is_closing) else {
+                if let Some(producer) = self.producers.get_mut(&incarnation) {
+                    producer.suspended = Some(Progress { op, is_closing });
+                }
+                return effects.push(Effect::Suspended {
+                    incarnation,
+                    sequence,
+                });
+            };
             if !matches!(result, OpResult::Done | OpResult::Joined(_)) {
                 notable.push((op, result.stored()));
             }

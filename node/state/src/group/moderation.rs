@@ -26,6 +26,7 @@ impl GroupState {
         if event.is_none() || !self.has_offset(offset.epoch, offset.index) {
             return Err(Refusal::Stale);
         }
+        self.work += event.map_or(0, |event| event.work());
         let now_us = self.log_time_us;
         self.change_namespace(&delete.namespace, |it| it.delete_now(position, now_us));
         Ok(OpResult::Done)

@@ -19,7 +19,7 @@ use roomcast_proto::command;
 use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use super::{GroupState, OpContext};
-use crate::budget::Budget;
+use crate::budget::{Budget, LOOKUPS_PER_UNIT};
 use crate::effect::{Effect, OpResult, Refusal, SubscriberLimit};
 use crate::namespace::{EventMeta, Namespace, PinnedEvent};
 use crate::session::Session;
@@ -73,8 +73,10 @@ impl GroupState {
 
     /// Lets a namespace use part of the budget. Its timer stays due if it has more to do.
     fn take_turn(&mut self, name: &str, change: impl FnOnce(&mut Namespace, &mut Budget)) {
+        let is_bounded = self.is_bounded();
         if let Some(namespace) = self.namespaces.get_mut(name) {
-            let mut turn = self.budget.take_turn();
+            let subscribers = is_bounded.then_some(namespace.subscribers.by_name.len());
+            let mut turn = self.budget.take_turn(subscribers.unwrap_or(0));
             change(Arc::make_mut(namespace), &mut turn);
             self.budget.refund(turn);
             self.reconcile_namespace(name);
@@ -84,6 +86,7 @@ impl GroupState {
     /// Charges the entry for pinning or unpinning. Early drops had a budget before slices, and that
     /// budget did not count these.
     fn spend_on_pins(&mut self, count: usize) {
+        self.work += count;
         if self.budget.is_sliced {
             self.budget.spend(count);
         }
@@ -283,7 +286,11 @@ impl GroupState {
             self.unhold(id, held_before);
             self.hold(id, held_after);
         }
-        self.unpin_acknowledged(id);
+        if self.pinning.contains(id) && !self.allowance().has_work() {
+            self.backlog.unpins.insert(*id);
+        } else {
+            self.unpin_acknowledged(id);
+        }
     }
 
     /// Registers a held session with the incarnation that it will follow.
@@ -432,6 +439,7 @@ impl GroupState {
             let Some(namespace) = self.namespaces.get_mut(name).map(Arc::make_mut) else {
                 return;
             };
+            self.work += namespace.subscribers.leavers.len() / LOOKUPS_PER_UNIT;
             if pending.is_empty() {
                 namespace.forget_event(&event);
                 if namespace
@@ -477,6 +485,7 @@ impl GroupState {
         let (Some(namespace), Some(cursor)) = (namespace, self.cursor(id)) else {
             return;
         };
+        self.work += session.work() / LOOKUPS_PER_UNIT;
         let drops = session
             .unfinished_intervals(cursor)
             .filter_map(|(room, from, _)| {
@@ -503,6 +512,7 @@ impl GroupState {
             let Some(cursor) = self.cursor(&id).filter(|_| self.pinning.contains(&id)) else {
                 continue;
             };
+            self.work += self.sessions[&id].work().div_ceil(LOOKUPS_PER_UNIT);
             let intervals = self.sessions[&id].unfinished_intervals(cursor);
             let inside = intervals.filter_map(|(room, from, to)| {
                 let end = to.map_or(Bound::Unbounded, Bound::Excluded);
@@ -586,7 +596,8 @@ impl GroupState {
         }
     }
 
-    /// Unpins events that were just removed from a session's list.
+    /// Unpins events that were just removed from a session's list. Events that the entry cannot
+    /// drop any more stay replayable meanwhile, as if another subscriber had pinned them.
     fn unpin_events(&mut self, id: &SocketId, released: Vec<Position>) {
         self.spend_on_pins(released.len());
         let session = &self.sessions[id];
@@ -595,13 +606,21 @@ impl GroupState {
         if subscription.is_some_and(|subscription| subscription.pinned.is_empty()) {
             self.pinning.remove(id);
         }
-        let (mut bytes, mut dropped) = (0, Vec::new());
+        let (mut bytes, mut dropped, mut deferred) = (0, Vec::new(), Vec::new());
+        let mut allowance = self.allowance();
         self.change_namespace(&name, |namespace| {
-            bytes = released
-                .into_iter()
-                .map(|at| namespace.unpin(at, &mut dropped))
-                .sum();
+            for position in released {
+                let (size, was_last) = namespace.unpin(position);
+                bytes += size;
+                if was_last && allowance.has_work() {
+                    dropped.extend(namespace.drop_unpinned(position, &mut allowance));
+                } else if was_last {
+                    deferred.push((Arc::clone(&name), position));
+                }
+            }
         });
+        self.work += allowance.spent;
+        self.backlog.unpinned.extend(deferred);
         self.record_later_drops(&name, &dropped);
         if let Some(subscription) = &mut self.session_mut(id).subscription {
             subscription.pinned_bytes -= bytes;
@@ -675,6 +694,7 @@ impl GroupState {
         };
         let (pending, unaddressed): (Vec<Position>, Vec<Position>) =
             subscription.pinned.iter().copied().partition(is_recipient);
+        self.work += pending.len() / LOOKUPS_PER_UNIT;
         if unaddressed.is_empty() {
             return;
         }

@@ -9,9 +9,11 @@ use roomcast_proto::command;
 use roomcast_types::ids::{Position, SocketId};
 
 use super::memory::Growth;
-use super::sessions::{Ending, bytes16};
+use super::sessions::bytes16;
 use super::thin::Touch;
 use super::{AFFECTED_MAX, GroupState, OpContext, SERVER_TARGETS_MAX};
+use crate::backlog::Closure;
+use crate::budget::{Budget, LOOKUPS_PER_UNIT};
 use crate::effect::{Effect, OpResult, Refusal, WindowCuts};
 use crate::event::{AckRequest, Event};
 use crate::footprint;
@@ -251,7 +253,9 @@ impl GroupState {
         let window = (at_us, self.settings.resume_window_us());
         let position = ctx.position;
         let (mut cuts, mut keys) = (WindowCuts::default(), 0);
+        let is_bounded = self.is_bounded();
         let namespace = self.namespace_mut(&publish.namespace);
+        let (mut turn, rate) = eviction_limits(namespace, is_bounded);
         if let Some(key) = &publish.key {
             let name = KeyName {
                 scope,
@@ -267,7 +271,7 @@ impl GroupState {
             }
             keys = namespace
                 .keys
-                .shrink(keys_max, has_shares.then_some(CHARGE_RATE));
+                .shrink(keys_max, has_shares.then_some(rate), &mut turn);
         }
         let name = Arc::clone(&namespace.name);
         let rooms = intern_all(namespace, &publish.rooms);
@@ -280,7 +284,7 @@ impl GroupState {
                 true => namespace.busiest_first(&rooms),
                 false => rooms.as_slice().into(),
             };
-            namespace.record(EventMeta {
+            let event = EventMeta {
                 position,
                 at_us,
                 bytes,
@@ -288,13 +292,13 @@ impl GroupState {
                 owner,
                 is_deleted: false,
                 deposit,
-            });
+            };
+            namespace.record(event, &mut turn);
             let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
-            let charges_max = has_shares.then_some(CHARGE_RATE * displaced);
-            cuts = namespace.enforce_size(capacity, charges_max, window);
+            let charges_max = has_shares.then_some(rate.saturating_mul(displaced));
+            cuts = namespace.enforce_size(capacity, charges_max, window, &mut turn);
         }
-        self.cuts.add(&name, &WindowCuts { keys, ..cuts });
-        self.reconcile_namespace(&name);
+        self.finish_evictions(&name, rooms.len(), turn, &WindowCuts { keys, ..cuts });
         self.route_event(position, &name, &rooms);
         let event = self.event_of(ctx, publish, name, rooms, except);
         effects.push(Effect::Published(event));
@@ -458,7 +462,8 @@ impl GroupState {
         disconnect: &command::DisconnectSockets,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        for socket in self.select_sessions(disconnect.sockets.as_ref(), &[])? {
+        let ids = self.select_sessions(disconnect.sockets.as_ref(), &[])?;
+        for &socket in &ids {
             let session = self
                 .session_by_id(&socket)
                 .expect("the session was just selected");
@@ -470,8 +475,7 @@ impl GroupState {
                     close: disconnect.close,
                 });
             }
-            let ending = Ending::Disconnected("server namespace disconnect");
-            self.end_session(ctx.position, &socket, ending, effects);
+            self.close_or_defer(ctx, (socket, ids.len()), Closure::Kicked, effects);
         }
         Ok(OpResult::Done)
     }
@@ -530,7 +534,7 @@ impl GroupState {
     /// Returns the sessions that a selector matches, connected or away, on any node. Rejects an
     /// operation that names too many rooms or affects too many sessions.
     fn select_sessions(
-        &self,
+        &mut self,
         selector: Option<&command::Selector>,
         rooms: &[String],
     ) -> Result<Vec<SocketId>, Refusal> {
@@ -545,10 +549,28 @@ impl GroupState {
             }
         }
         let matching = self.targets(&selector.namespace, &selector.rooms, &selector.except);
+        let matching: Vec<SocketId> = matching.into_iter().map(|session| session.id).collect();
+        let named = selector.rooms.iter().map(|room| Some(room.as_str()));
+        let sets = named.chain(selector.rooms.is_empty().then_some(None));
+        let sets = sets.filter_map(|room| self.member_ids(&selector.namespace, room));
+        let visited: usize = sets.map(|members| members.len()).sum();
+        self.work += visited * (1 + selector.except.len()) / LOOKUPS_PER_UNIT;
         if matching.len().saturating_mul(rooms.len().max(1)) > AFFECTED_MAX {
             return Err(Refusal::Limit);
         }
-        Ok(matching.into_iter().map(|session| session.id).collect())
+        self.work += matching.len() * rooms.len();
+        Ok(matching)
+    }
+}
+
+/// Returns the budget for a publish's first turn of evictions, and its [`CHARGE_RATE`].
+fn eviction_limits(namespace: &Namespace, is_bounded: bool) -> (Budget, usize) {
+    match is_bounded {
+        true => (
+            Budget::of_turn(namespace.subscribers.by_name.len()),
+            usize::MAX,
+        ),
+        false => (Budget::UNLIMITED, CHARGE_RATE),
     }
 }
 

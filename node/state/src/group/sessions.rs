@@ -9,6 +9,7 @@ use roomcast_proto::command::revoke::Whose;
 use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 
 use super::{AFFECTED_MAX, GroupState, OpContext};
+use crate::backlog::Closure;
 use crate::effect::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
 use crate::footprint::SessionFootprint;
 use crate::records::{LifecycleKind, LifecycleRecord};
@@ -67,7 +68,8 @@ impl GroupState {
         let session = self.sessions.get(&id).ok_or(Refusal::Stale)?;
         let owned = session.generation == socket.generation
             && session.owner == ctx.incarnation
-            && session.is_connected();
+            && session.is_connected()
+            && !self.is_cut_off(&id);
         if owned {
             Ok(session)
         } else {
@@ -181,6 +183,7 @@ impl GroupState {
             until_us: self.log_time_us.saturating_add(retention_us),
         };
         self.revocations.add(revoked, revocation)?;
+        let count = ended.len();
         for socket in ended {
             let session = self
                 .session_by_id(&socket)
@@ -192,8 +195,7 @@ impl GroupState {
                     owner: session.owner,
                 });
             }
-            let ending = Ending::Disconnected("token revoked");
-            self.end_session(ctx.position, &socket, ending, effects);
+            self.close_or_defer(ctx, (socket, count), Closure::Revoked, effects);
         }
         if let Whose::TokenId(id) = whose {
             self.revoke_grants(ctx, &token_id(id), effects);
@@ -311,6 +313,7 @@ impl GroupState {
             self.end_session(ctx.position, socket, ending, effects);
             return false;
         }
+        self.work += session.work();
         let window_us = match session.subscription {
             Some(_) => self.settings.subscriber_window_us(),
             None => self.settings.resume_window_us(),
@@ -361,6 +364,8 @@ impl GroupState {
         let Some(session) = self.sessions.remove(socket) else {
             return;
         };
+        self.work += session.work();
+        self.backlog.closing.remove(socket);
         self.session_index.remove(&session);
         if let Some(pid) = session.pid {
             self.pids.remove(&pid);

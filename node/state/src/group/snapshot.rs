@@ -35,8 +35,8 @@ use crate::session::{Presence, Session};
 use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
 use crate::versions::{
-    FEATURE_LEVEL, FORMAT_OF_EPOCHS, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_SLICES,
-    FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
+    FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_JOIN_REPLAYS,
+    FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
     FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT, LEVEL_OF_EPOCHS,
     LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
     LEVEL_OF_UNTRUSTED_USERS,
@@ -227,6 +227,9 @@ impl GroupState {
         if self.format() >= FORMAT_OF_SLICES {
             namespace.write_extended(out);
         }
+        if self.format() >= FORMAT_OF_BOUNDED_ENTRIES {
+            out.option(namespace.events.unweighed, Writer::position);
+        }
         out.count(namespace.sessions.len());
         for session in namespace
             .sessions
@@ -267,6 +270,7 @@ impl GroupState {
             Ok(name)
         })?;
         read_events(from, version, &mut namespace, &names)?;
+        namespace.events.unweighed = Some(Position::ZERO);
         if version >= FORMAT_OF_UNTRUSTED_USERS {
             namespace.events.charge(from.count()?);
             namespace.keys.of_clients.charge(from.count()?);
@@ -275,6 +279,10 @@ impl GroupState {
         if version >= FORMAT_OF_SLICES {
             namespace.read_extended(from)?;
         }
+        namespace.events.restore_accounts(match version {
+            FORMAT_OF_BOUNDED_ENTRIES.. => from.option(Reader::position)?,
+            _ => None,
+        });
         if let Some(creator) = namespace.creator.clone() {
             self.creators.insert((creator, Arc::clone(&name)));
         }
@@ -282,12 +290,11 @@ impl GroupState {
             self.restore_session(&mut namespace, read_session(from, version, &name, &names)?)?;
         }
         namespace.count_restored_rooms();
-        if namespace
-            .pinned
-            .values()
-            .any(|pinned| pinned.pin_count == 0)
-        {
-            return Err(SnapshotError::Invalid("pinned event"));
+        for (position, _) in namespace.pinned.iter().filter(|it| it.1.pin_count == 0) {
+            if version < FORMAT_OF_BOUNDED_ENTRIES {
+                return Err(SnapshotError::Invalid("pinned event"));
+            }
+            self.backlog.unpinned.insert((Arc::clone(&name), *position));
         }
         if self
             .namespaces
@@ -394,7 +401,7 @@ impl GroupState {
             self.detach(ctx, incarnation, &mut effects);
         }
         self.end_over_limit(ctx, &mut effects);
-        self.budget = Budget::default();
+        (self.budget, self.work) = (Budget::default(), 0);
         self.commit_records();
     }
 
@@ -406,6 +413,7 @@ impl GroupState {
             self.lose_events(&name, entries);
             self.count_sessions();
         }
+        self.work = 0;
     }
 
     fn lose_events(&mut self, name: &str, entries: &BTreeSet<u64>) {
@@ -425,6 +433,7 @@ impl GroupState {
             }
             self.record_later_drops(name, std::slice::from_ref(event));
             self.unpin_everywhere(event);
+            self.backlog.unpinned.remove(&(name.into(), event.position));
         }
         if lost.is_empty() {
             return;

@@ -9,6 +9,7 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::thin::Touch;
 use super::{GroupState, OpContext};
+use crate::backlog::Closure;
 use crate::effect::{Effect, OpResult, Refusal};
 use crate::records::LifecycleKind;
 use crate::room_grant::RoomGrant;
@@ -99,28 +100,14 @@ impl GroupState {
         token: &Arc<str>,
         effects: &mut Vec<Effect>,
     ) {
-        for (socket, room) in self.session_index.grants_of_token(token) {
+        let grants = self.session_index.grants_of_token(token);
+        let count = grants.len();
+        for (socket, room) in grants {
             // A session that cannot recover may have ended with its previous grant.
-            let Some(session) = self.session_by_id(&socket) else {
-                continue;
-            };
-            let (is_connected, owner) = (self.is_connected(session), session.owner);
-            self.remove_grant(&socket, &room);
-            if is_connected {
-                let position = ctx.position;
-                effects.push(Effect::Revoked {
-                    position,
-                    socket,
-                    owner,
-                });
-                self.go_away(
-                    OpContext {
-                        incarnation: owner,
-                        ..ctx
-                    },
-                    socket,
-                    effects,
-                );
+            if self.sessions.contains_key(&socket) {
+                self.work += 1;
+                self.remove_grant(&socket, &room);
+                self.close_or_defer(ctx, (socket, count), Closure::GrantRevoked, effects);
             }
         }
     }

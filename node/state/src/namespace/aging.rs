@@ -100,12 +100,20 @@ impl Namespace {
     }
 
     /// Protects a newly charged event if a rule covers it. It may be evicted long before it would
-    /// be extended.
-    pub(super) fn protect_if_covered(&mut self, position: Position, now_us: u64) {
-        let is_covered = |event| self.deadline_us(event) > now_us;
-        if !self.room_rules.all().is_empty() && self.events.get(position).is_some_and(is_covered) {
+    /// be extended. Returns the work done.
+    pub(super) fn protect_if_covered(&mut self, position: Position, now_us: u64) -> usize {
+        if self.room_rules.all().is_empty() {
+            return 1;
+        }
+        let event = self
+            .events
+            .get(position)
+            .expect("the event was just charged");
+        let work = event.work();
+        if self.deadline_us(event) > now_us {
             self.events.protect(position);
         }
+        work
     }
 
     /// Adopts changed retention times and room rules.
@@ -194,7 +202,13 @@ impl Namespace {
     }
 
     /// Reviews the extended events that a new event has pushed out of a room's last events.
-    pub(super) fn review_displaced(&mut self, rooms: &[std::sync::Arc<str>], now_us: u64) {
+    /// The reviews beyond the budget are left to the namespace's timer.
+    pub(super) fn review_displaced(
+        &mut self,
+        rooms: &[std::sync::Arc<str>],
+        now_us: u64,
+        budget: &mut Budget,
+    ) {
         if self.extended.deadlines.is_empty() {
             return;
         }
@@ -203,21 +217,27 @@ impl Namespace {
             let room = self.rooms.get(name).filter(|_| last > 0);
             let displaced = room.map(|room| room.track.displaced(last as usize));
             for position in displaced.into_iter().flatten() {
-                self.review(position, now_us);
+                if budget.has_work() {
+                    budget.spend(self.review(position, now_us));
+                } else if self.extended.remove(position) {
+                    self.extended.insert(position, now_us);
+                }
             }
         }
     }
 
-    /// Decides again how long an event stays, if it is extended.
-    pub(super) fn review(&mut self, position: Position, now_us: u64) {
+    /// Decides again how long an event stays, if it is extended. Returns the work done.
+    pub(super) fn review(&mut self, position: Position, now_us: u64) -> usize {
         if !self.extended.remove(position) {
-            return;
+            return 0;
         }
         let event = self
             .events
             .get(position)
             .expect("extended events are retained");
+        let work = event.work();
         self.extend_or_remove(position, self.deadline_us(event), now_us);
+        work
     }
 
     fn extend_or_remove(&mut self, position: Position, deadline_us: u64, now_us: u64) {

@@ -13,6 +13,7 @@ use roomcast_types::ids::{Position, SocketId};
 
 use self::aging::Extended;
 use crate::accounts::{Item, Owner};
+use crate::budget::Budget;
 use crate::cursors::Cursors;
 use crate::effect::WindowCuts;
 use crate::fair_queue::{Capacity, FairQueue, in_log_order};
@@ -65,7 +66,7 @@ impl Item for EventMeta {
 
 impl EventMeta {
     /// Returns the cost of dropping the event; see [`crate::budget`]. Part of the format.
-    fn work(&self) -> usize {
+    pub(super) fn work(&self) -> usize {
         1 + self.rooms.len()
     }
 }
@@ -74,7 +75,7 @@ impl EventMeta {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PinnedEvent {
     pub(super) event: EventMeta,
-    /// The number of subscribers that pin it.
+    /// The number of subscribers that pin it; 0 while the event waits in the backlog to be dropped.
     pub(super) pin_count: u32,
 }
 
@@ -171,7 +172,10 @@ impl Namespace {
     /// Whether the namespace holds nothing except the last dropped positions that history pages
     /// need.
     pub(super) fn is_empty(&self) -> bool {
-        self.sessions.is_empty() && self.events.is_empty() && self.keys.len() == 0
+        self.sessions.is_empty()
+            && self.events.is_empty()
+            && self.pinned.is_empty()
+            && self.keys.len() == 0
     }
 
     /// Returns the oldest replayable event.
@@ -322,7 +326,7 @@ impl Namespace {
     }
 
     /// Adds a replayable event. The caller must then call [`Self::enforce_size`].
-    pub(super) fn record(&mut self, event: EventMeta) {
+    pub(super) fn record(&mut self, event: EventMeta, budget: &mut Budget) {
         if event.rooms.is_empty() {
             self.broadcasts.push(event.position);
         }
@@ -332,7 +336,7 @@ impl Namespace {
         self.usage.add_event(&event);
         let (rooms, now_us) = (Arc::clone(&event.rooms), event.at_us);
         self.events.push_back(event);
-        self.review_displaced(&rooms, now_us);
+        self.review_displaced(&rooms, now_us, budget);
     }
 
     /// Returns an event's rooms, with the first of the busiest rooms moved to the front. Otherwise
@@ -353,21 +357,30 @@ impl Namespace {
 
     /// Evicts events until the count and byte limits are met. `charges_max` is `None` in a group
     /// without shares, which evicts the oldest events. Counts the evicted events that a room rule
-    /// covers, and those that are younger than `window_us`.
+    /// covers, and those that are younger than `window_us`. Each step waits for the previous one,
+    /// so the budget does not change which events are evicted.
     pub(super) fn enforce_size(
         &mut self,
         capacity: Capacity,
         charges_max: Option<usize>,
         (now_us, window_us): (u64, u64),
+        budget: &mut Budget,
     ) -> WindowCuts {
+        self.events.reweigh(capacity, budget);
         for _ in 0..charges_max.unwrap_or(0) {
+            if !budget.has_work() {
+                break;
+            }
             match self.events.charge_overflow(capacity) {
-                Some(position) => self.protect_if_covered(position, now_us),
+                Some(position) => budget.spend(self.protect_if_covered(position, now_us)),
                 None => break,
             }
         }
         let mut cuts = WindowCuts::default();
-        while let Some(event) = self.events.evict(capacity) {
+        while budget.has_work()
+            && let Some(event) = self.events.evict(capacity)
+        {
+            budget.spend(event.work());
             cuts.events += usize::from(now_us - event.at_us < window_us);
             cuts.extended += usize::from(self.deadline_us(&event) > now_us);
             self.extended.remove(event.position);
@@ -407,22 +420,27 @@ impl Namespace {
         }
     }
 
-    /// Removes one pin from an event. With its last pin, the event moves to `dropped`. Returns the
-    /// bytes charged for it.
-    pub(super) fn unpin(&mut self, position: Position, dropped: &mut Vec<EventMeta>) -> u64 {
+    /// Removes one pin from an event. Returns the bytes charged for the event, and whether that was
+    /// its last pin.
+    pub(super) fn unpin(&mut self, position: Position) -> (u64, bool) {
         let Some(pinned) = self.pinned.get_mut(&position) else {
             debug_assert!(false, "an event in a subscriber's list is pinned");
-            return 0;
+            return (0, false);
         };
-        let bytes = u64::from(pinned.event.bytes);
         pinned.pin_count -= 1;
-        if pinned.pin_count == 0
-            && let Some(pinned) = self.pinned.remove(&position)
-        {
-            self.pinned_bytes -= bytes;
-            self.forget_event(&pinned.event);
-            dropped.push(pinned.event);
-        }
-        bytes
+        (u64::from(pinned.event.bytes), pinned.pin_count == 0)
+    }
+
+    /// Drops an event that has lost its last pin.
+    pub(super) fn drop_unpinned(
+        &mut self,
+        position: Position,
+        budget: &mut Budget,
+    ) -> Option<EventMeta> {
+        let event = self.pinned.remove(&position)?.event;
+        budget.spend(event.work());
+        self.pinned_bytes -= u64::from(event.bytes);
+        self.forget_event(&event);
+        Some(event)
     }
 }

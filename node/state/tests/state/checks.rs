@@ -62,7 +62,8 @@ impl World {
         let spared = |event: &&ModelEvent| event.beyond && !event.dropped;
         let spared = self.model.events.iter().filter(spared).count();
         assert_eq!(self.state.counts().spared, spared);
-        assert_eq!(self.state.has_backlog(), !self.model.orphans().is_empty());
+        let is_settled = self.model.orphans().is_empty() && self.model.closing.is_empty();
+        assert_eq!(self.state.has_backlog(), !is_settled);
     }
 
     fn check_payloads(&self, salt: u64) {

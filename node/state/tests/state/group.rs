@@ -6,10 +6,12 @@ use roomcast_state::{COMMAND_VERSION, Effect, GroupState, OpResult};
 use crate::script;
 
 /// A bootstrapped group that applies consecutive batches of producer 10.
+#[derive(Clone)]
 pub(crate) struct Group {
     pub(crate) state: GroupState,
     pub(crate) index: u64,
     sequence: u64,
+    pub(crate) is_suspended: bool,
 }
 
 impl Group {
@@ -18,6 +20,7 @@ impl Group {
             state: GroupState::new(),
             index: 0,
             sequence: 0,
+            is_suspended: false,
         };
         group.line("found epoch=7");
         group.line("register 10 node=1");
@@ -40,10 +43,30 @@ impl Group {
             .expect("a known command");
     }
 
+    /// Applies a batch, in as many entries as it needs.
     pub(crate) fn batch(&mut self, ops: Vec<command::Op>) -> Vec<OpResult> {
+        let mut results = Vec::new();
+        for _ in 0..1_000 {
+            results.extend(
+                self.entry(&ops)
+                    .into_iter()
+                    .filter_map(|effect| match effect {
+                        Effect::Op { result, .. } => Some(result),
+                        _ => None,
+                    }),
+            );
+            if !self.is_suspended {
+                return results;
+            }
+        }
+        panic!("the batch does not end");
+    }
+
+    /// Applies one entry with the next batch, or with the suspended one.
+    pub(crate) fn entry(&mut self, ops: &[command::Op]) -> Vec<Effect> {
         self.index += 1;
-        self.sequence += 1;
-        let body = Some(Body::Batch(script::batch(10, self.sequence, ops)));
+        self.sequence += u64::from(!self.is_suspended);
+        let body = Some(Body::Batch(script::batch(10, self.sequence, ops.to_vec())));
         let command = command::Command {
             version: COMMAND_VERSION,
             body,
@@ -54,11 +77,10 @@ impl Group {
             .apply_command(self.index, &command)
             .expect("a known command")
             .effects;
-        let result = |effect| match effect {
-            Effect::Op { result, .. } => Some(result),
-            _ => None,
-        };
-        effects.into_iter().filter_map(result).collect()
+        self.is_suspended = effects
+            .iter()
+            .any(|it| matches!(it, Effect::Suspended { .. }));
+        effects
     }
 
     pub(crate) fn ops(&mut self, lines: &[&str]) -> Vec<OpResult> {

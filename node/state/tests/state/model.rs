@@ -112,6 +112,12 @@ pub(crate) struct Model {
     pub(crate) records: ModelRecords,
     /// The sessions as last recorded, if an operation has already written records itself.
     pub(crate) noted: Option<BTreeMap<SocketId, ModelSession>>,
+    /// The sessions that are yet to be closed, each with its last record if it is to end.
+    pub(crate) closing: BTreeMap<SocketId, Option<&'static str>>,
+    /// Whether the last operation has added to `closing`.
+    pub(crate) has_deferred: bool,
+    /// The suspended batch of each incarnation, and the operation that waits.
+    pub(crate) suspended: BTreeMap<u64, (Vec<command::Op>, u32)>,
     /// Revocations, with their expiry in log time.
     pub(crate) revoked: Vec<(command::Revoke, u64)>,
 }
@@ -184,6 +190,9 @@ impl Model {
             index: 0,
             records: ModelRecords::default(),
             noted: None,
+            closing: BTreeMap::new(),
+            has_deferred: false,
+            suspended: BTreeMap::new(),
             revoked: Vec::new(),
         }
     }
@@ -201,7 +210,7 @@ impl Model {
     pub(crate) fn new_epoch(&mut self, shared_through: u64) {
         self.end_epoch(shared_through, true);
         for (incarnation, (_, sequence)) in self.producers.clone() {
-            if sequence > 0 {
+            if sequence > 0 || self.suspended.contains_key(&incarnation) {
                 self.detach(incarnation);
             }
         }

@@ -50,9 +50,8 @@ impl Model {
             }
         }
         ended.sort();
-        for (_, id) in ended {
-            self.end(at, id, "disconnected (token revoked)");
-        }
+        let ids: Vec<SocketId> = ended.into_iter().map(|(_, id)| id).collect();
+        self.close_all(at, &ids, Some("disconnected (token revoked)"));
         if let Some(Whose::TokenId(id)) = &revoke.whose {
             self.revoke_grants(at, id);
         }
@@ -96,6 +95,7 @@ impl Model {
         for (id, session) in &self.sessions {
             let is_own = session.namespace == connect.namespace
                 && session.identity == connect.identity
+                && !matches!(self.closing.get(id), Some(Some(_)))
                 && Some(*id) != replaced;
             if is_own {
                 let is_connected = self.is_connected(session);

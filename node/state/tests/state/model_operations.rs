@@ -16,8 +16,10 @@ type Key = (String, Option<String>, String);
 impl Model {
     /// One operation of an accepted batch.
     pub(crate) fn operate(&mut self, incarnation: u64, at: Position, op: &command::Op) -> OpResult {
-        if let Some(Kind::Resume(resume)) = &op.kind {
-            self.settle_resumed(at, resume);
+        if let Some(Kind::Resume(resume)) = &op.kind
+            && let Err(refusal) = self.settle_resumed(at, resume)
+        {
+            return OpResult::Refused(refusal);
         }
         let before = self.sessions.clone();
         let outcome = match op.kind.as_ref().expect("a kind") {
@@ -53,9 +55,8 @@ impl Model {
             Kind::SocketsJoin(join) => self.sockets_join(at, join),
             Kind::SocketsLeave(leave) => self.sockets_leave(at, leave),
             Kind::DisconnectSockets(disconnect) => {
-                for id in self.selected(disconnect.sockets.as_ref()) {
-                    self.sessions.remove(&id);
-                }
+                let ids = self.selected(disconnect.sockets.as_ref());
+                self.close_all(at, &ids, Some("disconnected (server namespace disconnect)"));
                 Ok(OpResult::Done)
             }
             Kind::TrimReplay(_) => unreachable!("`join_replays` covers this operation"),
@@ -83,15 +84,21 @@ impl Model {
         outcome.unwrap_or_else(OpResult::Refused)
     }
 
-    /// A resume finds an orphan as the sweep would have left it.
-    fn settle_resumed(&mut self, at: Position, resume: &command::Resume) {
+    /// A resume finds its session as the backlog would have left it.
+    fn settle_resumed(&mut self, at: Position, resume: &command::Resume) -> Result<(), Refusal> {
         if self.check_token(&resume.identity, &resume.token).is_ok()
             && let Ok(id) = self.wanted(resume)
             && self.sessions[&id].namespace == resume.namespace
-            && self.orphans().contains(&id)
         {
-            self.settle(at, id);
+            if resume.moved && self.closing.contains_key(&id) {
+                return Err(Refusal::Stale);
+            }
+            self.close_waiting(at, Some(id));
+            if self.orphans().contains(&id) {
+                self.settle(at, id);
+            }
         }
+        Ok(())
     }
 
     fn disconnect(
@@ -165,6 +172,7 @@ impl Model {
         let session = self.sessions.get(&id).ok_or(Refusal::Stale)?;
         let fits = session.owner == incarnation
             && session.generation == socket.generation
+            && !matches!(self.closing.get(&id), Some(Some(_)))
             && session.away_until_us.is_none();
         fits.then_some(id).ok_or(Refusal::Stale)
     }

@@ -51,6 +51,7 @@ impl Model {
         ending: &str,
     ) {
         let after = self.sessions.clone();
+        self.closing.retain(|id, _| after.contains_key(id));
         for (id, old) in before {
             match after.get(id) {
                 Some(new) if new.connect == old.connect => self.note_changes(at, id, (old, new)),
@@ -158,7 +159,6 @@ pub(crate) fn ending(op: &command::Op) -> String {
     let reason = match op.kind.as_ref().expect("a kind") {
         Kind::Away(_) => "transport close",
         Kind::Disconnect(disconnect) => &disconnect.reason,
-        Kind::DisconnectSockets(_) => "server namespace disconnect",
         _ => "nothing else ends a session",
     };
     format!("disconnected ({reason})")

@@ -22,6 +22,50 @@ impl Model {
         ids
     }
 
+    /// Closes a single session at once, and several sessions in later steps.
+    pub(crate) fn close_all(
+        &mut self,
+        at: Position,
+        ids: &[SocketId],
+        ending: Option<&'static str>,
+    ) {
+        if let [id] = ids {
+            return self.close(at, *id, ending);
+        }
+        for id in ids {
+            let known = self.closing.entry(*id).or_default();
+            *known = known.or(ending);
+            self.has_deferred = true;
+        }
+    }
+
+    /// Closes a session that waits for it: the given one, or else the first.
+    pub(crate) fn close_waiting(&mut self, at: Position, id: Option<SocketId>) {
+        let id = id.or(self.closing.keys().next().copied());
+        if let Some((id, ending)) = id.and_then(|id| self.closing.remove_entry(&id)) {
+            self.close(at, id, ending);
+            self.noted = None;
+            self.judge();
+        }
+    }
+
+    /// Without an `ending`, the session only loses its transport.
+    fn close(&mut self, at: Position, id: SocketId, ending: Option<&str>) {
+        if let Some(ending) = ending {
+            return self.end(at, id, ending);
+        }
+        let before = self.sessions.clone();
+        if self.is_connected(&before[&id]) {
+            let until_us = self.now_us + self.window_us(&before[&id]);
+            self.sessions.get_mut(&id).expect("listed").away_until_us = Some(until_us);
+            if !before[&id].recoverable {
+                self.sessions.remove(&id);
+            }
+            self.note(at, &before, "disconnected (transport close)");
+            self.noted = Some(self.sessions.clone());
+        }
+    }
+
     pub(crate) fn sockets_join(
         &mut self,
         at: Position,

@@ -2,7 +2,7 @@
 
 use roomcast_proto::command;
 use roomcast_state::{OpResult, Refusal};
-use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::ids::Position;
 
 use crate::model::{Model, ModelSession};
 
@@ -30,24 +30,15 @@ impl Model {
 
     /// A session that used a revoked room token loses its grants and its transport.
     pub(crate) fn revoke_grants(&mut self, at: Position, revoked: &str) {
-        for id in self.sessions.keys().copied().collect::<Vec<SocketId>>() {
-            let before = self.sessions.clone();
-            let until_us = self.now_us + self.window_us(&before[&id]);
-            let is_connected = self.is_connected(&before[&id]);
-            let session = self.sessions.get_mut(&id).expect("listed");
+        let mut ids = Vec::new();
+        for (id, session) in &mut self.sessions {
+            let count = session.grants.len();
             session
                 .grants
                 .retain(|_, grant| grant.token.as_ref().is_none_or(|token| token.id != revoked));
-            if session.grants == before[&id].grants || !is_connected {
-                continue;
-            }
-            session.away_until_us = Some(until_us);
-            if !session.recoverable {
-                self.sessions.remove(&id);
-            }
-            self.note(at, &before, "disconnected (transport close)");
-            self.noted = Some(self.sessions.clone());
+            ids.extend(vec![*id; count - session.grants.len()]);
         }
+        self.close_all(at, &ids, None);
     }
 
     /// A grant ends with its membership.

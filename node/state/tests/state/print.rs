@@ -180,6 +180,10 @@ fn batch_effect(effect: &Effect) -> String {
             let at = position(*at);
             format!("{at} op {incarnation}/{sequence}/{op}: {}", result(outcome))
         }
+        Effect::Suspended {
+            incarnation,
+            sequence,
+        } => format!("suspended {incarnation}/{sequence}"),
         Effect::Gap {
             incarnation,
             sequence,

@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 use roomcast_proto::command::{self, op::Kind};
-use roomcast_state::{FEATURE_LEVEL, GroupState, MembersQuery, OpResult, ResumeRefusal, Verdict};
+use roomcast_state::{
+    Effect, FEATURE_LEVEL, GroupState, MembersQuery, OpResult, ResumeRefusal, Verdict,
+};
 use roomcast_types::ids::SocketId;
 
 use crate::group::Group;
@@ -222,4 +224,190 @@ fn due_timers_do_not_starve_the_sweep_or_the_limits_of_subscribers() {
     assert!(group.state.counts().events > 5_000, "timers are still due");
     assert!(group.state.counts().subscribers < 100);
     assert!(count_marked_connected(&group.state) < group.state.counts().subscribers);
+}
+
+/// The most memberships or pins that the operations of one entry may handle, with its backlog.
+const ENTRY_MAX: usize = 40_000;
+
+fn rooms(count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("r{number}")).collect()
+}
+
+fn op(kind: Kind) -> command::Op {
+    command::Op { kind: Some(kind) }
+}
+
+fn publish(rooms: Vec<String>) -> command::Publish {
+    command::Publish {
+        namespace: "/".to_owned(),
+        rooms,
+        ..command::Publish::default()
+    }
+}
+
+/// Returns a group in which one user has 100 sessions, each in 1,000 rooms.
+fn group_with_large_sessions(level: u32) -> Group {
+    let mut group = Group::configured(level, "resume_window_ms=1000");
+    each(&mut group, 100, |number| {
+        Kind::Connect(command::Connect {
+            identity: Some("ada".to_owned()),
+            rooms: rooms(1_000),
+            ..connect(number)
+        })
+    });
+    group
+}
+
+fn disconnects() -> Vec<command::Op> {
+    let disconnect = |number| command::Disconnect {
+        socket: Some(command::SocketRef {
+            id: id(number),
+            generation: 1,
+        }),
+        ..command::Disconnect::default()
+    };
+    (0..100)
+        .map(disconnect)
+        .map(Kind::Disconnect)
+        .map(op)
+        .collect()
+}
+
+fn revocation() -> command::Op {
+    op(Kind::Revoke(command::Revoke {
+        whose: Some(command::revoke::Whose::Identity("ada".to_owned())),
+        kept_ms: 1_000,
+        ..command::Revoke::default()
+    }))
+}
+
+/// Replaces the state with its snapshot.
+fn reload(group: &mut Group) {
+    let decoded = GroupState::decode(&group.state.encode()).expect("its own snapshot");
+    assert!(decoded == group.state);
+    group.state = decoded;
+}
+
+#[test]
+fn a_batch_that_ends_many_memberships_continues_in_later_entries() {
+    let kick = op(Kind::DisconnectSockets(command::DisconnectSockets {
+        sockets: Some(command::Selector {
+            namespace: "/".to_owned(),
+            ..command::Selector::default()
+        }),
+        close: false,
+    }));
+    let full = group_with_large_sessions(FEATURE_LEVEL);
+    for mut ops in [disconnects(), vec![kick], vec![revocation()]] {
+        ops.push(op(Kind::Publish(publish(Vec::new()))));
+        let (mut group, mut done) = (full.clone(), 0);
+        for _ in 0..4 {
+            let before = group.state.sessions().count();
+            for effect in group.entry(&ops) {
+                if let Effect::Op {
+                    op,
+                    position,
+                    result,
+                    ..
+                } = effect
+                {
+                    assert_eq!((op, position.op, result), (done, done, OpResult::Done));
+                    done += 1;
+                }
+            }
+            assert!((before - group.state.sessions().count()) * 1_000 <= ENTRY_MAX);
+            reload(&mut group);
+            if !group.is_suspended {
+                break;
+            }
+        }
+        assert_eq!(done as usize, ops.len());
+        assert_eq!(
+            (group.state.sessions().count(), group.state.counts().events),
+            (0, 1)
+        );
+    }
+}
+
+#[test]
+fn below_level_9_no_batch_is_suspended() {
+    let mut group = group_with_large_sessions(8);
+    group.entry(&disconnects());
+    assert_eq!(group.state.sessions().count(), 0);
+}
+
+#[test]
+fn a_revocation_stops_all_deliveries_at_once_and_outlives_its_node() {
+    let mut group = group_with_large_sessions(FEATURE_LEVEL);
+    let effects = group.entry(&[revocation()]);
+    let revoked = effects
+        .iter()
+        .filter(|it| matches!(it, Effect::Revoked { .. }));
+    assert_eq!((revoked.count(), group.is_suspended), (100, true));
+    group.line("detach 10");
+    (0..40).for_each(|_| group.line("tick"));
+    assert_eq!(group.state.sessions().count(), 0);
+}
+
+#[test]
+fn changed_limits_evict_the_same_events_and_keys_in_slices() {
+    let retained = [8, FEATURE_LEVEL].map(|level| {
+        let mut group = Group::configured(level, "retention_count=6000");
+        each(&mut group, 6_000, |number| {
+            Kind::Publish(command::Publish {
+                key: Some(number.to_string()),
+                event: vec![b'x'; number % 300].into(),
+                ..publish(vec![format!("r{}", number * number % 97)])
+            })
+        });
+        let count = |group: &Group| group.state.counts().events + group.state.counts().keys;
+        group.line("configure retention_count=60000");
+        group.line("configure retention_count=500 retention_bytes=100000 keys_max=10");
+        assert_eq!(count(&group) == 12_000, level > 8);
+        for _ in 0..20 {
+            let before = count(&group);
+            reload(&mut group);
+            group.line("tick");
+            assert!(before - count(&group) <= SLICE_MAX);
+        }
+        assert!(!group.state.has_backlog() && count(&group) <= 510);
+        let events = group.state.payloads(0..=group.index).into_iter();
+        (Vec::from_iter(events.map(|it| it.position)), count(&group))
+    });
+    assert_eq!(retained[0], retained[1]);
+}
+
+#[test]
+fn the_events_that_a_large_publish_evicts_are_pinned_in_slices() {
+    let mut group = group_with_pins();
+    group.line("configure retention_bytes=60000");
+    group.ops(&["publish server / to=hall x"; 500]);
+    let before = count_pins(&group.state);
+    group.entry(&[op(Kind::Publish(command::Publish {
+        event: vec![b'x'; 29_000].into(),
+        ..publish(vec!["hall".to_owned()])
+    }))]);
+    assert!(count_pins(&group.state) - before <= 2 * SLICE_MAX);
+    drain(&mut group, "tick", 1, |it| usize::from(it.has_backlog()));
+    assert!(count_pins(&group.state) - before > 15_000);
+}
+
+#[test]
+fn the_events_of_an_ended_subscriber_are_dropped_in_slices() {
+    let mut group = Group::configured(FEATURE_LEVEL, "retention_count=1");
+    let subscriber = command::Connect {
+        subscriber: Some("mail".to_owned()),
+        rooms: rooms(1),
+        ..connect(0)
+    };
+    group.batch(vec![op(Kind::Connect(subscriber))]);
+    let before = group.index;
+    each(&mut group, 50, |_| Kind::Publish(publish(rooms(1_000))));
+    assert!(
+        group.index > before + 1,
+        "the rooms of a publish count as work"
+    );
+    group.entry(&disconnects()[..1]);
+    assert!((49 - group.state.counts().spared) * 1_000 <= ENTRY_MAX);
+    drain(&mut group, "tick +600000", 3, |it| it.counts().spared);
 }

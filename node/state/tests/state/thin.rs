@@ -132,7 +132,9 @@ impl Sockets {
                 result: OpResult::Joined(join),
                 ..
             } => *incarnation == own || join.replaying.iter().any(|it| it.1 == own),
-            Effect::Op { incarnation, .. } => *incarnation == own,
+            Effect::Op { incarnation, .. } | Effect::Suspended { incarnation, .. } => {
+                *incarnation == own
+            }
             Effect::Joined { owner, .. }
             | Effect::Left { owner, .. }
             | Effect::Fenced { owner, .. }

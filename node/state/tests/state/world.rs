@@ -173,6 +173,7 @@ impl World {
 
     fn finish_entry(&mut self) {
         let end = Position::new(self.index, u32::MAX);
+        self.model.close_waiting(end, None);
         self.model.sweep(end, SWEEP_SESSIONS_MAX as usize);
         self.model.drop_early();
         self.model.end_over_limit();
@@ -217,7 +218,13 @@ impl World {
                     return;
                 };
                 let report = self.report(incarnation, (*back, except), *more, *odd);
-                self.instead = Some(self.one_by_one(incarnation, &report));
+                // A session that is cut off follows reports, but cannot acknowledge.
+                if self.model.closing.is_empty() && !self.model.suspended.contains_key(&incarnation)
+                {
+                    self.instead = Some(self.one_by_one(incarnation, &report));
+                } else if self.plain.is_some() {
+                    return;
+                }
                 self.send(incarnation, 0, vec![report]);
             }
             Step::Restore { unconfirmed } => self.restore(*unconfirmed),
@@ -345,7 +352,8 @@ impl World {
             match effect {
                 Effect::Op { position, .. } => assert!(known && position.index < self.index),
                 Effect::UnknownProducer { .. } => assert!(!known),
-                // The sweep continues in any entry.
+                // The backlog continues in any entry.
+                Effect::Revoked { .. } | Effect::WentAway { .. } => {}
                 Effect::Left { .. } | Effect::Ended { .. } | Effect::Expired { .. } => {}
                 other => panic!("a repeat has no other effects: {other:?}"),
             }
@@ -407,12 +415,17 @@ impl World {
         taken.any(|id| id.0[..] == connect.id[..])
     }
 
-    /// Applies the producer's next batch, and checks its results against the model.
+    /// Applies the producer's next batch, and checks its results against the model. A suspended
+    /// batch is sent in its place.
     fn send(&mut self, incarnation: u64, elapsed_ms: u64, ops: Vec<command::Op>) {
         let last = self.model.producers[&incarnation].1;
+        let suspended = self.model.suspended.remove(&incarnation);
+        let (ops, waiting) = suspended.map_or((ops, None), |(ops, number)| (ops, Some(number)));
         let bytes = script::batch(incarnation, last + 1, ops.clone());
-        self.sent.push((incarnation, bytes.clone()));
-        let effects = self.apply(elapsed_ms, Some(Body::Batch(bytes)));
+        let effects = self.apply(elapsed_ms, Some(Body::Batch(bytes.clone())));
+        let is_suspended = effects
+            .iter()
+            .any(|it| matches!(it, Effect::Suspended { .. }));
         let mut results = effects.iter().filter_map(|effect| match effect {
             Effect::Op {
                 op,
@@ -422,7 +435,7 @@ impl World {
             } => Some((*op, *position, result.stored())),
             _ => None,
         });
-        for (number, op) in (0..).zip(&ops) {
+        for (number, op) in (0..).zip(&ops).skip(waiting.unwrap_or(0) as usize) {
             let at = Position::new(self.index, number);
             let result = results.next();
             // The model counts no bytes. It checks that rejected growth changes nothing.
@@ -435,10 +448,23 @@ impl World {
                 assert!(!matches!(otherwise, OpResult::Duplicate { .. }), "{op:?}");
                 continue;
             }
-            let expected = self.model.operate(incarnation, at, op);
+            let expected = if waiting == Some(number) {
+                self.model.close_waiting(at, None);
+                self.model.has_deferred = !self.model.closing.is_empty();
+                OpResult::Done
+            } else {
+                self.model.operate(incarnation, at, op)
+            };
+            if std::mem::take(&mut self.model.has_deferred) {
+                self.model
+                    .suspended
+                    .insert(incarnation, (ops.clone(), number));
+                return assert_eq!((result, is_suspended), (None, true));
+            }
             assert_eq!(result, Some((number, at, expected)), "{op:?}");
         }
-        assert_eq!(results.next(), None);
+        assert_eq!((results.next(), is_suspended), (None, false));
+        self.sent.push((incarnation, bytes));
         self.model
             .producers
             .entry(incarnation)

@@ -14,8 +14,8 @@ pub const SUBMISSION_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const PROPOSER_QUEUE_MAX: usize = 8192;
 /// Operations per batch.
 pub const BATCH_OPS_MAX: usize = 512;
-/// Rooms that the connects, joins and leaves of one batch name. An operation with more rooms gets a
-/// batch of its own.
+/// Rooms that the connects, joins and leaves of one batch name. Eight target rooms of a publish
+/// count as one. An operation with more rooms gets a batch of its own.
 pub const BATCH_ROOMS_MAX: usize = 1024;
 /// Bytes of operations per batch. A larger operation gets a batch of its own.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;

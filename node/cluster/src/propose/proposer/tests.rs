@@ -339,6 +339,19 @@ async fn the_number_of_rooms_per_batch_is_limited() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_suspended_batch_is_sent_again_at_once_and_its_successor_afterwards() {
+    let rig = Rig::registered().await;
+    rig.submit(&["a"]).await;
+    rig.submit_large("b").await;
+    rig.left();
+    rig.pending.suspend(rig.pending.incarnation());
+    pass(Duration::from_millis(1)).await;
+    assert_eq!(rig.batches(), [batch(1, "a")]);
+    rig.apply(1, 1).await;
+    assert_eq!(rig.batches(), [batch(2, "b")]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_oversized_operation_gets_its_own_batch() {
     let rig = Rig::registered().await;
     let large = "x".repeat(limits::BATCH_BYTES_MAX + 1);

@@ -153,16 +153,20 @@ impl GroupState {
                     .flat_map(Members::iter),
             );
         }
-        for room in rooms {
+        for room in rooms.iter().map(AsRef::as_ref).collect::<BTreeSet<&str>>() {
             found.extend(
-                self.member_ids(namespace, Some(room.as_ref()))
+                self.member_ids(namespace, Some(room))
                     .into_iter()
                     .flat_map(Members::iter),
             );
         }
         let sessions = found.iter().filter_map(|id| self.session_by_id(id));
-        let is_excluded =
-            |session: &&Session| except.iter().any(|room| session.is_in(room.as_ref()));
+        let except: BTreeSet<&str> = except.iter().map(AsRef::as_ref).collect();
+        // Either list can have thousands of rooms.
+        let is_excluded = |session: &&Session| match except.len() < session.open.len() {
+            true => except.iter().any(|room| session.is_in(room)),
+            false => session.rooms().any(|room| except.contains(&**room)),
+        };
         sessions.filter(|session| !is_excluded(session)).collect()
     }
 

@@ -101,6 +101,7 @@ wire_enum! {
         13 => Registered { node, incarnation },
         14 => Detached { position, node, incarnation },
         15 => Founded { epoch, group },
+        16 => Suspended { incarnation, sequence },
     }
 }
 
@@ -269,6 +270,9 @@ impl Splitter<'_> {
             | Effect::Revoked { owner: to, .. }
             | Effect::CrowdedOut { owner: to, .. }
             | Effect::Expired { runner: to, .. }
+            | Effect::Suspended {
+                incarnation: to, ..
+            }
             | Effect::Registered {
                 incarnation: to, ..
             } => drop(self.send(*to, effect)),
