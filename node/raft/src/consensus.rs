@@ -369,6 +369,12 @@ impl Consensus {
     /// # Errors
     /// The entry was not appended; see [`ProposeError`].
     pub async fn propose(&self, group: GroupId, command: Bytes) -> Result<(), ProposeError> {
+        self.append(group, command).await.map(drop)
+    }
+
+    /// Like [`Self::propose`], and returns the entry's index.
+    #[doc(hidden)]
+    pub async fn append(&self, group: GroupId, command: Bytes) -> Result<u64, ProposeError> {
         match self.group(group) {
             Some(group) => group.propose(command).await,
             None => Err(ProposeError::NotLeader(self.status(group).leader)),
@@ -505,7 +511,7 @@ impl Consensus {
     }
 
     /// Returns why a node cannot take over a group that this node leads: it is this node, is not a
-    /// voter, or does not respond.
+    /// voter, has a lagging disk, or does not respond.
     #[must_use]
     pub fn transfer_obstacle(&self, group: GroupId, to: NodeId) -> Option<String> {
         self.group(group)?.transfer_obstacle(to)
@@ -555,6 +561,23 @@ impl Consensus {
     pub fn is_stalled(&self) -> bool {
         self.member_state()
             .is_some_and(|state| state.wal.is_stalled())
+    }
+
+    /// Waits while the queue for this node's disk is full.
+    #[doc(hidden)]
+    pub async fn disk_queue_room(&self) {
+        if let Some(state) = self.member_state() {
+            state.wal.room(self.peers().memory.log_queue_bytes()).await;
+        }
+    }
+
+    /// Whether entries arrive faster than this node's disk writes them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_disk_queue_full(&self) -> bool {
+        let bytes_max = self.peers().memory.log_queue_bytes();
+        self.member_state()
+            .is_some_and(|state| state.wal.is_full(bytes_max))
     }
 
     /// Records whether the leader of a group has just reported that it rejects new events.

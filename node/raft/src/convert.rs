@@ -155,6 +155,7 @@ pub(crate) fn append_to_wire(
         leader_commit: request.leader_commit.as_ref().map(log_id_to_wire),
         entries: request.entries.iter().map(entry_to_wire).collect(),
         only_news: false,
+        reads_disk_lag: true,
     }
 }
 
@@ -211,6 +212,7 @@ pub(crate) fn outcome_to_wire(result: AppendResult<TypeConfig>) -> pb::AppendRes
         outcome: outcome.into(),
         matching: matching.as_ref().map(log_id_to_wire),
         vote: vote.as_ref().map(vote_to_wire),
+        disk_lags: false,
     }
 }
 

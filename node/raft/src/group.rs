@@ -27,6 +27,7 @@ use crate::api::{
 };
 use crate::divergence::Divergence;
 use crate::network::client::Network;
+use crate::network::heartbeat::LaggingDisks;
 use crate::peers::Peers;
 use crate::progress;
 use crate::safety::barrier::VoteBarrier;
@@ -63,6 +64,7 @@ pub(crate) struct Group {
     pub(crate) writes: DirectoryWrites,
     /// When this node last heard from the group's leader.
     pub(crate) heard: Arc<LeaderContact>,
+    lagging_disks: Arc<LaggingDisks>,
     /// Decides whether this node may lead.
     barrier: Arc<VoteBarrier>,
     /// Held during a membership change of this group.
@@ -91,13 +93,21 @@ fn start_error(group: GroupId, error: &dyn Display) -> StartError {
     StartError::Group { group, reason }
 }
 
-async fn open_snapshots(data_dir: PathBuf, id: GroupId) -> io::Result<Arc<SnapshotStore>> {
+/// Opens a group's snapshots, and makes its log continue after the newest one.
+async fn open_snapshots(
+    data_dir: PathBuf,
+    id: GroupId,
+    log: &mut LogStore,
+) -> io::Result<Arc<SnapshotStore>> {
     let dir = group_dir(&data_dir, id).join("snapshots");
     let opened = blocking(move || {
         create_durably(&data_dir, &dir)?;
         SnapshotStore::open(dir).map(Arc::new)
     });
-    opened.await
+    let snapshots = opened.await?;
+    let newest = snapshots.current().and_then(|file| file.meta.last_log_id);
+    log.start_after(newest).await?;
+    Ok(snapshots)
 }
 
 impl Group {
@@ -114,10 +124,8 @@ impl Group {
         let failed = |error: &dyn Display| start_error(id, error);
         let divergence = Arc::<Divergence>::default();
         let mut log = LogStore::new(wal.group(id), divergence.clone());
-        let snapshots = open_snapshots(config.data_dir.clone(), id).await;
+        let snapshots = open_snapshots(config.data_dir.clone(), id, &mut log).await;
         let snapshots = snapshots.map_err(|e| failed(&e))?;
-        let newest = snapshots.current().and_then(|file| file.meta.last_log_id);
-        log.start_after(newest).await.map_err(|e| failed(&e))?;
         let transfers = Arc::new(OutgoingSnapshots::default());
         let machine = Machine::new(
             state.clone(),
@@ -134,10 +142,10 @@ impl Group {
             vote_timeout: vote_timeout(&config.timings),
             transfers: transfers.clone(),
             generations: generations.clone(),
+            lagging_disks: Arc::default(),
         };
-        let mut raft_config = raft_config(&config.timings)?;
-        // `catch_up::allow_elections` enables elections later.
-        Arc::make_mut(&mut raft_config).enable_elect = false;
+        let lagging_disks = network.lagging_disks.clone();
+        let raft_config = raft_config(&config.timings)?;
         let end = log.end().1.map_or(0, |last| last.index);
         let replayed = || {
             let applied = divergence.applied.load(Ordering::Relaxed);
@@ -147,8 +155,7 @@ impl Group {
         let raft = progress::with_progress(&peers.waits, replayed, raft).await;
         let raft = raft.map_err(|e| failed(&e))?;
         // After this call the metrics have the membership of the log.
-        let running = raft.with_raft_state(|_| ()).await;
-        running.map_err(|e| failed(&e))?;
+        raft.with_raft_state(|_| ()).await.map_err(|e| failed(&e))?;
         let (publish, status) = watch::channel(GroupStatus::default());
         let stopping = Arc::new(AtomicBool::new(false));
         let publisher = StatusPublisher {
@@ -174,6 +181,7 @@ impl Group {
             wal: wal.clone(),
             writes,
             heard: Arc::default(),
+            lagging_disks,
             barrier: generations.barrier.clone(),
             change_lock: tokio::sync::Mutex::default(),
             status,
@@ -201,7 +209,7 @@ impl Group {
 
     /// Appends a command if this node is the leader. Returns after the entry has been assigned an
     /// index, so sequential calls keep their order.
-    pub(crate) async fn propose(&self, command: Bytes) -> Result<(), ProposeError> {
+    pub(crate) async fn propose(&self, command: Bytes) -> Result<u64, ProposeError> {
         if command.len() > ENTRY_BYTES_MAX {
             return Err(ProposeError::TooLarge);
         }
@@ -217,8 +225,8 @@ impl Group {
             ProgressResponder::<TypeConfig, ClientWriteResult<TypeConfig>>::complete_only();
         let sent = self.raft.client_write_ff(proposal, Some(responder)).await;
         sent.map_err(|_| ProposeError::Stopped)?;
-        if index.await.is_ok() {
-            return Ok(());
+        if let Ok(index) = index.await {
+            return Ok(index);
         }
         match outcome.await {
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
@@ -453,6 +461,9 @@ impl Group {
         }
         if !metrics.membership_config.voter_ids().any(|id| id == to) {
             return Some(format!("node {to} is not a voter of group {group}"));
+        }
+        if self.lagging_disks.contains(to) {
+            return Some(format!("the disk of node {to} does not keep up"));
         }
         let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(&to));
         let heard = heard.and_then(|at| at.as_ref()).map(|at| at.elapsed());

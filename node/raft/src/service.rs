@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_platform::edge::is_planted;
@@ -20,11 +20,12 @@ use crate::gateways::Feed;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
-use crate::network::heartbeat::respond_after_flush;
+use crate::network::heartbeat::report_disk;
 use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
 use crate::transfer::Incoming;
+use crate::wal::Wal;
 
 fn in_doubt() -> Status {
     Status::unavailable("this node's disk may lack acknowledged entries")
@@ -61,6 +62,23 @@ fn record_fault<T>(fault: &Fault, item: Result<T, Status>) -> Option<T> {
     item.map_err(|status| *fault.lock() = Some(status)).ok()
 }
 
+/// Holds back entries while the disk's queue is full. HTTP/2 then stops the leader's stream, so the
+/// backlog of a slow follower stays in the leader's log.
+fn paced<S>(requests: S, wal: Wal, queue_bytes: usize) -> impl Stream<Item = S::Item>
+where
+    S: Stream<Item = Result<pb::AppendRequest, Status>>,
+{
+    requests.then(move |request| {
+        let wal = wal.clone();
+        async move {
+            if request.as_ref().is_ok_and(|it| !it.entries.is_empty()) && !wal.is_stalled() {
+                wal.room(queue_bytes).await;
+            }
+            request
+        }
+    })
+}
+
 #[async_trait]
 impl RaftHandler for LocalNode {
     async fn on_identify(
@@ -82,9 +100,10 @@ impl RaftHandler for LocalNode {
         let (generations, follower) = (self.generations.clone(), group.clone());
         let heard = group.heard.clone();
         // Only a stream of entries allows the follower to omit responses.
-        let has_entries = first.only_news;
+        let (has_entries, reads_lag) = (first.only_news, first.reads_disk_lag);
         let mut last_ack = has_entries.then(LastAck::default);
         let requests = stream::once(async { Ok(first) }).chain(rest);
+        let requests = paced(requests, group.wal.clone(), peers.memory.log_queue_bytes());
         let requests = tokio_stream::StreamExt::map_while(requests, move |item| {
             let request = item.and_then(|request: pb::AppendRequest| {
                 peers.check(request.header.as_ref())?;
@@ -129,7 +148,7 @@ impl RaftHandler for LocalNode {
         let responses = responses.chain(fault).boxed();
         Ok(match has_entries {
             true => responses,
-            false => respond_after_flush(responses, group.log.clone()),
+            false => report_disk(responses, group.log.clone(), group.wal.clone(), reads_lag),
         })
     }
 

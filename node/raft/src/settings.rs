@@ -39,7 +39,7 @@ pub(crate) const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// snapshot. This is longer than an install, during which there is no progress.
 pub(crate) const SNAPSHOT_HOLD: Duration = Duration::from_secs(180);
 
-/// An append stream is reopened after an append has been unacknowledged for this long.
+/// An append stream is reopened after a small append has been unacknowledged for this long.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for a page of entries that a reader waits for. Pings detect a hung peer sooner.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,6 +70,8 @@ pub(crate) fn raft_config(timings: &Timings) -> Result<Arc<openraft::Config>, St
         heartbeat_interval: heartbeat,
         // `ticker` triggers the heartbeats of all groups together.
         enable_tick: false,
+        // `catch_up::allow_elections` enables elections later.
+        enable_elect: false,
         // An acknowledged append also serves as a heartbeat, so a busy group sends none.
         heartbeat_min_interval: Some(heartbeat * 2 / 3),
         election_timeout_min: millis(timings.election_min),

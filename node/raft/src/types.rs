@@ -134,6 +134,16 @@ pub(crate) enum Content {
     Membership(Arc<RaftMembership>),
 }
 
+impl Content {
+    /// The size of the command, or 0 if there is none.
+    pub(crate) fn command_bytes(&self) -> usize {
+        match self {
+            Self::Command(command) => command.len(),
+            Self::Blank | Self::Queued | Self::Membership(_) => 0,
+        }
+    }
+}
+
 impl fmt::Debug for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -141,7 +141,7 @@ impl Operation {
             Ok(kind) => kind,
             Err(error) => return then(Err(error)),
         };
-        let socket = self.socket;
+        let socket = self.socket.clone();
         if let Some(socket) = &socket {
             socket.operation_issued();
         }
@@ -169,7 +169,7 @@ impl Operation {
                 socket.operation_completed();
             }
         }));
-        self.group.submit(kind, call);
+        self.group.submit_for(self.socket.as_deref(), kind, call);
     }
 }
 

@@ -14,8 +14,9 @@ use roomcast_proto::command::{Batch, Command, Op, command::Body, op::Kind as Ope
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, AskRequest, AskResponse, BackendRequest, BackendsSeen,
     ChangeMembersRequest, ChangeMembersResponse, Emit, FollowEffectsRequest, ForwardRequest,
-    ForwardResponse, Lease, ProposeRequest, ProposeResponse, QueryRequest, ReadEventsRequest,
-    RelayRequest, RelayResponse, RenewRequest, RenewResponse, UpgradeRequest, relay_request::Kind,
+    ForwardResponse, GrantRequest, GrantResponse, Lease, ProposeRequest, ProposeResponse,
+    QueryRequest, ReadEventsRequest, RelayRequest, RelayResponse, RenewRequest, RenewResponse,
+    UpgradeRequest, relay_request::Kind,
 };
 use roomcast_raft::ProposeError;
 use roomcast_raft::peers::{
@@ -101,6 +102,14 @@ impl PeerHandler for PeerDispatcher {
         // The sender sees accepted commands in its own log, so a response would only wake it.
         let refusals = answers.try_filter(|response| ready(!response.accepted));
         Ok(refusals.boxed())
+    }
+
+    async fn on_grant(&self, request: GrantRequest) -> Result<GrantResponse, Status> {
+        let cluster = self.cluster()?;
+        let grant = group(&cluster, request.group)?
+            .grant_as_leader(&request)
+            .await;
+        grant.ok_or_else(|| Status::unavailable("this node does not lead the group"))
     }
 
     async fn on_renew(&self, from: NodeId, request: RenewRequest) -> Result<RenewResponse, Status> {
@@ -260,11 +269,15 @@ fn group(cluster: &Cluster, id: GroupId) -> Result<&Arc<Group>, Status> {
 
 async fn propose(cluster: &Cluster, request: ProposeRequest) -> Result<ProposeResponse, Status> {
     let group = group(cluster, request.group)?;
-    if !is_supported(&request.command) {
+    let returns_grant = request.grant > 0 && request.command.is_empty();
+    if !returns_grant && !is_supported(&request.command) {
         // Once in the Raft log, the command would stop every node.
         return Err(Status::invalid_argument("invalid or unsupported command"));
     }
-    let leader = match group.propose_as_leader(&request.command).await {
+    let leader = match group
+        .propose_as_leader(&request.command, request.grant)
+        .await
+    {
         Ok(()) => None,
         Err(ProposeError::NotLeader(leader)) => Some(leader.unwrap_or(0)),
         Err(ProposeError::TooLarge | ProposeError::Stopped) => Some(0),

@@ -13,7 +13,7 @@ use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{Outside, PeerHandler, Waits};
 use roomcast_raft::{Config, Consensus, StartError, StateMachine};
 use roomcast_state::{ExpiredSession, LEVEL_OF_THIN_GATEWAYS};
-use roomcast_types::ids::Entropy;
+use roomcast_types::ids::{Entropy, GroupId};
 use roomcast_types::limits;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -28,6 +28,8 @@ use crate::peers::gateways::{self, GatewayDirectory};
 use crate::peers::members::Membership;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::ServerEvents;
+use crate::propose::submissions::WriteMemory;
+use crate::propose::window::Window;
 use crate::replica::updates::UpdateBudget;
 use crate::replica::{Applied, Holding, Replica};
 use crate::tasks::digest::Digests;
@@ -65,6 +67,18 @@ impl Startup {
     }
 }
 
+/// Creates a group's replica and the queue of its effects.
+fn new_replica(
+    group: GroupId,
+    holding: Holding,
+    memory: &Memory,
+    budget: &Arc<UpdateBudget>,
+) -> (Arc<Replica>, mpsc::Receiver<Applied>) {
+    let (effects, applied) = mpsc::channel(limits::EFFECTS_MAX);
+    let replica = Replica::new(group, effects).holding(holding).within(budget);
+    (Arc::new(replica.queuing(memory.effects_bytes())), applied)
+}
+
 impl Cluster {
     /// Starts consensus and every group. Returns once this node has joined a cluster.
     ///
@@ -80,12 +94,11 @@ impl Cluster {
     async fn start_parts(start: Startup) -> Result<Arc<Self>, StartError> {
         let holding = Holding::of(&start.consensus, start.may_be_thin());
         let peers = Arc::new(PeerDispatcher::default());
-        let created = Mutex::new(Vec::new());
-        let budget = UpdateBudget::new(start.memory.gateway_update_bytes());
+        let (created, memory) = (Mutex::new(Vec::new()), Arc::clone(&start.memory));
+        let window = Window::new(&start.consensus.timings, memory.log_queue_bytes() / 2);
+        let budget = UpdateBudget::new(memory.gateway_update_bytes());
         let machine = |group| {
-            let (effects, applied) = mpsc::channel::<Applied>(limits::EFFECTS_MAX);
-            let replica = Replica::new(group, effects).holding(holding);
-            let replica = Arc::new(replica.within(&budget));
+            let (replica, applied) = new_replica(group, holding, &memory, &budget);
             created.lock().push((Arc::clone(&replica), applied));
             replica as Arc<dyn StateMachine>
         };
@@ -108,15 +121,15 @@ impl Cluster {
             node,
             address: address.unwrap_or_default(),
             replicas: replicas.into(),
+            window,
+            writes: WriteMemory::new(&memory.writes),
             consensus: consensus.clone(),
             settings: start.settings,
             parser: start.parser,
             entropy: start.entropy.clone(),
             requests: Arc::clone(&requests),
         };
-        let groups: Vec<_> = created
-            .into_iter()
-            .zip(0..)
+        let groups: Vec<_> = std::iter::zip(created, 0..)
             .map(|((replica, applied), id)| Group::start(&setup, id, replica, applied))
             .collect();
         let local = Arc::new(LocalNode {

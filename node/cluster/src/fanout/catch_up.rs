@@ -248,11 +248,14 @@ impl CatchUp {
     fn trim(&self, last: ReplayPoint) {
         let wire = |Position { index, op }| Some(command::Position { index, op });
         if let Some(submissions) = self.submissions.upgrade() {
-            submissions.submit_reliably(Kind::TrimReplay(TrimReplay {
-                socket: Some(socket_ref(&self.socket)),
-                join: wire(last.join),
-                last: wire(last.event),
-            }));
+            submissions.submit_reliably(
+                &self.socket,
+                Kind::TrimReplay(TrimReplay {
+                    socket: Some(socket_ref(&self.socket)),
+                    join: wire(last.join),
+                    last: wire(last.event),
+                }),
+            );
         }
     }
 

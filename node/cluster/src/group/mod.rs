@@ -13,6 +13,7 @@ use roomcast_platform::edge;
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::shares::{Shares, User};
 use roomcast_proto::command::{Settings, op::Kind};
+use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::queries::Query;
@@ -36,7 +37,8 @@ use crate::propose::lease::Lease;
 use crate::propose::pending::Pending;
 use crate::propose::proposer::Proposer;
 use crate::propose::result::OperationError;
-use crate::propose::submissions::Submissions;
+use crate::propose::submissions::{Submissions, WriteMemory};
+use crate::propose::window::Window;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
 use crate::replica::remote::{ReadFailure, Wait};
@@ -91,6 +93,8 @@ pub(crate) struct GroupSetup {
     pub(crate) address: String,
     /// The replicas of all groups.
     pub(crate) replicas: Arc<[Arc<Replica>]>,
+    pub(crate) window: Arc<Window>,
+    pub(crate) writes: WriteMemory,
     pub(crate) consensus: Consensus,
     pub(crate) settings: Settings,
     pub(crate) parser: Parser,
@@ -102,10 +106,10 @@ pub(crate) struct GroupSetup {
 }
 
 impl GroupSetup {
-    fn leadership(&self, group: GroupId, replica: WholeReplica) -> Arc<Leadership> {
+    fn leadership(&self, replica: WholeReplica) -> Arc<Leadership> {
         Arc::new(Leadership::new(
-            group,
             Arc::clone(&self.replicas),
+            Arc::clone(&self.window),
             self.consensus.clone(),
             replica,
             self.settings.clone(),
@@ -133,8 +137,8 @@ impl Group {
         let progress = Arc::new(Progress::default());
         let history = History::new(id, setup.consensus.clone(), Arc::clone(&replica));
         let queries = Arc::new(Queries::new(Arc::clone(&replica), history.clone()));
-        let leadership = replica.whole().map(|whole| setup.leadership(id, whole));
-        let (submissions, submitted) = Submissions::new();
+        let leadership = replica.whole().map(|whole| setup.leadership(whole));
+        let (submissions, submitted) = Submissions::new(setup.writes.clone());
         let submissions = Arc::new(submissions);
         let (inbox, inbox_receiver) = mpsc::channel(limits::FANOUT_ASKS_MAX);
         let proposer = Proposer::new(
@@ -195,17 +199,23 @@ impl Group {
         })
     }
 
-    /// Stamps and proposes a command, if this node leads the group.
+    /// Stamps and proposes a command, if this node leads the group. `grant` is 0 if it has none.
     pub(crate) async fn propose_as_leader(
         &self,
         command: &bytes::Bytes,
+        grant: u64,
     ) -> Result<(), ProposeError> {
         match &self.leadership {
-            Some(leadership) => leadership.propose(command).await,
+            Some(leadership) => leadership.admit(command, grant).await,
             None => Err(ProposeError::NotLeader(
                 self.history.consensus.status(self.id).leader,
             )),
         }
+    }
+
+    /// Waits until the log can take a large batch. Returns `None` if this node does not lead.
+    pub(crate) async fn grant_as_leader(&self, request: &GrantRequest) -> Option<GrantResponse> {
+        self.leadership.as_ref()?.grant(request).await.ok()
     }
 
     /// Renews a node's lease, if this node leads the group and knows the incarnation.
@@ -286,30 +296,38 @@ impl Group {
     /// Submits an operation to the proposer. It fails immediately without a lease. A publish also
     /// fails immediately if the leader's disk is full.
     pub fn submit(&self, kind: Kind, completion: Completion) {
+        self.submit_for(None, kind, completion);
+    }
+
+    /// Like [`Self::submit`]. An operation that names only its socket needs that socket, to stay in
+    /// order with the other operations of the namespace.
+    #[doc(hidden)]
+    pub fn submit_for(&self, socket: Option<&LocalSocket>, kind: Kind, completion: Completion) {
         let is_rejected = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
         if !self.holds_lease() || is_rejected {
             completion.fail(OperationError::Unavailable);
             return;
         }
-        self.submissions.submit(kind, completion);
+        self.submissions.submit(socket, kind, completion);
     }
 
-    /// Submits a report about this node, in order with its other operations. Returns false, and
-    /// drops the report, if there is no lease or the queue is full.
+    /// Submits a report about this node, after its earlier operations. Returns false, and
+    /// drops the report, if there is no lease or no memory.
     pub(crate) fn submit_report(&self, kind: Kind) -> bool {
         self.lease.holds() && self.submissions.try_submit(kind)
     }
 
     /// Records in the Raft log that a socket has left this node.
     pub fn disconnect(&self, socket: &LocalSocket, how: &Disconnection) {
-        self.submissions.submit_reliably(how.operation(socket));
+        self.submissions
+            .submit_reliably(socket, how.operation(socket));
     }
 
     /// Sends a command that belongs to no producer to the leader, once and with best effort.
-    pub(crate) async fn propose_command(&self, command: bytes::Bytes) {
+    pub(crate) fn propose_command(&self, command: bytes::Bytes) {
         let consensus = self.history.consensus.clone();
         let mut leader = LeaderLink::new(self.id, consensus, self.leadership.clone());
-        leader.send(command).await;
+        leader.send(command, 0);
     }
 
     /// The sockets that this node owns in the group; `None` while the list would be incomplete.
@@ -422,7 +440,7 @@ impl SocketHooks for Starter {
     fn abandoned(&self, socket: &LocalSocket) {
         socket.stop();
         if let Some(submissions) = self.submissions.upgrade() {
-            submissions.submit_reliably(Disconnection::Away.operation(socket));
+            submissions.submit_reliably(socket, Disconnection::Away.operation(socket));
         }
     }
 }

@@ -269,7 +269,7 @@ impl Membership {
         }
         let token = self.entropy.bits64();
         let command = encode(Body::GiveNode(GiveNode { node_id, token }));
-        let proposed = group.propose_as_leader(&command).await;
+        let proposed = group.propose_as_leader(&command, 0).await;
         proposed.map_err(|error| MembersError::Unavailable(error.to_string()))?;
         let mut applied = group.applied();
         let is_given = |_: &u64| group.with_state(LocalState::given_node).node >= node_id;

@@ -1,28 +1,39 @@
 //! Sends commands to a group's leader, in order.
 //!
-//! The link makes a direct call if this node leads, and otherwise uses one stream per leader. It
-//! guarantees order but not delivery, so the proposer resends.
+//! The link uses one stream per leader and term, also if this node leads. It guarantees order but
+//! not delivery, so the proposer resends.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_platform::edge;
-use roomcast_proto::peer::ProposeRequest;
+use futures_util::future::BoxFuture;
+use roomcast_platform::edge::{self, is_planted};
+use roomcast_proto::peer::{GrantRequest, GrantResponse, ProposeRequest};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers::Class;
 use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_types::limits;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Code;
 
 use super::leadership::Leadership;
 
+/// The pause after a request for a grant has failed.
+const GRANT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
 /// The proposer's view of a group's leader. Commands keep their order but may be lost.
 pub(crate) trait Leader: Send + 'static {
-    /// Sends a command without waiting for its outcome.
-    fn send(&mut self, command: Bytes) -> impl Future<Output = ()> + Send;
+    /// Sends a command without waiting for its outcome. `grant` is the id of its grant, or 0. An
+    /// empty command returns the grant.
+    fn send(&mut self, command: Bytes, grant: u64);
+    /// Waits until the leader can take a batch of `min` to `max` bytes. Dropping the future
+    /// withdraws the request.
+    fn grant(&self, min: usize, max: usize) -> BoxFuture<'static, GrantResponse>;
+    /// Whether the sent commands went to the current leader, on a stream that is still open.
+    fn is_intact(&self) -> bool;
     /// Resolves when a command may have been lost.
     fn send_failed(&self) -> impl Future<Output = ()> + Send;
     /// The longest measured round trip to another member, or zero if none is known.
@@ -35,7 +46,7 @@ pub(crate) struct LeaderLink {
     group: GroupId,
     consensus: Consensus,
     leadership: Option<Arc<Leadership>>,
-    /// The stream to the most recent remote leader.
+    /// The stream to the most recent leader.
     stream: Option<Stream>,
     failed: Arc<Notify>,
 }
@@ -43,6 +54,7 @@ pub(crate) struct LeaderLink {
 #[derive(Debug)]
 struct Stream {
     leader: NodeId,
+    term: u64,
     requests: mpsc::Sender<ProposeRequest>,
 }
 
@@ -61,45 +73,34 @@ impl LeaderLink {
         }
     }
 
-    fn send_to(&mut self, leader: NodeId, command: Bytes) {
-        let usable = self
-            .stream
-            .as_ref()
-            .is_some_and(|stream| stream.leader == leader && !stream.requests.is_closed());
-        if !usable {
-            self.stream = self.open(leader);
+    fn open(&self, leader: NodeId, term: u64) -> Option<Stream> {
+        let (requests, receiver) = mpsc::channel(limits::PROPOSE_STREAM_MAX);
+        match leader == self.consensus.node_id() {
+            true => self.serve_locally(receiver)?,
+            false => self.call(leader, receiver)?,
         }
-        let header = Some(self.consensus.peers().header(leader));
-        let request = ProposeRequest {
-            header,
-            group: self.group,
-            command,
-            sequence: 0,
-        };
-        let Some(stream) = &self.stream else {
-            self.failed.notify_one();
-            return;
-        };
-        match stream.requests.try_send(request) {
-            Ok(()) => {}
-            // The proposer resends the command after its timeout.
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                tracing::debug!(
-                    group = self.group,
-                    leader,
-                    "the proposal stream to the leader is full"
-                );
-            }
-            Err(mpsc::error::TrySendError::Closed(_)) => {
-                self.stream = None;
-                self.failed.notify_one();
-            }
-        }
+        Some(Stream {
+            leader,
+            term,
+            requests,
+        })
     }
 
-    fn open(&self, leader: NodeId) -> Option<Stream> {
+    /// A command may wait for room, and the proposer must keep its deadlines meanwhile.
+    fn serve_locally(&self, mut receiver: mpsc::Receiver<ProposeRequest>) -> Option<()> {
+        let (leadership, failed) = (self.leadership.clone()?, Arc::clone(&self.failed));
+        edge::spawn(async move {
+            while let Some(ProposeRequest { command, grant, .. }) = receiver.recv().await {
+                if leadership.admit(&command, grant).await.is_err() {
+                    failed.notify_one();
+                }
+            }
+        });
+        Some(())
+    }
+
+    fn call(&self, leader: NodeId, receiver: mpsc::Receiver<ProposeRequest>) -> Option<()> {
         let mut client = self.consensus.peers().client(leader, Class::Traffic)?;
-        let (requests, receiver) = mpsc::channel(limits::PROPOSE_STREAM_MAX);
         let failed = Arc::clone(&self.failed);
         let group = self.group;
         edge::spawn(async move {
@@ -117,29 +118,94 @@ impl LeaderLink {
             }
             failed.notify_one();
         });
-        Some(Stream { leader, requests })
+        Some(())
+    }
+}
+
+/// Asks one node for a grant.
+async fn request_grant(
+    consensus: &Consensus,
+    leadership: Option<&Leadership>,
+    leader: NodeId,
+    mut request: GrantRequest,
+) -> Option<GrantResponse> {
+    let unchecked = GrantResponse {
+        id: 0,
+        bytes: request.bytes_max,
+    };
+    if is_planted("leader-ignores-slow-disk") {
+        return Some(unchecked);
+    }
+    if leader == consensus.node_id() {
+        return leadership?.grant(&request).await.ok();
+    }
+    request.header = Some(consensus.peers().header(leader));
+    let mut client = consensus.peers().client(leader, Class::Control)?;
+    match client.grant(request).await {
+        Ok(response) => Some(response.into_inner()),
+        // An earlier version takes every batch.
+        Err(status) => (status.code() == Code::Unimplemented).then_some(unchecked),
     }
 }
 
 impl Leader for LeaderLink {
-    async fn send(&mut self, command: Bytes) {
-        let status = self.consensus.status(self.group);
-        if status.leading
-            && let Some(leadership) = &self.leadership
-        {
-            self.stream = None;
-            if leadership.propose(&command).await.is_err() {
+    fn send(&mut self, command: Bytes, grant: u64) {
+        if !self.is_intact() {
+            let status = self.consensus.status(self.group);
+            let stream = status.leader.and_then(|it| self.open(it, status.term));
+            if std::mem::replace(&mut self.stream, stream).is_some() {
+                // The commands on the former stream may be lost.
                 self.failed.notify_one();
             }
-            return;
         }
-        match status
-            .leader
-            .filter(|leader| *leader != self.consensus.node_id())
-        {
-            Some(leader) => self.send_to(leader, command),
-            None => self.failed.notify_one(),
+        let is_sent = self.stream.as_ref().is_some_and(|stream| {
+            let request = ProposeRequest {
+                header: Some(self.consensus.peers().header(stream.leader)),
+                group: self.group,
+                command,
+                sequence: 0,
+                grant,
+            };
+            stream.requests.try_send(request).is_ok()
+        });
+        if !is_sent {
+            self.failed.notify_one();
         }
+    }
+
+    fn grant(&self, min: usize, max: usize) -> BoxFuture<'static, GrantResponse> {
+        let (consensus, leadership) = (self.consensus.clone(), self.leadership.clone());
+        let request = GrantRequest {
+            header: None,
+            group: self.group,
+            bytes_min: min as u32,
+            bytes_max: max as u32,
+        };
+        Box::pin(async move {
+            let mut statuses = consensus.watch(request.group);
+            loop {
+                let leader = statuses.borrow().leader;
+                let granted = async {
+                    request_grant(&consensus, leadership.as_deref(), leader?, request.clone()).await
+                };
+                let granted = tokio::select! {
+                    biased;
+                    granted = granted => granted,
+                    _ = statuses.wait_for(|status| status.leader != leader) => None,
+                };
+                match granted {
+                    Some(grant) => return grant,
+                    None => tokio::time::sleep(GRANT_RETRY_PAUSE).await,
+                }
+            }
+        })
+    }
+
+    fn is_intact(&self) -> bool {
+        let status = self.consensus.status(self.group);
+        self.stream.as_ref().is_some_and(|it| {
+            (Some(it.leader), it.term) == (status.leader, status.term) && !it.requests.is_closed()
+        })
     }
 
     async fn send_failed(&self) {

@@ -16,15 +16,18 @@ use roomcast_platform::probe;
 use roomcast_proto::command::{
     Command, Detach, Founding, MemoryLimit, NewEpoch, RaiseLevel, Settings, command::Body,
 };
+use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::{GroupState, LEVEL_OF_EPOCHS, LEVEL_OF_MEMORY_LIMITS};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::admission::{Admission, BatchId, Sequence};
 use super::encode;
 use super::lease_table::LeaseTable;
 use super::state_memory::{Capacities, due_limit};
+use super::window::Window;
 use crate::replica::Replica;
 use crate::replica::whole::WholeReplica;
 
@@ -51,9 +54,12 @@ pub(crate) struct Leadership {
     clock: Mutex<LogClock>,
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
+    admission: Admission,
     lease_table: Mutex<LeaseTable>,
     /// Signals that the state has a backlog.
     backlog: Notify,
+    /// Signals that this node leads.
+    leads: Notify,
 }
 
 /// The leader's monotonic clock, which stops while the process is paused.
@@ -110,8 +116,8 @@ impl LogClock {
 
 impl Leadership {
     pub(crate) fn new(
-        group: GroupId,
         groups: Arc<[Arc<Replica>]>,
+        window: Arc<Window>,
         consensus: Consensus,
         replica: WholeReplica,
         settings: Settings,
@@ -119,7 +125,7 @@ impl Leadership {
         supported_level: u32,
     ) -> Self {
         Self {
-            group,
+            group: replica.group,
             groups,
             consensus,
             replica,
@@ -128,14 +134,109 @@ impl Leadership {
             supported_level,
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
+            admission: Admission::new(window),
             lease_table: Mutex::default(),
             backlog: Notify::new(),
+            leads: Notify::new(),
         }
     }
 
-    /// Stamps a command and proposes it. The commands of one caller keep their order.
-    pub(crate) async fn propose(&self, command: &Bytes) -> Result<(), ProposeError> {
+    /// Waits until the log can take a large batch.
+    pub(crate) async fn grant(
+        &self,
+        request: &GrantRequest,
+    ) -> Result<GrantResponse, ProposeError> {
+        self.accepting_term()?;
+        let grant = self.while_leading(self.admission.grant(request)).await;
+        self.release();
+        grant
+    }
+
+    /// Proposes a node's command. A batch waits for room unless it has a `grant`, and is dropped if
+    /// the log already has it. The commands of one caller keep their order.
+    pub(crate) async fn admit(&self, command: &Bytes, grant: u64) -> Result<(), ProposeError> {
+        let mut permit = self.admission.redeem(grant);
+        if command.is_empty() {
+            return Ok(());
+        }
+        let batch = BatchId::of(command).filter(|_| !is_planted("leader-ignores-slow-disk"));
+        let Some(batch) = batch else {
+            return self.propose(command).await;
+        };
+        // The followers can commit without this node's disk.
+        self.while_leading(self.consensus.disk_queue_room()).await?;
+        loop {
+            let ordered = self.order.lock().await;
+            let term = self.accepting_term()?;
+            match (self.check(term, batch), permit.take()) {
+                (Sequence::Duplicate, _) => return Ok(()),
+                // The producer resends all its batches.
+                (Sequence::Gap, _) => return Err(ProposeError::NotLeader(None)),
+                (Sequence::Appended(index), unused) => {
+                    drop((ordered, unused));
+                    // The check is repeated, because the entry may be lost with its term.
+                    let applied = self.consensus.reaches(self.group, index);
+                    if timeout(CHECK_INTERVAL, applied).await == Ok(false) {
+                        return Err(ProposeError::Stopped);
+                    }
+                }
+                (_, None) => {
+                    drop(ordered);
+                    permit = Some(
+                        self.while_leading(self.admission.enter(command.len()))
+                            .await?,
+                    );
+                }
+                (_, Some(mut permit)) => {
+                    permit.appended(command.len());
+                    let index = self.append(term, command).await?;
+                    self.admission.appended(term, index, batch, permit);
+                    // The entry may already be applied, or this node may have stepped down.
+                    self.release();
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn check(&self, term: u64, batch: BatchId) -> Sequence {
+        self.replica.read(|state| {
+            let (applied, last) = (
+                state.position().index,
+                state.producer_sequence(batch.incarnation),
+            );
+            self.admission.check(term, batch, applied, last)
+        })
+    }
+
+    /// Releases the room in the window that this group no longer needs.
+    fn release(&self) {
+        if !self.consensus.status(self.group).leading {
+            return self.admission.step_down();
+        }
+        let applied = self.replica.read(GroupState::position).index;
+        self.admission.release(applied);
+    }
+
+    /// Waits for `work`, unless this node stops accepting entries first.
+    async fn while_leading<T>(&self, work: impl Future<Output = T>) -> Result<T, ProposeError> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            match timeout(CHECK_INTERVAL, work.as_mut()).await {
+                Ok(done) => return Ok(done),
+                Err(_) => self.accepting_term()?,
+            };
+        }
+    }
+
+    /// Proposes a small command, which never waits for room.
+    async fn propose(&self, command: &Bytes) -> Result<(), ProposeError> {
         let _ordered = self.order.lock().await;
+        self.append(self.accepting_term()?, command).await.map(drop)
+    }
+
+    /// The current term, if this node leads and can store entries.
+    fn accepting_term(&self) -> Result<u64, ProposeError> {
         let status = self.consensus.status(self.group);
         if !status.leading {
             return Err(ProposeError::NotLeader(status.leader));
@@ -145,10 +246,15 @@ impl Leadership {
             // transfer leadership.
             return Err(ProposeError::NotLeader(None));
         }
+        Ok(status.term)
+    }
+
+    /// Stamps a command and appends it. The caller holds the lock `order`.
+    async fn append(&self, term: u64, command: &Bytes) -> Result<u64, ProposeError> {
         if self.missing_epoch().is_some() && !self.leads_to_epoch(command) {
             return Err(ProposeError::NotLeader(None));
         }
-        let elapsed = self.clock.lock().elapsed(status.term);
+        let elapsed = self.clock.lock().elapsed(term);
         let stamp = Command {
             elapsed_us: u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
             wall_ms: unix_ms(),
@@ -158,9 +264,9 @@ impl Leadership {
         let mut stamped = BytesMut::with_capacity(stamp.encoded_len() + command.len());
         stamped.extend_from_slice(&stamp.encode_to_vec());
         stamped.extend_from_slice(command);
-        self.consensus.propose(self.group, stamped.freeze()).await?;
-        self.clock.lock().stamp(status.term, elapsed);
-        Ok(())
+        let index = self.consensus.append(self.group, stamped.freeze()).await?;
+        self.clock.lock().stamp(term, elapsed);
+        Ok(index)
     }
 
     /// The epoch that the log must start before it accepts operations again.
@@ -224,6 +330,19 @@ impl Leadership {
             biased;
             () = self.run_checks() => {}
             () = self.run_slices() => {}
+            () = self.run_releases() => {}
+        }
+    }
+
+    /// Frees the window after each applied entry. A follower sleeps.
+    async fn run_releases(&self) {
+        let mut applied = self.replica.applied();
+        loop {
+            self.leads.notified().await;
+            self.release();
+            while self.consensus.status(self.group).leading && applied.changed().await.is_ok() {
+                self.release();
+            }
         }
     }
 
@@ -256,6 +375,7 @@ impl Leadership {
             let status = self.consensus.status(self.group);
             if !status.leading {
                 self.clock.lock().step_down();
+                self.admission.step_down();
                 acted = None;
                 // A follower sleeps until it becomes the leader.
                 if statuses.wait_for(|status| status.leading).await.is_err() {
@@ -263,6 +383,8 @@ impl Leadership {
                 }
                 continue;
             }
+            self.leads.notify_one();
+            self.admission.expire_grants();
             if self.replica.read(GroupState::has_backlog) {
                 self.backlog.notify_one();
             }

@@ -3,15 +3,18 @@
 //! - `result`: an operation's result and its errors.
 //! - `completion`: the actions that wait for a result.
 //! - `disconnection`: the operation for a socket that leaves.
-//! - `submissions`: the bounded queue in front of the proposer.
+//! - `submissions`: reserves memory for operations, and passes them to the proposer.
 //! - `proposer`: batches operations, and resends them until they are applied.
 //! - `pending`: the batches in flight.
 //! - `leader_link`: sends commands to the leader.
 //! - `leadership`: the leader's duties: log time, bootstrap, lease expiry.
+//! - `admission`: which batches the leader appends, and when.
+//! - `window`: how many bytes a leader may have uncommitted.
 //! - `lease_table`: the leader's record of lease renewals.
 //! - `state_memory`: the memory limit that the leader writes to the log.
 //! - `lease`: this node's lease, without which it accepts no work.
 
+mod admission;
 pub(crate) mod completion;
 pub(crate) mod disconnection;
 pub(crate) mod leader_link;
@@ -23,6 +26,7 @@ pub(crate) mod proposer;
 pub(crate) mod result;
 mod state_memory;
 pub(crate) mod submissions;
+pub(crate) mod window;
 
 use bytes::Bytes;
 use prost::Message;

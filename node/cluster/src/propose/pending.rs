@@ -124,6 +124,12 @@ impl Pending {
         }
     }
 
+    /// Whether only a part of the oldest batch is applied.
+    pub(crate) fn is_suspended(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.batches.values().next().is_some_and(|it| it.is_begun)
+    }
+
     /// Whether the oldest batch must be sent again, because it or its predecessor was suspended.
     pub(crate) fn take_resend(&self) -> bool {
         std::mem::take(&mut self.inner.lock().must_resend)

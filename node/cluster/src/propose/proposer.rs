@@ -4,8 +4,12 @@
 //! The next batch fills while earlier batches are in flight. A batch is resent until this node's
 //! own log shows its outcome, so neither a lost response nor a leader change loses or duplicates
 //! it.
+//!
+//! - `queue`: the waiting operations, in one lane per namespace.
+//! - `group_commit`: when a batch waits for more operations.
 
 mod group_commit;
+mod queue;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,27 +17,41 @@ use std::time::Duration;
 
 use ::metrics::{Counter, Gauge, Histogram};
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, OptionFuture};
 use prost::Message;
+use roomcast_platform::edge::is_planted;
+use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
-use roomcast_proto::command::{Batch, Op, Register, command::Body, op::Kind};
+use roomcast_proto::command::{Batch, Op, Register, command::Body};
+use roomcast_proto::peer::GrantResponse;
 use roomcast_types::ids::{Entropy, Incarnation, NodeId};
 use roomcast_types::limits;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::group_commit::GroupCommit;
+use self::queue::{Budget, Queue};
 use super::encode;
 use super::leader_link::Leader;
 use super::lease::Lease;
 use super::pending::Pending;
 use super::result::OperationError;
 use super::submissions::Submission;
+use super::window::bytes_within;
 
-/// How long a batch may be in flight without an outcome before it is sent again, in addition to
+/// How long a batch may be in flight without an outcome before its link is checked, in addition to
 /// the two round trips that it needs: one to the leader, and one from the leader to a quorum.
 const RESEND_AFTER: Duration = Duration::from_millis(700);
 /// The pause before resending after a rejection.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// A batch of this size never needs a grant.
+const SMALL_BATCH_BYTES: usize = 128 * 1024;
+/// Nor does a batch that the log has recently committed in this time, apart from round trips.
+const PROMPT: Duration = Duration::from_millis(50);
+/// How long a measured speed counts as recent.
+const SPEED_LASTS: Duration = Duration::from_secs(1);
+/// If a leader has renewed the lease within this time, a slow log is overloaded, not unavailable.
+const LEADER_SEEN_WITHIN: Duration = Duration::from_millis(1500);
 
 struct InFlight {
     sequence: u64,
@@ -41,7 +59,12 @@ struct InFlight {
     first_sent: Instant,
     command: Bytes,
     sent: Instant,
+    /// When the link was last known to have the batch.
+    checked: Instant,
     deadline: Option<Instant>,
+    /// When its grant was requested, if it has one.
+    requested: Option<Instant>,
+    _memory: Vec<Option<Reservation>>,
 }
 
 /// The proposer task of one group.
@@ -54,7 +77,15 @@ pub(crate) struct Proposer<L> {
     pub(crate) lease: Arc<Lease>,
     pub(crate) leader: L,
     pub(crate) submissions: mpsc::Receiver<Submission>,
-    pub(crate) queue: VecDeque<Submission>,
+    queue: Queue,
+    /// The open request for a grant, and when it was made.
+    request: Option<(BoxFuture<'static, GrantResponse>, Instant)>,
+    /// The batch size that needs no grant, and until when.
+    allowance: Option<(usize, Instant)>,
+    /// When to resend after a failure.
+    retry_at: Option<Instant>,
+    /// The failures since a batch was last applied.
+    failures: u32,
     in_flight: VecDeque<InFlight>,
     next_sequence: u64,
     /// [`RESEND_AFTER`] plus the round trips. Recomputed each time it expires.
@@ -113,7 +144,11 @@ impl<L: Leader> Proposer<L> {
             lease,
             leader,
             submissions,
-            queue: VecDeque::new(),
+            queue: Queue::default(),
+            request: None,
+            allowance: None,
+            retry_at: None,
+            failures: 0,
             in_flight: VecDeque::new(),
             next_sequence: 1,
             resend_after: RESEND_AFTER,
@@ -147,9 +182,8 @@ impl<L: Leader> Proposer<L> {
         for completion in self.pending.begin(incarnation) {
             completion.fail(OperationError::UnknownOutcome);
         }
-        for submission in self.queue.drain(..) {
-            submission.completion.fail(OperationError::Unavailable);
-        }
+        self.queue.clear();
+        self.request = None;
         self.in_flight.clear();
         self.next_sequence = 1;
     }
@@ -173,7 +207,7 @@ impl<L: Leader> Proposer<L> {
                     Some(submission) => submission.completion.fail(OperationError::Unavailable),
                     None => return Err(Ended::Process),
                 },
-                _ = resend.tick() => self.leader.send(command.clone()).await,
+                _ = resend.tick() => self.leader.send(command.clone(), 0),
             }
         }
         self.lease.granted();
@@ -184,20 +218,20 @@ impl<L: Leader> Proposer<L> {
         let mut now = Instant::now();
         loop {
             let wake = self.next_wake(now);
+            let granted = OptionFuture::from(self.request.as_mut().map(|(grant, _)| grant));
+            let mut grant = None;
             tokio::select! {
                 biased;
                 () = self.pending.changed.notified() => {}
                 () = self.lease.lost() => return Ended::Incarnation,
-                () = tokio::time::sleep_until(wake) => self.on_timer().await,
-                submission = self.submissions.recv(), if self.has_capacity() => match submission {
+                () = tokio::time::sleep_until(wake) => self.on_timer(),
+                Some(granted) = granted => grant = Some(granted),
+                () = self.leader.send_failed() => self.schedule_retry(),
+                // Polled last: in a flood it is always ready.
+                submission = self.submissions.recv() => match submission {
                     Some(submission) => self.enqueue(submission),
                     None => return Ended::Process,
                 },
-                // Polled last: without a leader it is always ready, and would starve the deadlines.
-                () = self.leader.send_failed() => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                    self.resend(usize::MAX).await;
-                }
             }
             if !self.pending.is_registered() {
                 return Ended::Incarnation;
@@ -206,13 +240,14 @@ impl<L: Leader> Proposer<L> {
             let must_resend = self.pending.take_resend();
             self.remove_applied(now);
             if must_resend {
-                self.resend(1).await;
+                // Apply rejects all later batches until a suspended one is finished.
+                let is_suspended = self.pending.is_suspended();
+                self.resend(now, if is_suspended { 1 } else { usize::MAX });
             }
-            while self.may_send(now) {
-                self.send_batch(incarnation).await;
-            }
-            self.pending.set_has_queued(!self.queue.is_empty());
-            self.metrics.waiting.set(self.queue.len() as f64);
+            self.send_batches(incarnation, grant, now);
+            let waiting = self.queue.totals().count;
+            self.pending.set_has_queued(waiting > 0);
+            self.metrics.waiting.set(waiting as f64);
         }
     }
 
@@ -223,79 +258,119 @@ impl<L: Leader> Proposer<L> {
             let seconds = (now - batch.first_sent).as_secs_f64();
             self.metrics.seconds.record(seconds);
             self.group_commit
-                .committed(now, batch.op_count, self.queue.len());
+                .committed(now, batch.op_count, self.queue.totals().count);
+            if batch.requested.is_some() || batch.command.len() >= limits::BATCH_BYTES_WORTHWHILE {
+                let took = now - batch.requested.unwrap_or(batch.first_sent);
+                let took = took.saturating_sub(3 * self.leader.round_trip());
+                let bytes = bytes_within(PROMPT, batch.command.len(), took);
+                self.allowance = Some((bytes, now + SPEED_LASTS));
+            }
+            self.failures = 0;
             self.in_flight.pop_front();
         }
     }
 
-    /// Whether to send the next batch now. While a batch is in flight, the next must be large
-    /// enough to justify its own log entry, because an entry costs more than most operations do.
-    fn may_send(&self, now: Instant) -> bool {
-        let waiting = self.queue.len();
-        let is_held = self.group_commit.holds_until(now, waiting).is_some();
-        match self.in_flight.len() {
-            limits::BATCHES_IN_FLIGHT_MAX.. => false,
-            _ if waiting >= limits::BATCH_OPS_WORTHWHILE => true,
-            0 if !is_held && self.coalesce_until.is_none() => waiting > 0,
-            0 if !is_held && self.queue.iter().any(|queued| !is_churn(&queued.op)) => true,
-            _ => {
-                let permits = self
-                    .queue
-                    .iter()
-                    .filter_map(|queued| queued.permit.as_ref());
-                let bytes: usize = permits.map(OwnedSemaphorePermit::num_permits).sum();
-                let rooms: usize = self.queue.iter().map(|it| room_count(&it.op)).sum();
-                bytes >= limits::BATCH_BYTES_WORTHWHILE || rooms >= limits::BATCH_ROOMS_MAX
+    /// Sends the batches that are due, and requests a grant if more operations wait.
+    fn send_batches(
+        &mut self,
+        incarnation: Incarnation,
+        grant: Option<GrantResponse>,
+        now: Instant,
+    ) {
+        if let Some(grant) = grant
+            && let Some((_, requested)) = self.request.take()
+        {
+            // Small operations of other namespaces must not displace the one that has waited.
+            let budget = Budget::Any(grant.bytes as usize + SMALL_BATCH_BYTES / 8);
+            if !self.send_batch(incarnation, budget, Some((grant.id, requested))) && grant.id > 0 {
+                self.leader.send(Bytes::new(), grant.id);
             }
+        }
+        let allowance = self.allowance.filter(|(_, until)| now < *until);
+        let allowance = allowance
+            .map_or(0, |(bytes, _)| bytes)
+            .max(SMALL_BATCH_BYTES);
+        let is_fast = allowance >= limits::BATCH_BYTES_MAX;
+        let budget = match is_fast {
+            true => Budget::Any(allowance),
+            false => Budget::Small(allowance),
+        };
+        while self.may_send(now) && self.send_batch(incarnation, budget, None) {}
+        let bytes = self.queue.totals().bytes;
+        if !is_fast
+            && bytes > allowance
+            && self.request.is_none()
+            && self.granted_count() < limits::BATCHES_IN_FLIGHT_MAX
+        {
+            let (min, max) = (
+                self.queue.largest_next(),
+                bytes.min(limits::BATCH_BYTES_MAX),
+            );
+            self.request = Some((self.leader.grant(min, max), now));
         }
     }
 
-    fn has_capacity(&self) -> bool {
-        self.queue.len() < limits::PROPOSER_QUEUE_MAX
+    /// The number of batches in flight that have a grant.
+    fn granted_count(&self) -> usize {
+        self.in_flight.iter().filter_map(|it| it.requested).count()
+    }
+
+    /// Whether to send a batch without a grant now. While one is in flight, the next must be large
+    /// enough to justify its own log entry, because an entry costs more than most operations do.
+    fn may_send(&self, now: Instant) -> bool {
+        let waiting = self.queue.totals();
+        let is_held = self.group_commit.holds_until(now, waiting.count).is_some();
+        match self.in_flight.len() - self.granted_count() {
+            limits::BATCHES_IN_FLIGHT_MAX.. => false,
+            _ if waiting.count >= limits::BATCH_OPS_WORTHWHILE => true,
+            0 if !is_held && self.coalesce_until.is_none() => waiting.count > 0,
+            0 if !is_held && waiting.churn < waiting.count => true,
+            _ => {
+                waiting.bytes >= limits::BATCH_BYTES_WORTHWHILE
+                    || waiting.rooms >= limits::BATCH_ROOMS_MAX
+            }
+        }
     }
 
     fn enqueue(&mut self, first: Submission) {
         self.pending.set_has_queued(true);
-        if self.queue.is_empty() && self.in_flight.is_empty() {
+        if self.queue.totals().count == 0 && self.in_flight.is_empty() {
             self.group_commit.arrived_alone(Instant::now());
         }
-        self.queue.push_back(first);
-        while self.has_capacity() {
-            match self.submissions.try_recv() {
-                Ok(submission) => self.queue.push_back(submission),
-                Err(_) => return,
-            }
+        self.queue.push(first);
+        let arrived = 0..self.submissions.len();
+        for submission in arrived.map_while(|_| self.submissions.try_recv().ok()) {
+            self.queue.push(submission);
         }
     }
 
-    async fn send_batch(&mut self, incarnation: Incarnation) {
-        let mut ops = Vec::new();
-        let mut completions = Vec::new();
-        let mut deadline: Option<Instant> = None;
-        let (mut bytes, mut rooms) = (0, 0);
-        while let Some(submission) = self.queue.front() {
-            bytes += submission.op.encoded_len();
-            rooms += room_count(&submission.op);
-            let full = ops.len() >= limits::BATCH_OPS_MAX
-                || bytes > limits::BATCH_BYTES_MAX
-                || rooms > limits::BATCH_ROOMS_MAX;
-            if full && !ops.is_empty() {
-                break;
-            }
-            let Some(submission) = self.queue.pop_front() else {
-                break;
-            };
-            deadline = match (deadline, submission.deadline) {
-                (Some(a), Some(b)) => Some(a.min(b)),
-                (a, b) => a.or(b),
-            };
-            drop(submission.permit);
-            ops.push(submission.op);
-            completions.push(submission.completion);
+    /// Returns false if no operation fits the budget. `grant` has an id and its request's time.
+    fn send_batch(
+        &mut self,
+        incarnation: Incarnation,
+        budget: Budget,
+        grant: Option<(u64, Instant)>,
+    ) -> bool {
+        let taken = self.queue.take(budget);
+        if taken.is_empty() {
+            return false;
         }
-        let churn = ops.iter().filter(|op| is_churn(op)).count();
+        let (now, op_count) = (Instant::now(), taken.len());
+        let deadline = taken.iter().filter_map(|it| it.deadline).min();
+        let churn = taken.iter().filter(|it| it.is_churn()).count();
         self.coalesce_until =
-            (churn >= limits::BATCH_CROWD_MIN).then(|| Instant::now() + limits::BATCH_CROWD_PAUSE);
+            (churn >= limits::BATCH_CROWD_MIN).then(|| now + limits::BATCH_CROWD_PAUSE);
+        let split = |it: Submission| {
+            (
+                Op {
+                    kind: Some(it.kind),
+                },
+                it.completion,
+                it.memory,
+            )
+        };
+        let (ops, completions, memory): (Vec<_>, Vec<_>, Vec<_>) =
+            taken.into_iter().map(split).collect();
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         let batch = Batch {
@@ -305,56 +380,77 @@ impl<L: Leader> Proposer<L> {
         };
         let command = encode(Body::Batch(batch.encode_to_vec().into()));
         self.metrics.sent.increment(1);
-        let op_count = completions.len();
         self.metrics.operations.increment(op_count as u64);
         self.metrics.per_batch.record(op_count as f64);
         self.pending.add(sequence, completions);
-        self.leader.send(command.clone()).await;
-        let now = Instant::now();
-        let batch = InFlight {
+        let (grant, requested) = grant.unzip();
+        self.leader.send(command.clone(), grant.unwrap_or(0));
+        self.in_flight.push_back(InFlight {
             sequence,
             op_count,
             first_sent: now,
             command,
             sent: now,
+            checked: now,
             deadline,
-        };
-        self.in_flight.push_back(batch);
+            requested,
+            _memory: memory,
+        });
+        true
     }
 
-    /// Resends the oldest in-flight batches in order. The state machine ignores duplicates.
-    async fn resend(&mut self, count: usize) {
+    /// The time that a very slow link needs for the batches in flight.
+    fn transfer_time(&self) -> Duration {
+        limits::slow_transfer_time(self.in_flight.iter().map(|it| it.command.len()).sum())
+    }
+
+    /// The pause doubles with each failure, but only for batches that are expensive to resend.
+    fn schedule_retry(&mut self) {
+        if self.retry_at.is_none() && !self.in_flight.is_empty() {
+            let pause = RETRY_PAUSE * (1 << self.failures.min(5));
+            let pause = pause.min(self.transfer_time() / 16).max(RETRY_PAUSE);
+            self.retry_at = Some(Instant::now() + pause);
+            self.failures = self.failures.saturating_add(1);
+        }
+    }
+
+    /// Resends the oldest in-flight batches in order. The leader drops duplicates.
+    fn resend(&mut self, now: Instant, count: usize) {
+        self.retry_at.take_if(|_| count >= self.in_flight.len());
         for batch in self.in_flight.iter_mut().take(count) {
-            batch.sent = Instant::now();
+            (batch.sent, batch.checked) = (now, now);
             self.metrics.sent_again.increment(1);
-            self.leader.send(batch.command.clone()).await;
+            self.leader.send(batch.command.clone(), 0);
         }
     }
 
     /// `now` must be the time that [`Self::may_send`] was last called with. With a later time, a
     /// held batch could be left without a timer.
     fn next_wake(&self, now: Instant) -> Instant {
-        let resend = self
+        let check = self
             .in_flight
             .front()
-            .map(|batch| batch.sent + self.resend_after);
-        let give_up = self
-            .in_flight
-            .iter()
-            .filter_map(|batch| batch.deadline)
-            .min();
-        // All submissions have the same timeout, so the first deadline is the earliest.
-        let expire = self.queue.iter().find_map(|submission| submission.deadline);
-        let held = self.group_commit.holds_until(now, self.queue.len());
-        let far = now + Duration::from_secs(60);
-        [resend, give_up, expire, held, self.coalesce_until]
-            .into_iter()
-            .flatten()
-            .min()
-            .unwrap_or(far)
+            .map(|batch| batch.checked + self.resend_after);
+        let give_up = self.in_flight.iter().filter_map(|it| it.deadline).min();
+        let held = self
+            .group_commit
+            .holds_until(now, self.queue.totals().count);
+        let (sweep, far) = (self.queue.sweep_at(), now + Duration::from_secs(60));
+        [
+            check,
+            self.retry_at,
+            give_up,
+            sweep,
+            held,
+            self.coalesce_until,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+        .unwrap_or(far)
     }
 
-    async fn on_timer(&mut self) {
+    fn on_timer(&mut self) {
         let now = Instant::now();
         self.coalesce_until.take_if(|until| *until <= now);
         for batch in &mut self.in_flight {
@@ -363,48 +459,25 @@ impl<L: Leader> Proposer<L> {
                 self.pending.give_up(batch.sequence);
             }
         }
-        if self
-            .queue
-            .iter()
-            .any(|s| s.deadline.is_some_and(|deadline| deadline <= now))
+        if self.queue.sweep_at().is_some_and(|at| at <= now) {
+            self.queue
+                .sweep(now, self.lease.is_fresh(LEADER_SEEN_WITHIN));
+        }
+        if self.retry_at.is_some_and(|at| at <= now) {
+            self.resend(now, usize::MAX);
+        }
+        let patience = limits::OPERATION_DEADLINE + self.transfer_time();
+        if let Some(batch) = self.in_flight.front_mut()
+            && batch.checked + self.resend_after <= now
         {
-            let queue = std::mem::take(&mut self.queue);
-            for submission in queue {
-                if submission.deadline.is_some_and(|deadline| deadline <= now) {
-                    submission.completion.fail(OperationError::Unavailable);
-                } else {
-                    self.queue.push_back(submission);
-                }
+            batch.checked = now;
+            self.resend_after = RESEND_AFTER + 2 * self.leader.round_trip();
+            // A leader loses no batch within its term, so the batch is only slow.
+            let is_slow = self.leader.is_intact() && now < batch.sent + patience;
+            if !is_slow || is_planted("leader-ignores-slow-disk") {
+                self.resend(now, usize::MAX);
             }
         }
-        if self
-            .in_flight
-            .front()
-            .is_some_and(|batch| batch.sent + self.resend_after <= now)
-        {
-            self.resend_after = RESEND_AFTER + 2 * self.leader.round_trip();
-            self.resend(usize::MAX).await;
-        }
-    }
-}
-
-/// Whether the operation occurs in bursts when many clients connect or disconnect at once.
-fn is_churn(op: &Op) -> bool {
-    use Kind::{Away, Connect, Disconnect, Join, Resume};
-    matches!(
-        op.kind,
-        Some(Connect(_) | Resume(_) | Join(_) | Away(_) | Disconnect(_))
-    )
-}
-
-/// What the operation counts towards [`limits::BATCH_ROOMS_MAX`].
-fn room_count(op: &Op) -> usize {
-    match &op.kind {
-        Some(Kind::Connect(connect)) => connect.rooms.len(),
-        Some(Kind::Join(join)) => join.rooms.len(),
-        Some(Kind::Leave(leave)) => leave.rooms.len(),
-        Some(Kind::Publish(publish)) => publish.rooms.len() / 8,
-        _ => 0,
     }
 }
 

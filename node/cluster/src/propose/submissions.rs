@@ -1,18 +1,18 @@
-//! The bounded queue in front of a group's proposer.
+//! Reserves memory for operations, and passes them to a group's proposer.
 
 use std::sync::Arc;
 
-use prost::Message;
-use roomcast_platform::edge;
+use roomcast_platform::memory::{Pool, Reservation};
 use roomcast_platform::shares::Shares;
-use roomcast_proto::command::{Op, op::Kind};
+use roomcast_proto::command::op::Kind;
 use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_types::limits;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::completion::Completion;
 use super::result::OperationError;
+use crate::socket::LocalSocket;
 
 const _: () = assert!(
     limits::OPERATION_BYTES_MAX + 64 * 1024 <= ENTRY_BYTES_MAX
@@ -20,27 +20,99 @@ const _: () = assert!(
     "every batch must fit an entry"
 );
 
+/// Stands for the namespace of an operation that concerns all namespaces.
+pub(super) const NODE_WIDE: &str = "";
+/// The memory of a queued operation and its completion, apart from its encoded size.
+const OPERATION_OVERHEAD_BYTES: usize = size_of::<Submission>() + 256;
+/// The same for each room that an operation names.
+const ROOM_OVERHEAD_BYTES: usize = 40;
+
 /// A queued operation.
 #[derive(Debug)]
 pub(crate) struct Submission {
-    pub(crate) op: Op,
-    pub(crate) completion: Completion,
+    /// The operations of one namespace keep their order.
+    pub(super) namespace: Arc<str>,
+    pub(super) kind: Kind,
+    /// The encoded size.
+    pub(super) bytes: usize,
+    pub(super) completion: Completion,
     /// When to fail the operation; `None` if it must be applied eventually.
-    pub(crate) deadline: Option<Instant>,
-    /// The operation's share of the queue's byte limit, released when it enters a batch. `None` for
-    /// small operations whose number is bounded by the number of sockets.
-    pub(crate) permit: Option<OwnedSemaphorePermit>,
+    pub(super) deadline: Option<Instant>,
+    /// Held until the operation is applied. `None` for small operations whose number is bounded by
+    /// the number of sockets.
+    pub(super) memory: Option<Reservation>,
 }
 
 impl Submission {
     /// A submission whose outcome no caller waits for.
-    fn without_completion(kind: Kind) -> Self {
+    pub(super) fn new(namespace: Arc<str>, kind: Kind) -> Self {
         Self {
-            op: Op { kind: Some(kind) },
+            namespace,
+            bytes: kind.encoded_len(),
+            kind,
             completion: Completion::Nothing,
             deadline: None,
-            permit: None,
+            memory: None,
         }
+    }
+
+    pub(super) fn is_publish(&self) -> bool {
+        matches!(self.kind, Kind::Publish(_))
+    }
+
+    /// What the operation counts towards [`limits::BATCH_ROOMS_MAX`].
+    pub(super) fn room_count(&self) -> usize {
+        match &self.kind {
+            Kind::Connect(connect) => connect.rooms.len(),
+            Kind::Join(join) => join.rooms.len(),
+            Kind::Leave(leave) => leave.rooms.len(),
+            Kind::Publish(publish) => publish.rooms.len() / 8,
+            _ => 0,
+        }
+    }
+
+    /// Whether the operation occurs in bursts when many clients connect or disconnect at once.
+    pub(super) fn is_churn(&self) -> bool {
+        use Kind::{Away, Connect, Disconnect, Join, Resume};
+        matches!(
+            self.kind,
+            Connect(_) | Resume(_) | Join(_) | Away(_) | Disconnect(_)
+        )
+    }
+}
+
+/// The memory for the operations of all groups.
+#[derive(Debug, Clone)]
+pub(crate) struct WriteMemory {
+    writes: Arc<Pool>,
+    /// Publishes cannot use this, so a flood of them rejects no other operation.
+    spare: Arc<Pool>,
+}
+
+impl WriteMemory {
+    pub(crate) fn new(writes: &Arc<Pool>) -> Self {
+        Self {
+            writes: Arc::clone(writes),
+            spare: Pool::new(writes.name(), writes.capacity() / 4),
+        }
+    }
+
+    fn reserve(&self, submission: &Submission) -> Option<Reservation> {
+        use Kind::{Connect, Join, Publish, SetData, SetStatus, SocketsJoin};
+        let rooms = match &submission.kind {
+            Publish(publish) => publish.rooms.len() + publish.except.len(),
+            _ => submission.room_count(),
+        };
+        let bytes = submission.bytes + OPERATION_OVERHEAD_BYTES + rooms * ROOM_OVERHEAD_BYTES;
+        let reserved = self.writes.try_reserve(&submission.namespace, bytes);
+        reserved.or_else(|| match submission.kind {
+            Publish(_) => None,
+            // As one owner, these leave space for resumes, acknowledgements, leaves and deletions.
+            Connect(_) | Join(_) | SocketsJoin(_) | SetData(_) | SetStatus(_) => {
+                self.spare.try_reserve("growth", bytes)
+            }
+            _ => self.spare.try_reserve(&submission.namespace, bytes),
+        })
     }
 }
 
@@ -48,79 +120,110 @@ impl Submission {
 #[derive(Debug)]
 pub(crate) struct Submissions {
     queue: mpsc::Sender<Submission>,
-    /// The remaining byte capacity of the queue.
-    capacity: Arc<Semaphore>,
+    memory: WriteMemory,
     /// Each user's part of the queue. Callers charge it and wait for it.
     pub(crate) shares: Arc<Shares>,
 }
 
 impl Submissions {
     /// Creates the queue and the proposer's receiver.
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Submission>) {
-        let (queue, submitted) = mpsc::channel(limits::SUBMISSIONS_MAX);
-        let capacity = Arc::new(Semaphore::new(limits::SUBMISSION_BYTES_MAX));
+    pub(crate) fn new(memory: WriteMemory) -> (Self, mpsc::Receiver<Submission>) {
+        // The memory bounds the queue.
+        let (queue, submitted) = mpsc::channel(Semaphore::MAX_PERMITS);
         let shares = Shares::new("operations_per_user", limits::OPERATIONS_PER_USER_MAX);
-        let submissions = Self {
-            queue,
-            capacity,
-            shares,
-        };
-        (submissions, submitted)
+        (
+            Self {
+                queue,
+                memory,
+                shares,
+            },
+            submitted,
+        )
     }
 
-    /// Queues an operation with a completion. It fails immediately if it is too large or the queue
-    /// is full.
-    pub(crate) fn submit(&self, kind: Kind, completion: Completion) {
-        let op = Op { kind: Some(kind) };
-        let bytes = op.encoded_len();
-        if bytes > limits::OPERATION_BYTES_MAX {
-            completion.fail(OperationError::TooLarge);
-            return;
-        }
-        let bytes = u32::try_from(bytes).expect("an operation within the size limit fits in a u32");
-        let Ok(permit) = Arc::clone(&self.capacity).try_acquire_many_owned(bytes) else {
-            completion.fail(OperationError::Overloaded);
-            return;
+    /// Queues an operation of a socket or of the server. It fails immediately if it is too large,
+    /// or if its namespace has used its share of the memory.
+    pub(crate) fn submit(&self, socket: Option<&LocalSocket>, kind: Kind, completion: Completion) {
+        let namespace = match socket {
+            Some(socket) => Arc::clone(&socket.namespace),
+            None => namespace_of(&kind).unwrap_or(NODE_WIDE).into(),
         };
-        let submission = Submission {
-            op,
-            completion,
-            deadline: Some(Instant::now() + limits::OPERATION_DEADLINE),
-            permit: Some(permit),
-        };
-        if let Err(error) = self.queue.try_send(submission) {
-            error
-                .into_inner()
-                .completion
-                .fail(OperationError::Overloaded);
+        let mut submission = Submission::new(namespace, kind);
+        if submission.bytes > limits::OPERATION_BYTES_MAX {
+            return completion.fail(OperationError::TooLarge);
         }
+        submission.completion = completion;
+        submission.deadline = Some(Instant::now() + limits::OPERATION_DEADLINE);
+        self.reserve_and_send(submission);
     }
 
-    /// Queues an operation without a completion. Returns false if the queue is full.
+    /// Queues a report about this node. Returns false if there is no memory for it.
     pub(crate) fn try_submit(&self, kind: Kind) -> bool {
-        self.queue
-            .try_send(Submission::without_completion(kind))
-            .is_ok()
+        self.reserve_and_send(Submission::new(NODE_WIDE.into(), kind))
     }
 
-    /// Queues an operation that must be applied eventually. If the queue is full, a background task
-    /// waits for space.
-    pub(crate) fn submit_reliably(&self, kind: Kind) {
-        let submission = Submission::without_completion(kind);
-        if let Err(mpsc::error::TrySendError::Full(submission)) = self.queue.try_send(submission) {
-            let queue = self.queue.clone();
-            edge::spawn(async move {
-                if queue.send(submission).await.is_err() {
-                    tracing::debug!(
-                        "the proposer has stopped: lease expiry will disconnect the session"
-                    );
-                }
-            });
+    /// Queues an operation that must be applied eventually.
+    pub(crate) fn submit_reliably(&self, socket: &LocalSocket, kind: Kind) {
+        self.send(Submission::new(Arc::clone(&socket.namespace), kind));
+    }
+
+    fn reserve_and_send(&self, mut submission: Submission) -> bool {
+        submission.memory = self.memory.reserve(&submission);
+        let is_reserved = submission.memory.is_some();
+        match is_reserved {
+            true => self.send(submission),
+            false => submission.completion.fail(OperationError::Overloaded),
+        }
+        is_reserved
+    }
+
+    fn send(&self, submission: Submission) {
+        if let Err(stopped) = self.queue.try_send(submission) {
+            let completion = stopped.into_inner().completion;
+            completion.fail(OperationError::Unavailable);
         }
     }
 
     /// Whether the queue is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.capacity() == self.queue.max_capacity()
+    }
+}
+
+/// The namespace that an operation names.
+fn namespace_of(kind: &Kind) -> Option<&str> {
+    Some(match kind {
+        Kind::Connect(it) => &it.namespace,
+        Kind::Resume(it) => &it.namespace,
+        Kind::Publish(it) => &it.namespace,
+        Kind::SetData(it) => &it.namespace,
+        Kind::DeleteEvent(it) => &it.namespace,
+        Kind::SocketsJoin(it) => &it.sockets.as_ref()?.namespace,
+        Kind::SocketsLeave(it) => &it.sockets.as_ref()?.namespace,
+        Kind::DisconnectSockets(it) => &it.sockets.as_ref()?.namespace,
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn floods_of_publishes_and_joins_leave_memory_for_resumes_and_for_other_namespaces() {
+        let (memory, mut held) = (WriteMemory::new(&Pool::new("test", 1 << 20)), Vec::new());
+        for (namespace, kind) in [
+            ("/flood", Kind::Publish(Default::default())),
+            ("/flood", Kind::Join(Default::default())),
+            ("/flood", Kind::Resume(Default::default())),
+            ("/quiet", Kind::Publish(Default::default())),
+        ] {
+            let (submission, before) = (Submission::new(namespace.into(), kind), held.len());
+            held.extend((0..10_000).map_while(|_| memory.reserve(&submission)));
+            assert!(
+                (10..10_000).contains(&(held.len() - before)),
+                "{submission:?}"
+            );
+        }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) mod updates;
 pub(crate) mod whole;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -98,7 +98,7 @@ impl Holding {
 
 /// The state machine of one group on this node.
 pub struct Replica {
-    group: GroupId,
+    pub(crate) group: GroupId,
     holding: Holding,
     /// Every socket can reach the replica, so its large types are opaque to the compiler.
     state: Opaque<RwLock<LocalState>>,
@@ -106,6 +106,9 @@ pub struct Replica {
     /// The Raft log's epoch; 0 before the bootstrap entry.
     epoch: AtomicU64,
     effects: Opaque<mpsc::Sender<Applied>>,
+    /// The bytes that were reported since `effects` was last empty, and their limit.
+    queued_bytes: AtomicUsize,
+    queued_bytes_max: usize,
     /// Whether the fan-out is listening. Entries replayed at startup concern no socket of this
     /// process.
     listening: AtomicBool,
@@ -143,6 +146,8 @@ impl Replica {
             updates: Opaque::new(Updates::default()),
             epoch: AtomicU64::new(0),
             effects: Opaque::new(effects),
+            queued_bytes: AtomicUsize::new(0),
+            queued_bytes_max: usize::MAX,
             listening: AtomicBool::new(false),
             entries_applied: roomcast_platform::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
@@ -169,6 +174,14 @@ impl Replica {
     pub(crate) fn within(self, budget: &Arc<UpdateBudget>) -> Self {
         let updates = Opaque::new(Updates::within(budget));
         Self { updates, ..self }
+    }
+
+    /// Limits the bytes of the effects that wait for the fan-out.
+    pub(crate) fn queuing(self, queued_bytes_max: usize) -> Self {
+        Self {
+            queued_bytes_max,
+            ..self
+        }
     }
 
     /// Subscribes to the applied index. A view taken after a notification includes that entry.
@@ -220,6 +233,17 @@ impl Replica {
     /// Records that the log has all events of the state after this number of restores.
     pub(crate) fn set_backfilled(&self, restores: u64) {
         self.backfilled.store(restores, Ordering::Release);
+    }
+
+    /// Counts effects that are about to be reported. At the limit, it waits for an empty queue.
+    async fn make_room(&self, bytes: usize) {
+        let slots = self.effects.max_capacity();
+        if self.queued_bytes.fetch_add(bytes, Ordering::Relaxed) >= self.queued_bytes_max {
+            drop(self.effects.reserve_many(slots).await);
+        }
+        if self.effects.capacity() == slots {
+            self.queued_bytes.store(bytes, Ordering::Relaxed);
+        }
     }
 
     async fn report(&self, applied: Applied) {
@@ -319,6 +343,8 @@ impl StateMachine for Replica {
             self.entries_applied.increment(1);
             let bytes = committed.command.len() as u64;
             self.bytes_applied.fetch_add(bytes, Ordering::Relaxed);
+            self.make_room(committed.command.len() + size_of_val(&*entry.effects))
+                .await;
             self.report(Applied::Entry {
                 index: committed.index,
                 effects: entry.effects,
@@ -385,6 +411,7 @@ impl StateMachine for Replica {
                 "this node needs entries, not effects".to_owned(),
             ));
         }
+        self.make_room(page.len()).await;
         let invalid = |error| RestoreError(format!("a page of effects is invalid: {error}"));
         let page = Page::decode(&page).map_err(invalid)?;
         let (through, is_start) = (page.mark.through, page.is_start());
@@ -462,5 +489,27 @@ pub fn offset(epoch: u64, position: Position) -> Offset {
         epoch,
         index: position.index,
         op: position.op,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn apply_waits_for_the_fan_out_after_a_few_large_entries() {
+        let (effects, mut applied) = mpsc::channel(limits::EFFECTS_MAX);
+        let replica = Replica::new(0, effects).queuing(3000);
+        replica.listen();
+        for _ in 0..2 {
+            for index in 0..3 {
+                replica.make_room(1000).now_or_never().unwrap();
+                replica.report(Applied::Through(index)).await;
+            }
+            assert!(replica.make_room(1000).now_or_never().is_none());
+            assert_eq!(applied.recv_many(&mut Vec::new(), 9).await, 3);
+        }
     }
 }

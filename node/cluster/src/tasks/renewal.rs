@@ -104,7 +104,7 @@ async fn renew_at(
     groups: Vec<Arc<Group>>,
 ) {
     let peers = local.consensus.peers();
-    let Some(mut client) = peers.client(leader, Class::Traffic) else {
+    let Some(mut client) = peers.client(leader, Class::Control) else {
         return;
     };
     let lease = |group: &Arc<Group>| peer::Lease {

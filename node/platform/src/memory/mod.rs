@@ -95,6 +95,18 @@ impl Memory {
         part_of(self.limit)
     }
 
+    /// The bytes of entries that may wait for the disk's next write. They are in the cache too.
+    #[must_use]
+    pub fn log_queue_bytes(&self) -> usize {
+        self.log_cache_bytes()
+    }
+
+    /// The bytes of one group's applied entries that may wait for its fan-out.
+    #[must_use]
+    pub fn effects_bytes(&self) -> usize {
+        part_of(self.limit) / 4
+    }
+
     /// All pools.
     #[must_use]
     pub fn pools(&self) -> [&Arc<Pool>; 5] {

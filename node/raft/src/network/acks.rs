@@ -4,16 +4,22 @@
 //! previous one. A follower omits such responses if its leader allows that. Earlier versions send
 //! them all, so a leader tracks the acknowledged log id and does not count responses.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Poll, ready};
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::{Mutex, MutexGuard};
+use roomcast_types::limits;
 use tokio::time::{Instant, timeout};
 
 use crate::settings::APPEND_TIMEOUT;
 use crate::types::{LogId, TypeConfig};
+
+/// How often a leader checks a follower that owes a response.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Where a log ends; `None` for an empty one.
 type End = Option<LogId>;
@@ -33,7 +39,8 @@ impl LastAck {
 }
 
 /// Tracks a leader's unacknowledged appends on one stream. The timeout runs from the last response,
-/// and only while the follower owes one, so an idle stream stays open.
+/// and only while the follower owes one, so an idle stream stays open. It grows with the bytes that
+/// the follower has to receive and write.
 #[derive(Debug)]
 pub(crate) struct PendingAcks(Mutex<Ends>);
 
@@ -41,6 +48,8 @@ pub(crate) struct PendingAcks(Mutex<Ends>);
 struct Ends {
     sent: Option<End>,
     acknowledged: Option<End>,
+    /// The end and the size of each unacknowledged append with entries.
+    sizes: VecDeque<(End, usize)>,
     /// Whether the requests have ended. openraft then waits for the follower to end its responses.
     is_finished: bool,
     /// The time of the last response, or of the first request after all were acknowledged.
@@ -58,6 +67,7 @@ impl PendingAcks {
         Self(Mutex::new(Ends {
             sent: None,
             acknowledged: None,
+            sizes: VecDeque::new(),
             is_finished: false,
             since: Instant::now(),
         }))
@@ -80,7 +90,12 @@ impl PendingAcks {
 
     fn sent(&self, append: &AppendEntriesRequest<TypeConfig>) {
         let last = append.entries.last().map(|entry| entry.log_id);
-        self.start_timeout().sent = Some(last.or(append.prev_log_id));
+        let mut ends = self.start_timeout();
+        ends.sent = Some(last.or(append.prev_log_id));
+        if last.is_some() {
+            let sizes = append.entries.iter().map(|it| it.content.command_bytes());
+            ends.sizes.push_back((last, sizes.sum()));
+        }
     }
 
     /// Starts the timeout, unless it is already running.
@@ -95,21 +110,36 @@ impl PendingAcks {
     pub(crate) fn acknowledged(&self, end: End) {
         let mut ends = self.0.lock();
         ends.acknowledged = Some(end);
+        let done = ends.sizes.partition_point(|(last, _)| *last <= end);
+        ends.sizes.drain(..done);
         ends.since = Instant::now();
     }
 
     fn is_late(&self) -> bool {
         let ends = self.0.lock();
-        ends.awaits_follower() && ends.since.elapsed() > APPEND_TIMEOUT
+        let bytes = ends.sizes.iter().map(|(_, bytes)| bytes).sum();
+        ends.awaits_follower()
+            && ends.since.elapsed() > APPEND_TIMEOUT + limits::slow_transfer_time(bytes)
     }
 
-    /// Waits for the follower. Returns `None` on a timeout.
-    pub(crate) async fn wait<T>(&self, response: impl Future<Output = T>) -> Option<T> {
+    /// Waits for the follower, and calls `meanwhile` while it is slow. Returns `None` on a timeout.
+    pub(crate) async fn wait<T>(
+        &self,
+        response: impl Future<Output = T>,
+        meanwhile: impl Fn(),
+    ) -> Option<T> {
         let mut response = std::pin::pin!(response);
         loop {
-            match timeout(APPEND_TIMEOUT / 4, response.as_mut()).await {
+            let is_owed = self.0.lock().awaits_follower();
+            let step = if is_owed {
+                CHECK_EVERY
+            } else {
+                APPEND_TIMEOUT / 4
+            };
+            match timeout(step, response.as_mut()).await {
                 Ok(response) => return Some(response),
                 Err(_) if self.is_late() => return None,
+                Err(_) if is_owed => meanwhile(),
                 Err(_) => {}
             }
         }
@@ -139,7 +169,21 @@ mod tests {
     }
 
     async fn gives_up(pending: &PendingAcks) -> bool {
-        pending.wait(sleep(APPEND_TIMEOUT * 2)).await.is_none()
+        pending
+            .wait(sleep(APPEND_TIMEOUT * 2), || {})
+            .await
+            .is_none()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_append_gets_more_time() {
+        let (pending, mut large) = (PendingAcks::new(), append(5, 6));
+        large.entries[0].content = Content::Command(vec![0; 1 << 20].into());
+        pending.sent(&large);
+        pending.sent(&append(6, 7));
+        assert!(!gives_up(&pending).await);
+        pending.acknowledged(Some(log_id(1, 6)));
+        assert!(gives_up(&pending).await);
     }
 
     #[test]

@@ -24,13 +24,13 @@ use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::time::Instant;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use crate::convert::{
     append_to_wire, log_id_to_wire, outcome_from_wire, vote_response_from_wire, vote_to_wire,
 };
 use crate::network::acks::PendingAcks;
-use crate::network::heartbeat::HeartbeatStream;
+use crate::network::heartbeat::{HeartbeatStream, LaggingDisks};
 use crate::network::lent::lend;
 use crate::peers::{Class, Peers};
 use crate::safety::generation::Generations;
@@ -50,6 +50,7 @@ pub(crate) struct Network {
     pub(crate) transfers: Arc<OutgoingSnapshots>,
     /// The disk generations, which are sent with every vote request.
     pub(crate) generations: Arc<Generations>,
+    pub(crate) lagging_disks: Arc<LaggingDisks>,
 }
 
 /// One group's client for one peer.
@@ -60,6 +61,7 @@ pub(crate) struct GroupClient {
     /// Whether the client carries entries, heartbeats or snapshots.
     class: Class,
     heartbeats: HeartbeatStream,
+    lagging_disks: Arc<LaggingDisks>,
     vote_timeout: Duration,
     transfers: Arc<OutgoingSnapshots>,
     generations: Arc<Generations>,
@@ -83,6 +85,7 @@ impl Network {
             target,
             class,
             heartbeats: HeartbeatStream::default(),
+            lagging_disks: self.lagging_disks.clone(),
             vote_timeout: self.vote_timeout,
             transfers: self.transfers.clone(),
             generations: self.generations.clone(),
@@ -252,14 +255,17 @@ impl GroupClient {
         let mut client = self
             .client(self.class)
             .map_err(|status| self.failed(&status))?;
-        let opened = pending.wait(client.append(requests)).await;
+        let opened = pending
+            .wait(client.append(requests), || loan.advance())
+            .await;
         let opened = opened.ok_or_else(|| unreachable("the append timed out"))?;
         let responses = opened.map_err(|status| self.failed(&status))?.into_inner();
         let responses = stream::unfold(Some((responses, loan)), move |call| {
             let pending = pending.clone();
             async move {
                 let (mut responses, loan) = call?;
-                let response = self.next_response(&mut responses, &pending).await?;
+                let response = pending.wait(responses.message(), || loan.advance()).await;
+                let response = self.outcome_of(response, &pending)?;
                 let rest = matches!(response, Ok(Ok(_))).then_some((responses, loan));
                 Some((response, rest))
             }
@@ -280,17 +286,21 @@ impl GroupClient {
                 .heartbeats
                 .send(&self.peers, self.target, heartbeat, interval)
                 .await;
-            let outcome = response.and_then(|response| outcome_from_wire(&response));
+            let outcome = response.and_then(|response| {
+                self.lagging_disks.record(self.target, response.disk_lags);
+                outcome_from_wire(&response)
+            });
             outcome.map_err(|status| self.failed(&status))
         })
     }
 
-    async fn next_response(
+    /// Converts the next response, which is `None` after a timeout.
+    fn outcome_of(
         &self,
-        responses: &mut Streaming<pb::AppendResponse>,
+        response: Option<Result<Option<pb::AppendResponse>, Status>>,
         pending: &PendingAcks,
     ) -> Option<Outcome> {
-        let Some(response) = pending.wait(responses.message()).await else {
+        let Some(response) = response else {
             return Some(Err(unreachable("the append timed out")));
         };
         match response {

@@ -8,12 +8,13 @@
 //! because the lease only decides when a leader stops accepting work. Nothing may take the
 //! lease or a heartbeat as proof of leadership, as openraft's linearizable reads do.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryFutureExt};
 use parking_lot::Mutex;
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::append_response::Outcome;
 use roomcast_types::ids::NodeId;
@@ -24,11 +25,14 @@ use tonic::{Response, Status};
 
 use crate::peers::{Class, Peers};
 use crate::storage::log_store::LogStore;
+use crate::wal::Wal;
 
 /// Heartbeats that may be in flight. With more, the call is considered stuck and is replaced.
 const UNANSWERED_MAX: usize = 8;
 /// The response to a heartbeat older than this does not show that the node still follows.
 const AGE_MAX: Duration = Duration::from_secs(1);
+/// A follower whose disk is this far behind cannot take over a group.
+const DISK_LAG_MAX: Duration = Duration::from_millis(500);
 
 type Responses = BoxStream<'static, Result<pb::AppendResponse, Status>>;
 
@@ -130,19 +134,54 @@ impl Call {
     }
 }
 
-/// On a follower, delays each successful response until the entries before it are on disk. The
-/// leader then treats a node whose disk hangs as silent, and does not transfer leadership to it.
-pub(crate) fn respond_after_flush(responses: Responses, log: LogStore) -> Responses {
-    let delayed = responses.map(move |response| {
-        let flushed = log.flushed();
+/// On a follower, adds the state of its disk to each response. A slow disk thus costs the leader no
+/// quorum, and the leader still does not transfer a group to it.
+///
+/// A response waits for the disk only if the log is stalled, or if the leader runs a version that
+/// does not read the report. The leader then treats this node as silent.
+pub(crate) fn report_disk(
+    responses: Responses,
+    log: LogStore,
+    wal: Wal,
+    is_read: bool,
+) -> Responses {
+    let reported = responses.map(move |response| {
+        let waits = !is_read || wal.is_stalled() || is_planted("leader-ignores-slow-disk");
+        let flushed = waits.then(|| log.flushed());
+        let disk_lags = wal.lag() >= DISK_LAG_MAX;
         async move {
-            if response.as_ref().is_ok_and(is_success) {
+            let response = response?;
+            if let Some(flushed) = flushed.filter(|_| is_success(&response)) {
                 flushed.await;
             }
-            response
+            Ok(pb::AppendResponse {
+                disk_lags,
+                ..response
+            })
         }
     });
-    delayed.buffered(UNANSWERED_MAX).boxed()
+    reported.buffered(UNANSWERED_MAX).boxed()
+}
+
+/// On a leader, the followers whose last response reported a lagging disk.
+#[derive(Debug, Default)]
+pub(crate) struct LaggingDisks(Mutex<BTreeMap<NodeId, Instant>>);
+
+impl LaggingDisks {
+    pub(crate) fn record(&self, node: NodeId, lags: bool) {
+        match lags {
+            true => self.0.lock().insert(node, Instant::now()),
+            false => self.0.lock().remove(&node),
+        };
+    }
+
+    /// A report expires, because a follower that acknowledges entries promptly gets no heartbeats.
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
+        self.0
+            .lock()
+            .get(&node)
+            .is_some_and(|at| at.elapsed() < AGE_MAX)
+    }
 }
 
 fn is_success(response: &pb::AppendResponse) -> bool {

@@ -198,6 +198,12 @@ pub trait PeerHandler: Send + Sync + 'static {
         let _ = (from, request, rest);
         Err(Status::unimplemented("this node does not serve events"))
     }
+    /// Waits until a group that this node leads can take a large batch.
+    #[doc(hidden)]
+    async fn on_grant(&self, request: pb::GrantRequest) -> Result<pb::GrantResponse, Status> {
+        let _: pb::GrantRequest = request;
+        Err(Status::unimplemented("this node gives no grants"))
+    }
     /// Handles a query about this node that arrived at another node's API port.
     async fn on_ask(
         &self,

@@ -2,6 +2,7 @@
 //!
 //! - `settings`: timeouts and HTTP/2 window sizes.
 //! - `peers`: the address book, the connection pool and request headers.
+//! - `liveness`: ends a node's data connections with its control connection.
 //! - `bandwidth`: the rate limit for bulk transfers.
 //! - `contacts`: the reachability and the addresses of other nodes.
 //! - `prober`: the task that probes the other members.
@@ -14,6 +15,7 @@
 
 mod settings;
 
+mod liveness;
 mod peers;
 
 mod bandwidth;

@@ -19,6 +19,7 @@ use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -27,9 +28,11 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 
 use super::bandwidth::Bandwidth;
 use super::contacts::{Contacts, PeerContact, Waits};
+use super::liveness::{Liveness, Watched};
 use super::settings::{
-    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_INTERVAL,
-    KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
+    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_DATA_TIMEOUT,
+    KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
+    stream_window_bytes,
 };
 
 /// The ID and address of a node.
@@ -50,7 +53,7 @@ pub trait Directory: fmt::Debug + Send + Sync + 'static {
 /// A traffic class. Each class has its own connection, so that one cannot delay another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// Votes, heartbeats and short queries.
+    /// Votes, heartbeats, lease renewals, grants and short queries. It never carries events.
     Control,
     /// Log entries.
     Append,
@@ -86,6 +89,8 @@ pub struct Peers {
     pub contacts: Contacts,
     /// Lazily connected channels. A channel is replaced when the node's address changes.
     channels: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
+    /// Notified when the control connection to a node ends.
+    lost: Mutex<BTreeMap<NodeId, Arc<Notify>>>,
     /// The rate limit for sending snapshots and history.
     pub bulk: Bandwidth,
     /// This node's memory.
@@ -115,6 +120,7 @@ impl Peers {
             waits: Waits::default(),
             contacts: Contacts::default(),
             channels: Mutex::default(),
+            lost: Mutex::default(),
             bulk: Bandwidth::new(bulk_rate),
             tls: None,
             memory,
@@ -302,7 +308,15 @@ impl Peers {
         {
             return Some(channel.clone());
         }
-        let channel = connect_lazily(&address, self.tls.as_ref())?;
+        let lost = Arc::clone(self.lost.lock().entry(node).or_default());
+        let liveness = match class {
+            Class::Control => Liveness::Control(lost),
+            // No node has a control connection to a gateway.
+            _ if node > NODE_ID_MAX => Liveness::Alone,
+            _ => Liveness::Data(lost),
+        };
+        let window = stream_window_bytes(&self.memory);
+        let channel = lazy_channel(&address, self.tls.as_ref(), liveness, window)?;
         channels.insert((node, class), (address, channel.clone()));
         Some(channel)
     }
@@ -325,6 +339,7 @@ impl Peers {
         self.channels
             .lock()
             .retain(|(node, _), _| present.contains(node));
+        self.lost.lock().retain(|node, _| present.contains(node));
         self.contacts.forget_gateways_except(&present);
     }
 
@@ -336,6 +351,15 @@ impl Peers {
 
 /// Creates a channel that connects on first use and reconnects after a failure.
 pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<Channel> {
+    lazy_channel(address, tls, Liveness::Alone, STREAM_WINDOW_BYTES)
+}
+
+fn lazy_channel(
+    address: &str,
+    tls: Option<&MemberTls>,
+    liveness: Liveness,
+    stream_window: u32,
+) -> Option<Channel> {
     let endpoint = match Endpoint::from_shared(format!("http://{address}")) {
         Ok(endpoint) => endpoint,
         Err(e) => {
@@ -345,14 +369,16 @@ pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<C
     };
     let endpoint = endpoint
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .keep_alive_timeout(match liveness {
+            Liveness::Alone | Liveness::Control(_) => KEEPALIVE_TIMEOUT,
+            Liveness::Data(_) => KEEPALIVE_DATA_TIMEOUT,
+        })
         .keep_alive_while_idle(true)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_stream_window_size(stream_window)
         .initial_connection_window_size(CLIENT_WINDOW_BYTES);
-    Some(endpoint.connect_with_connector_lazy(connector(tls.cloned())))
+    let watch = move |stream| TokioIo::new(Watched::new(stream, liveness));
+    Some(endpoint.connect_with_connector_lazy(connector(tls.cloned()).map_response(watch)))
 }
-
-type Io = TokioIo<MaybeTlsStream>;
 
 /// Builds the connector of a channel.
 ///
@@ -362,7 +388,7 @@ type Io = TokioIo<MaybeTlsStream>;
 /// request has awaited is discarded.
 fn connector(
     tls: Option<MemberTls>,
-) -> impl Service<Uri, Response = Io, Error = BoxError, Future: Send> + Send + 'static {
+) -> impl Service<Uri, Response = MaybeTlsStream, Error = BoxError, Future: Send> + Send + 'static {
     service_fn(move |address: Uri| {
         let tls = tls.clone();
         async move {
@@ -374,7 +400,7 @@ fn connector(
                     (Err(_), failed) if failed.elapsed() > FAILURE_STALE_AFTER => {}
                     // No ping has checked this connection since.
                     (Ok(_), opened) if opened.elapsed() > KEEPALIVE_INTERVAL => {}
-                    (connected, _) => return connected.map(TokioIo::new),
+                    (connected, _) => return connected,
                 }
             }
         }

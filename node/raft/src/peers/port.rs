@@ -25,8 +25,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::handlers::{PeerHandler, RaftHandler};
 use super::peers::Peers;
 use super::settings::{
-    KEEPALIVE_SERVER_INTERVAL, KEEPALIVE_TIMEOUT, SERVER_WINDOW_BYTES, STREAM_COUNT_MAX,
-    STREAM_WINDOW_BYTES,
+    KEEPALIVE_DATA_TIMEOUT, KEEPALIVE_SERVER_INTERVAL, SERVER_WINDOW_BYTES, STREAM_COUNT_MAX,
+    stream_window_bytes,
 };
 
 /// How long to wait for the server task after its connections are told to close.
@@ -82,6 +82,7 @@ impl PeerPort {
     /// long-lived streams stay open indefinitely.
     async fn serve(self, listener: TcpListener, stop: CancellationToken) {
         let tls = self.peers.tls.clone();
+        let window = stream_window_bytes(&self.peers.memory);
         let service = PeerServer::new(self)
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
@@ -99,7 +100,7 @@ impl PeerPort {
                             Some(tls) => tls.accept(stream).await,
                         };
                         match link {
-                            Ok(link) => serve_connection(link, service).await,
+                            Ok(link) => serve_connection(link, service, window).await,
                             Err(error) => log_rejection(remote, &error),
                         }
                     });
@@ -122,13 +123,13 @@ fn log_rejection(remote: SocketAddr, error: &io::Error) {
     });
 }
 
-async fn serve_connection(stream: MaybeTlsStream, service: PeerServer<PeerPort>) {
+async fn serve_connection(stream: MaybeTlsStream, service: PeerServer<PeerPort>, window: u32) {
     let served = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE_SERVER_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(SERVER_WINDOW_BYTES)
+        .keep_alive_timeout(KEEPALIVE_DATA_TIMEOUT)
+        .initial_stream_window_size(window)
+        .initial_connection_window_size(SERVER_WINDOW_BYTES.min(8 * window))
         .max_concurrent_streams(STREAM_COUNT_MAX)
         // Many forwarded clients can disconnect at once; that is not a reset attack.
         .max_pending_accept_reset_streams(STREAM_COUNT_MAX as usize)

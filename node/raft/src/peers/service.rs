@@ -188,6 +188,15 @@ impl Peer for PeerPort {
         responses.map(Response::new)
     }
 
+    async fn grant(
+        &self,
+        request: Request<pb::GrantRequest>,
+    ) -> Result<Response<pb::GrantResponse>, Status> {
+        let request = request.into_inner();
+        self.peers.check(request.header.as_ref())?;
+        self.handler.on_grant(request).await.map(Response::new)
+    }
+
     async fn renew(
         &self,
         request: Request<pb::RenewRequest>,

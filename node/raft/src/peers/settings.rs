@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use roomcast_platform::memory::Memory;
+
 /// The TCP connect timeout.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The connect timeout with TLS. Starting nodes perform many handshakes at once, and a shorter
@@ -18,17 +20,25 @@ pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const KEEPALIVE_SERVER_INTERVAL: Duration = Duration::from_secs(3);
 /// The connection is closed if a ping gets no response within this time.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for a connection on which a ping can wait behind megabytes, and for the server, which
+/// does not know a connection's class.
+pub(super) const KEEPALIVE_DATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a short query to one peer, such as identify.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The flow-control window of one stream.
+/// The largest flow-control window of one stream.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// Maximum concurrent streams per connection: a few per group, and one per forwarded request.
 pub(super) const STREAM_COUNT_MAX: u32 =
     1024 + roomcast_types::limits::FORWARDS_IN_FLIGHT_MAX as u32;
-/// The server's flow-control window for one connection.
+/// The server's largest flow-control window for one connection.
 pub(super) const SERVER_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// The client's flow-control window for one connection. A stream full of small unread messages,
 /// such as a backend's operations, must not end the connection. See the API port's window in
 /// [`roomcast_types::limits`].
 pub(super) const CLIENT_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
+
+/// The flow-control window of one stream, which is what an unread stream can occupy.
+pub(super) fn stream_window_bytes(memory: &Memory) -> u32 {
+    (memory.limit() / 512).clamp(64 * 1024, STREAM_WINDOW_BYTES as usize) as u32
+}

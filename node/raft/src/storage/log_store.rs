@@ -223,10 +223,7 @@ impl LogStore {
             let Some(entry) = self.entry(index)? else {
                 break;
             };
-            bytes += match &entry.content {
-                Content::Command(command) => command.len(),
-                Content::Blank | Content::Membership(_) | Content::Queued => 0,
-            };
+            bytes += entry.content.command_bytes();
             if bytes > ENTRY_BYTES_MAX && !page.is_empty() {
                 break;
             }
@@ -252,14 +249,19 @@ impl LogStore {
         blocking(move || store.page(from, to, PAGE_BYTES)).await
     }
 
-    /// Reads the stored entries of a range.
+    /// Reads the stored entries of a range. At a restart, openraft requests them by count, so the
+    /// commands after the first page are left for the state machine to read.
     fn stored(&self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
         // openraft expects the stored entries, even if they start later than the range.
         let indexes = from.max(self.first())..to.min(self.next());
-        let mut entries = Vec::new();
+        let (mut entries, mut bytes) = (Vec::new(), 0);
         for index in indexes {
             match self.entry(index)? {
-                Some(entry) => entries.push(entry),
+                Some(entry) if bytes >= PAGE_BYTES => entries.push(without_command(entry)),
+                Some(entry) => {
+                    bytes += entry.content.command_bytes();
+                    entries.push(entry);
+                }
                 // The entry precedes the log, or was purged or truncated in the meantime.
                 None if entries.is_empty() || index < self.first() || index >= self.next() => {}
                 None => return Err(missing(index)),
@@ -476,7 +478,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     /// Only moves the start of the log. History stays until [`crate::wal::Wal::reclaim`].
+    ///
+    /// The group's core waits for this call, and sends or answers no heartbeat meanwhile. A purge
+    /// within the log therefore does not wait for the disk: losing it only leaves a longer log.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        if upto.index < self.next() && self.log.term(upto.index) == Some(upto.leader_id.term) {
+            return self.log.purge(from_log_id(&upto), Box::new(drop));
+        }
         self.durably(|done| self.log.purge(from_log_id(&upto), done))
             .await
     }

@@ -2,8 +2,11 @@
 
 use std::os::unix::fs::symlink;
 
+use openraft::RaftLogReader;
+
 use super::{Cluster, until};
 use crate::SnapshotError;
+use crate::settings::PAGE_BYTES;
 use crate::storage::identity::group_dir;
 
 /// openraft stops a group whose snapshot fails, which would stop the node.
@@ -38,20 +41,7 @@ async fn a_follower_whose_disk_hangs_cannot_take_over_until_the_disk_recovers() 
         leader.map_or(0, |leader| leader.successors(0).len())
     };
     until("both followers respond", || successors() == 2).await;
-    let group = cluster.node(follower).consensus.group(0).unwrap();
-    // The log's only writer runs this callback.
-    let (recover, hang) = std::sync::mpsc::channel::<()>();
-    let (began, has_begun) = tokio::sync::oneshot::channel();
-    let hang = move |_| {
-        began.send(()).ok();
-        hang.recv().ok();
-    };
-    group
-        .wal
-        .group(0)
-        .append(Vec::new(), Box::new(hang))
-        .unwrap();
-    has_begun.await.unwrap();
+    let recover = hang_disk(&cluster, follower).await;
     cluster.propose(0, "never flushed").await;
     until("only the healthy follower can take over", || {
         successors() == 1
@@ -60,4 +50,64 @@ async fn a_follower_whose_disk_hangs_cannot_take_over_until_the_disk_recovers() 
     drop(recover);
     until("both followers can take over", || successors() == 2).await;
     cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_of_all_disks_with_a_purge_costs_the_leader_no_quorum() {
+    let mut cluster = Cluster::running(3).await;
+    let leader = cluster.lasting_leader(0).await;
+    cluster.propose(0, "before").await;
+    cluster.applied(0, 1).await;
+    let mut pauses = Vec::new();
+    for slot in 0..3 {
+        let consensus = &cluster.node(slot).consensus;
+        let index = consensus.snapshot(0).await.unwrap();
+        pauses.push(hang_disk(&cluster, slot).await);
+        consensus.purge(0, index).await.unwrap();
+    }
+    cluster.propose(0, "during").await;
+    tokio::time::sleep(cluster.timings.election_max * 2).await;
+    let consensus = &cluster.node(leader).consensus;
+    until("the leader has a quorum, but no successor", || {
+        consensus.status(0).leading && consensus.successors(0).is_empty()
+    })
+    .await;
+    assert!(cluster.running_nodes().all(|it| it.states[0].count() == 1));
+    drop(pauses);
+    cluster.applied(0, 2).await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_reads_large_entries_one_page_at_a_time() {
+    let mut cluster = Cluster::running(1).await;
+    for letter in ["a", "b", "c", "d", "e"] {
+        cluster.propose(0, &letter.repeat(PAGE_BYTES / 2)).await;
+    }
+    cluster.applied(0, 5).await;
+    let before = cluster.node(0).states[0].texts();
+    let mut log = cluster.node(0).consensus.group(0).unwrap().log.clone();
+    let read = log.try_get_log_entries(0..64).await.unwrap();
+    let bytes: usize = read.iter().map(|it| it.content.command_bytes()).sum();
+    assert_eq!(bytes, PAGE_BYTES);
+    cluster.kill(0).await;
+    cluster.start_one(0).await.unwrap();
+    cluster.applied(0, 5).await;
+    assert!(cluster.node(0).states[0].texts() == before);
+    cluster.kill_all().await;
+}
+
+/// Stops a node's disk until the result is dropped.
+async fn hang_disk(cluster: &Cluster, slot: usize) -> std::sync::mpsc::Sender<()> {
+    let (recover, hang) = std::sync::mpsc::channel();
+    let (began, has_begun) = tokio::sync::oneshot::channel();
+    // The log's only writer runs this callback.
+    let hang = move |_| {
+        began.send(()).ok();
+        hang.recv().ok();
+    };
+    let log = cluster.node(slot).consensus.group(0).unwrap().wal.group(0);
+    log.append(Vec::new(), Box::new(hang)).unwrap();
+    has_begun.await.unwrap();
+    recover
 }

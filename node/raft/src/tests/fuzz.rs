@@ -113,6 +113,7 @@ fn fuzz_raft_message_conversions() {
         let response = pb::AppendResponse {
             outcome: 2,
             matching: id(5, 9),
+            disk_lags: false,
             vote: vote(5),
         };
         if let Ok(Ok(Some(matching))) = outcome_from_wire(&mutated(&response, mutator)) {

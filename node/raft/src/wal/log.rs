@@ -12,7 +12,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, Condvar};
 use roomcast_types::ids::GroupId;
-use roomcast_types::limits;
+use tokio::sync::Notify;
 
 use super::catalog::ReclaimCursor;
 use super::commit_mark::COMMIT_MARK_DELAY;
@@ -45,6 +45,8 @@ pub(super) struct Shared {
     pub(super) tail: Mutex<Tail>,
     /// Wakes the writer when frames are queued.
     wake: Condvar,
+    /// Notified when the writer has taken the queued frames.
+    pub(super) taken: Notify,
     pub(super) files: FileCache,
     pub(super) space: SpaceGauge,
     /// Serializes reclaiming and backfilling, and holds the reclaim cursor.
@@ -73,7 +75,10 @@ impl Shared {
             }
             let mut tail = self.tail.lock();
             if !tail.is_empty() {
-                return Some(tail.take());
+                let batch = tail.take();
+                drop(tail);
+                self.taken.notify_waiters();
+                return Some(batch);
             }
             if tail.closed {
                 return None;
@@ -104,9 +109,7 @@ impl Shared {
         }
         let mut tail = self.tail.lock();
         tail.finished(position);
-        if tail.waiting_bytes <= limits::LOG_WAITING_BYTES_MAX {
-            self.stalled.store(false, Ordering::Release);
-        }
+        self.stalled.store(false, Ordering::Release);
     }
 
     /// Closes the log after a disk failure, and returns the frames that were still queued.
@@ -250,6 +253,7 @@ impl Wal {
             groups: recovered.groups.into_iter().map(Mutex::new).collect(),
             tail: Mutex::new(tail),
             wake: Condvar::new(),
+            taken: Notify::new(),
             files: FileCache::default(),
             space: SpaceGauge::default(),
             reclaiming: Mutex::default(),
@@ -443,9 +447,6 @@ impl GroupLog {
             tail.marks[self.id as usize] = index.marks;
         }
         tail.on_durable(done);
-        if tail.waiting_bytes > limits::LOG_WAITING_BYTES_MAX {
-            self.shared.stalled.store(true, Ordering::Release);
-        }
         drop(tail);
         index.evict(
             self.shared.options.cache_bytes,

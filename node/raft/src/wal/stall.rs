@@ -1,16 +1,39 @@
 //! Detects a disk that cannot keep up.
 //!
-//! The log is stalled when a write takes too long or too many bytes are queued. It still accepts
-//! appends, so callers must check [`Wal::is_stalled`] first.
+//! The log is stalled when a write takes too long. It always accepts appends, so callers must check
+//! [`Wal::is_stalled`] and wait for [`Wal::room`] first.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-use roomcast_types::limits;
+use std::time::{Duration, Instant};
 
 use super::log::Wal;
 
+/// How long the queue still counts as full after a caller has waited for it.
+const FULL_FOR: Duration = Duration::from_secs(1);
+
 impl Wal {
+    /// If `bytes_max` are queued, waits until the writer takes them. All waiting callers then
+    /// continue, so that none starves.
+    pub(crate) async fn room(&self, bytes_max: usize) {
+        let taken = self.shared.taken.notified();
+        if self.waiting_bytes() >= bytes_max {
+            taken.await;
+            self.shared.tail.lock().full_at = Some(Instant::now());
+        }
+    }
+
+    /// Whether callers of [`Self::room`] have to wait, or had to a moment ago.
+    pub(crate) fn is_full(&self, bytes_max: usize) -> bool {
+        let tail = self.shared.tail.lock();
+        tail.waiting_bytes >= bytes_max || tail.full_at.is_some_and(|at| at.elapsed() < FULL_FOR)
+    }
+
+    /// The age of the oldest frame that is not durable.
+    pub(crate) fn lag(&self) -> Duration {
+        let since = self.shared.tail.lock().unsynced_since;
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Whether callers should stop appending. This is a single atomic load.
     pub(crate) fn is_stalled(&self) -> bool {
         self.shared.stalled.load(Ordering::Acquire)
@@ -45,10 +68,6 @@ impl Wal {
         let tail = self.shared.tail.lock();
         if let Some(shortage) = tail.shortage {
             return Some(format!("{}: log writes are paused", shortage.describe()));
-        }
-        if tail.waiting_bytes > limits::LOG_WAITING_BYTES_MAX {
-            let waiting = tail.waiting_bytes >> 20;
-            return Some(format!("{waiting} MiB are queued for this node's disk"));
         }
         let seconds = tail.writing_for().unwrap_or_default().as_secs();
         Some(format!(

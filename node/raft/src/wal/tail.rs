@@ -76,6 +76,12 @@ pub(super) struct Tail {
     batch: Batch,
     /// The number of queued bytes.
     pub(super) waiting_bytes: usize,
+    /// When the oldest frame that is not durable was queued.
+    pub(super) unsynced_since: Option<Instant>,
+    /// When the oldest frame that the writer has not taken was queued.
+    waiting_since: Option<Instant>,
+    /// When a caller last finished waiting for room.
+    pub(super) full_at: Option<Instant>,
     /// When the writer took its current batch.
     writing_since: Option<Instant>,
     /// The shortage that blocks the current batch.
@@ -112,6 +118,9 @@ impl Tail {
             next,
             batch: Batch::default(),
             waiting_bytes: 0,
+            unsynced_since: None,
+            waiting_since: None,
+            full_at: None,
             writing_since: None,
             shortage: None,
             marks,
@@ -152,6 +161,7 @@ impl Tail {
     /// Takes all queued frames as one batch.
     pub(super) fn take(&mut self) -> Batch {
         self.waiting_bytes = 0;
+        self.waiting_since = None;
         self.writing_since = Some(Instant::now());
         let mut batch = std::mem::take(&mut self.batch);
         batch.chunks.iter_mut().for_each(Chunk::close);
@@ -161,6 +171,7 @@ impl Tail {
     /// Records that the last batch, and everything before `synced`, is durable.
     pub(super) fn finished(&mut self, synced: Option<Position>) {
         self.writing_since = None;
+        self.unsynced_since = self.waiting_since;
         self.shortage = None;
         self.synced = synced.unwrap_or(self.synced);
     }
@@ -255,6 +266,8 @@ impl Tail {
         let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
         self.next.offset += HEADER_BYTES as u32 + len;
         self.waiting_bytes += HEADER_BYTES + payload.len();
+        let since = *self.waiting_since.get_or_insert_with(Instant::now);
+        self.unsynced_since.get_or_insert(since);
         Slot { position, len }
     }
 }

@@ -5,13 +5,6 @@ use std::time::Duration;
 /// How long an operation waits for a leader before it fails with `unavailable` or with an unknown
 /// outcome. A failover takes less.
 pub const OPERATION_DEADLINE: Duration = Duration::from_secs(5);
-/// Operations queued for a group's proposer. Further ones fail with `overloaded`.
-pub const SUBMISSIONS_MAX: usize = 8192;
-/// Bytes of a group's operations that wait for a batch, in the queue or in the proposer. Further
-/// ones fail with `overloaded`. The count alone would allow gigabytes of large events.
-pub const SUBMISSION_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Operations a proposer holds before it stops taking more.
-pub const PROPOSER_QUEUE_MAX: usize = 8192;
 /// Operations per batch.
 pub const BATCH_OPS_MAX: usize = 512;
 /// Rooms that the connects, joins and leaves of one batch name. Eight target rooms of a publish
@@ -22,8 +15,8 @@ pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of one operation; a larger one fails with `too_large`. The largest configurable event fits
 /// with its names. A batch that the log cannot accept would be retried forever.
 pub const OPERATION_BYTES_MAX: usize = 6 * 1024 * 1024;
-/// Batches per group that this node has in flight. At the limit, the next batch keeps collecting
-/// operations.
+/// Batches per group that this node has in flight with a grant, and as many without one. At the
+/// limit, the next batch keeps collecting operations.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 2;
 /// The waiting operations that justify sending a batch while another is in flight. Fewer wait for
 /// its outcome, because an extra log entry costs more than they do.
@@ -43,3 +36,10 @@ pub const BATCH_CROWD_PAUSE: std::time::Duration = std::time::Duration::from_mil
 /// Proposals queued on a stream to a leader. Above this, a proposal is retried later. It exceeds
 /// [`BATCHES_IN_FLIGHT_MAX`], so that only a stalled leader fills the queue.
 pub const PROPOSE_STREAM_MAX: usize = 16;
+
+/// The time that a very slow link or disk needs for `bytes`. A timeout between nodes grows by this
+/// much, so that it does not restart a transfer that progresses.
+#[must_use]
+pub fn slow_transfer_time(bytes: usize) -> Duration {
+    Duration::from_millis(bytes as u64 / 128).min(Duration::from_secs(30))
+}

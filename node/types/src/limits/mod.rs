@@ -271,10 +271,8 @@ pub const LOG_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes per preallocated log segment. Space is reclaimed in whole segments. A larger entry gets a
 /// segment of its own.
 pub const LOG_SEGMENT_BYTES: u32 = 32 * 1024 * 1024;
-/// Bytes of the log queued for this node's disk. Above this, or when one write takes longer than
-/// [`LOG_WRITE_MAX`], the node accepts no more entries, transfers leadership and is not ready.
-pub const LOG_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
-/// The longest disk write; see [`LOG_WAITING_BYTES_MAX`]. A busy disk may take seconds.
+/// When one write takes longer than this, the node accepts no more entries, transfers leadership
+/// and is not ready. A busy disk may take seconds.
 pub const LOG_WRITE_MAX: Duration = Duration::from_secs(10);
 /// File descriptors that clients cannot use, reserved for the log, snapshots, peers and operators.
 /// At most half of the process's limit is reserved.

@@ -32,7 +32,7 @@ pub const PARTING_DEADLINE: Duration = Duration::from_secs(2);
 pub const PARTING_STEP: Duration = Duration::from_millis(2);
 /// Clients per node whose CONNECT is waiting for the log. Above this, handshakes get 503 with
 /// `Retry-After`, because they would wait for seconds. `roomcast_connecting` counts these clients.
-pub const CONNECTING_MAX: usize = super::SUBMISSIONS_MAX;
+pub const CONNECTING_MAX: usize = 8192;
 /// Resumes in progress above which new sessions wait.
 pub const RETURNING_CALM: usize = 256;
 /// How long a new session waits for resumes before it proceeds alongside them.

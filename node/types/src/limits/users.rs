@@ -3,9 +3,9 @@
 //! `roomcast_limits_reached_total` counts how often each share is reached.
 
 /// Operations of one user that wait for a group's log. Above this, the user's next event waits.
-pub const OPERATIONS_PER_USER_MAX: usize = super::SUBMISSIONS_MAX / 4;
+pub const OPERATIONS_PER_USER_MAX: usize = 2048;
 /// An operation counts once more for each multiple of this size, so bytes are shared too.
-pub const OPERATION_UNIT_BYTES: usize = super::SUBMISSION_BYTES_MAX / super::SUBMISSIONS_MAX;
+pub const OPERATION_UNIT_BYTES: usize = 8 * 1024;
 /// Connects of one user that wait for the log. Further ones wait outside the node's queue.
 pub const CONNECTS_PER_USER_MAX: usize = super::CONNECTING_MAX / 16;
 /// Events of one user that backends and webhooks handle at once. Further ones wait.

@@ -1,9 +1,11 @@
 //! Tests the proposer against a leader that only records commands, with paused time.
 
+mod overload;
+
 use parking_lot::Mutex;
 use roomcast_proto::command::Command;
-use roomcast_proto::command::{Join, Publish};
-use tokio::sync::{Notify, Semaphore};
+use roomcast_proto::command::{Join, Publish, op::Kind};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -16,6 +18,7 @@ const SECOND: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Left {
     Register(Incarnation),
+    UnusedGrant,
     Batch {
         incarnation: Incarnation,
         sequence: u64,
@@ -28,12 +31,18 @@ struct Post {
     left: Mutex<Vec<Left>>,
     trouble: Notify,
     round_trip: Mutex<Duration>,
+    /// A slow leader keeps its stream, and gives a grant only when it has `room`.
+    is_slow: Mutex<bool>,
+    room: Notify,
 }
 
 struct NotingLeader(Arc<Post>);
 
 impl Leader for NotingLeader {
-    async fn send(&mut self, command: Bytes) {
+    fn send(&mut self, command: Bytes, _grant: u64) {
+        if command.is_empty() {
+            return self.0.left.lock().push(Left::UnusedGrant);
+        }
         let command = Command::decode(command).unwrap();
         let left = match command.body.unwrap() {
             Body::Register(register) => Left::Register(register.incarnation),
@@ -48,6 +57,20 @@ impl Leader for NotingLeader {
             other => panic!("a proposer sends no {other:?}"),
         };
         self.0.left.lock().push(left);
+    }
+
+    fn grant(&self, min: usize, _max: usize) -> BoxFuture<'static, GrantResponse> {
+        let (post, bytes) = (Arc::clone(&self.0), min as u32);
+        Box::pin(async move {
+            if *post.is_slow.lock() {
+                post.room.notified().await;
+            }
+            GrantResponse { id: 1, bytes }
+        })
+    }
+
+    fn is_intact(&self) -> bool {
+        *self.0.is_slow.lock()
     }
 
     async fn send_failed(&self) {
@@ -99,7 +122,7 @@ struct Rig {
 
 impl Rig {
     fn start() -> Self {
-        let (submissions, submitted) = mpsc::channel(limits::SUBMISSIONS_MAX);
+        let (submissions, submitted) = mpsc::channel(8192);
         let (post, pending) = (Arc::new(Post::default()), Arc::new(Pending::default()));
         let lease = Arc::new(Lease::new());
         let proposer = Proposer::new(
@@ -158,12 +181,17 @@ impl Rig {
     }
 
     fn submit_sized(&self, name: &str, deadline: Option<Instant>, bytes: usize) {
-        let capacity = Arc::new(Semaphore::new(bytes));
+        self.submit_in("/", name, deadline, bytes);
+    }
+
+    fn submit_in(&self, namespace: &str, name: &str, deadline: Option<Instant>, bytes: usize) {
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
         let call = move |outcome| outcomes.lock().push((named, outcome));
         let submission = Submission {
-            permit: capacity.try_acquire_many_owned(bytes as u32).ok(),
-            op: op(name),
+            namespace: namespace.into(),
+            kind: op(name).kind.unwrap(),
+            bytes: bytes.max(name.len()),
+            memory: None,
             completion: Completion::Call(Box::new(call)),
             deadline,
         };
@@ -189,7 +217,7 @@ impl Rig {
     fn batches(&self) -> Vec<(u64, String)> {
         let batch = |left| match left {
             Left::Batch { sequence, ops, .. } => (sequence, ops.join(" ")),
-            Left::Register(_) => panic!("it registers again"),
+            other => panic!("not a batch: {other:?}"),
         };
         self.left().into_iter().map(batch).collect()
     }

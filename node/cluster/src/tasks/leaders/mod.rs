@@ -3,9 +3,9 @@
 //! - `rule`: the pure balancing rule.
 //! - `backoff`: how long a node declines leadership after it lost an election.
 //!
-//! A node transfers all its groups if its disk is low, stalled or possibly outdated, if its peers
-//! cannot connect to it, or if it shuts down. Each node decides for the groups that it leads. It
-//! learns about the other nodes from their lease renewals.
+//! A node transfers all its groups if its disk is low, slow, stalled or possibly outdated, if its
+//! peers cannot connect to it, or if it shuts down. Each node decides for the groups that it leads.
+//! It learns about the other nodes from their lease renewals.
 
 mod backoff;
 mod rule;
@@ -36,6 +36,9 @@ const ABSENT_AFTER: Duration = Duration::from_secs(2);
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// The transfer reason of a leader that its peers cannot connect to.
 const UNREACHABLE: &str = "unreachable";
+
+/// A disk whose queue stays full for this long is slower than the majority's.
+const SLOW_DISK_AFTER: Duration = Duration::from_secs(3);
 
 /// Losing leadership more than this long after a transfer is not attributed to the transfer.
 const TRANSFER_GRACE: Duration = Duration::from_secs(5);
@@ -86,7 +89,10 @@ impl LeaderBalancer {
             .backoff
             .lock()
             .is_some_and(|backoff| backoff.is_active());
-        is_backing_off || self.is_leaving.load(Relaxed) || local.ready().is_err()
+        is_backing_off
+            || self.is_leaving.load(Relaxed)
+            || local.ready().is_err()
+            || local.consensus.is_disk_queue_full()
     }
 
     /// How many milliseconds balancing stays paused because of an operator's transfer on this node.
@@ -254,15 +260,19 @@ pub(crate) async fn run(local: Arc<LocalNode>, leaders: Arc<LeaderBalancer>) {
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut seen = (LeaderView::default(), Instant::now());
     let mut led = BTreeSet::new();
-    let mut since = Instant::now();
+    let (mut since, mut kept_up) = (Instant::now(), Instant::now());
     loop {
         every.tick().await;
         leaders.note_lost(&local, &mut led);
+        if !consensus.is_disk_queue_full() {
+            kept_up = Instant::now();
+        }
         if led.is_empty() || leaders.is_leaving.load(Relaxed) {
             since = Instant::now();
             continue;
         }
-        if consensus.disk_trouble().is_some() || consensus.doubt().is_some() {
+        let is_slow = kept_up.elapsed() >= SLOW_DISK_AFTER;
+        if is_slow || consensus.disk_trouble().is_some() || consensus.doubt().is_some() {
             leaders.transfer_all(&local, "disk").await;
             continue;
         }

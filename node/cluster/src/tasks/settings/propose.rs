@@ -91,7 +91,7 @@ async fn propose_until_applied(
             settings: Some(settings),
             node_id,
         });
-        group.propose_command(encode(body)).await;
+        group.propose_command(encode(body));
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }

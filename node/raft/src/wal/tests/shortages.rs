@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use roomcast_testkit::wait::until_blocking;
-use roomcast_types::limits;
 
 use super::super::Space;
 use super::*;
@@ -176,40 +175,4 @@ fn a_cancelled_start_does_not_wait_for_disk_space() {
     until_blocking("it waits", || wal.check_stall(Duration::from_millis(50)));
     let dropping = std::thread::spawn(move || drop(wal));
     until_blocking("the log is closed", || dropping.is_finished());
-}
-
-#[test]
-fn an_overfull_write_queue_on_a_hung_disk_is_reported_immediately() {
-    let disk = SimulatedDisk::default();
-    let wal = open_infallible(&disk);
-    wal.sync().unwrap();
-    let stall = disk.stall();
-    let large = Bytes::from(vec![7; 4 << 20]);
-    let log = wal.group(0);
-    // The writer takes this batch and blocks. A taken batch no longer counts as queued.
-    let first = records(0, 1, 0..1);
-    log.append(first, Box::new(drop)).unwrap();
-    until_blocking("the writer is stuck", || disk.waiting() == 1);
-    let mut given = 0;
-    while !wal.is_stalled() {
-        let next = log.marks().next();
-        let record = Record {
-            id: EntryId {
-                term: 1,
-                index: next,
-            },
-            kind: 1,
-            payload: large.clone(),
-        };
-        log.append(vec![record], Box::new(drop)).unwrap();
-        given += large.len();
-        assert!(given <= 2 * limits::LOG_WAITING_BYTES_MAX, "it has a bound");
-    }
-    assert!(given >= limits::LOG_WAITING_BYTES_MAX);
-    assert!(wal.disk_problem().unwrap().contains("MiB are queued"));
-    // Close the log without writing the queued entries.
-    disk.set_capacity(Some(0));
-    wal.give_up_waiting();
-    drop(stall);
-    wal.close();
 }

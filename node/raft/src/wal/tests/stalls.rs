@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use roomcast_testkit::wait::until_blocking;
 
 use super::*;
@@ -78,4 +79,24 @@ fn a_hung_disk_is_detected_at_every_step_of_a_write() {
         wal.sync().unwrap();
     }
     wal.close();
+}
+
+#[test]
+fn a_full_queue_makes_callers_wait_until_the_disk_takes_it() {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    wal.sync().unwrap();
+    let stall = disk.stall();
+    let append = |indexes| wal.group(0).append(records(0, 1, indexes), Box::new(drop));
+    append(0..1).unwrap();
+    until_blocking("the writer is stuck", || disk.waiting() == 1);
+    assert!(wal.room(1000).now_or_never().is_some());
+    append(1..100).unwrap();
+    let mut room = std::pin::pin!(wal.room(1000));
+    assert!(room.as_mut().now_or_never().is_none());
+    assert!(wal.is_full(1000) && !wal.lag().is_zero() && !wal.is_stalled());
+    drop(stall);
+    wal.close();
+    assert!(room.now_or_never().is_some());
+    assert!(wal.lag().is_zero());
 }
