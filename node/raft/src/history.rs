@@ -188,7 +188,7 @@ impl Consensus {
     }
 
     /// Reads a prefix of these applied commands, and at least one: about `bytes_max` locally, and
-    /// one page from another member. `indexes` must be ascending.
+    /// one page from another member.
     ///
     /// # Errors
     /// [`ReadError::Hole`] if the reachable members lack the first entry.
@@ -202,20 +202,7 @@ impl Consensus {
         let (mut found, looked_at) = self.read_local(group, requested, bytes_max).await?;
         let mut holes = requested[..looked_at].to_vec();
         holes.retain(|index| !found.contains_key(index));
-        if let Some(first) = holes.first() {
-            let request = EntryRequest {
-                group,
-                indexes: &holes,
-                background: false,
-            };
-            for member in self.replicas_to_read(group) {
-                let (entries, _) = self.fetch_page(member, &request).await.unwrap_or_default();
-                found.extend(self.remember(group, entries));
-                if found.contains_key(first) {
-                    break;
-                }
-            }
-        }
+        found.extend(self.fetch_first(group, &holes).await);
         let prefix = Vec::from_iter(
             requested
                 .iter()
@@ -226,6 +213,27 @@ impl Consensus {
             return Err(ReadError::Hole { first });
         }
         Ok(prefix)
+    }
+
+    /// Fetches one page with a prefix of these commands. It is empty if no member has the first.
+    #[doc(hidden)]
+    pub async fn fetch_first(&self, group: GroupId, indexes: &[u64]) -> Vec<(u64, Bytes)> {
+        let Some(first) = indexes.first() else {
+            return Vec::new();
+        };
+        let request = EntryRequest {
+            group,
+            indexes,
+            background: false,
+        };
+        for member in self.replicas_to_read(group) {
+            let (entries, _) = self.fetch_page(member, &request).await.unwrap_or_default();
+            let mut found = BTreeMap::from_iter(self.remember(group, entries));
+            if found.contains_key(first) {
+                return Vec::from_iter(indexes.iter().map_while(|it| found.remove_entry(it)));
+            }
+        }
+        Vec::new()
     }
 
     /// Returns the indexes of applied entries that this node's log lacks, in the requested order.

@@ -37,6 +37,8 @@ use entries::{Decoded, Loader, TURN_ENTRIES};
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 /// After one read of the disk has taken this long, the other members are asked.
 const DISK_READ_MAX: Duration = Duration::from_secs(5);
+/// How long a read with [`Wait::Limited`] may take, including its turns at a slow disk.
+const LIMITED_READ_MAX: Duration = Duration::from_secs(10);
 /// The events that are read at once if their sizes are unknown.
 const UNSIZED_EVENTS: usize = 8;
 /// What a thin gateway reserves per event until a member has reported a larger page.
@@ -79,9 +81,10 @@ impl Read {
         replica.with_state(|state| {
             let (state, mut bytes, mut count) = (state.whole()?, 0, 0);
             for position in &self.positions {
-                // The log can still have an event that the state has just dropped.
+                // The log can still have an event that the state has just dropped. Its size is
+                // unknown, so it gets a page of its own.
                 let size = state.logged_bytes(&self.namespace, *position);
-                let size = size.map_or(PAGE_BYTES_MAX / UNSIZED_EVENTS, |size| size as usize);
+                let size = size.map_or(PAGE_BYTES_MAX, |size| size as usize);
                 if count > 0 && bytes + size > PAGE_BYTES_MAX {
                     break;
                 }
@@ -156,7 +159,8 @@ impl History {
                 epoch: self.replica.epoch(),
                 wait,
             };
-            let page = in_task(Arc::clone(self).read_merged(read)).await;
+            let page = in_task(Arc::clone(self).read_merged(read));
+            let page = wait.for_turn(LIMITED_READ_MAX, page).await?;
             let page = page.or(Err(ReadFailure::Unavailable))??;
             let events = positions.iter().zip(&*page);
             let events = events.map(|(at, logged)| decode(*at, logged));
@@ -187,7 +191,7 @@ impl History {
         let guess = PAGE_BYTES_MAX.min(GUESSED_EVENT_BYTES * read.positions.len());
         let (mut bytes, mut is_exact) = (size.unwrap_or(guess), size.is_some());
         loop {
-            let _reserved = self.reserve(read, bytes).await?;
+            let _reserved = self.reserve(&read.namespace, read, bytes).await?;
             let mut found = Found::new();
             // These futures are boxed, so that a read is small while it waits for the pool.
             if size.is_some() {
@@ -210,9 +214,14 @@ impl History {
         }
     }
 
-    async fn reserve(&self, read: &Read, bytes: usize) -> Result<Reservation, ReadFailure> {
+    async fn reserve(
+        &self,
+        owner: &str,
+        read: &Read,
+        bytes: usize,
+    ) -> Result<Reservation, ReadFailure> {
         let pool = &self.consensus.peers().memory.reads;
-        let reserved = pool.reserve(&read.namespace, read.memory(bytes));
+        let reserved = pool.reserve(owner, read.memory(bytes));
         read.wait.for_turn(READ_WAIT_DEADLINE, reserved).await
     }
 
@@ -249,7 +258,12 @@ impl History {
             load.boxed()
         };
         let rest = missing(&positions, found);
-        found.extend(self.disk.load(read, &rest, DISK_READ_MAX, &source).await);
+        let load_max = match self.consensus.replicas_to_read(group).is_empty() {
+            true => Duration::MAX,
+            false => DISK_READ_MAX,
+        };
+        let loaded = self.disk.load(read, &rest, usize::MAX, load_max, &source);
+        found.extend(loaded.await);
     }
 
     /// The planted fault: every read loads whole entries for itself, outside the pool.

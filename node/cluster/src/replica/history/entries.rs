@@ -63,22 +63,26 @@ pub(super) struct Loader {
 }
 
 impl Loader {
-    /// Returns those of the events at the ascending `positions` that the source has. Gives up when
-    /// any load has taken `load_max`.
+    /// Returns those of the events at `positions` that the source has. Stops after the first events
+    /// exceed `bytes_max`, or when any load has taken `load_max`.
     pub(super) async fn load(
         self: &Arc<Self>,
         read: &Read,
         positions: &[Position],
+        bytes_max: usize,
         load_max: Duration,
         source: Source<'_>,
     ) -> Found {
         let hold = |at: &Position| (*at, self.wanted.hold((read.epoch, *at)));
         let wanted: Vec<_> = positions.iter().map(hold).collect();
         let namespace = self.namespaces.hold(Arc::clone(&read.namespace));
-        let missing = |after: u64| {
-            let missing = wanted
-                .iter()
-                .filter(|(at, event)| at.index > after && event.get().is_none());
+        let missing = |examined: usize| {
+            let prefix = wanted.iter().map_while(|(_, event)| event.get());
+            if prefix.map(|event| event.op.len()).sum::<usize>() > bytes_max {
+                return Vec::new();
+            }
+            let missing = wanted[examined..].iter();
+            let missing = missing.filter(|(_, event)| event.get().is_none());
             let mut indexes: Vec<u64> = missing.map(|(at, _)| at.index).collect();
             indexes.dedup();
             indexes.truncate(TURN_ENTRIES);
@@ -101,7 +105,8 @@ impl Loader {
                     loader.distribute(epoch, commands);
                     Some(count)
                 });
-                examined = indexes[load.await.ok()??.clamp(1, indexes.len()) - 1];
+                let last = indexes[load.await.ok()??.clamp(1, indexes.len()) - 1];
+                examined = 1 + positions.iter().rposition(|at| at.index == last)?;
             }
             Some(())
         };

@@ -97,17 +97,29 @@ impl History {
         let source = |indexes: Vec<u64>| {
             let (consensus, group) = (self.consensus.clone(), self.group);
             let load = async move {
-                let commands = consensus.read_first(group, &indexes, PAGE_BYTES_MAX);
-                let commands = commands.await.ok()?;
-                let count = commands.len();
+                // A member has already tried its disk. A gateway may have cached the entries.
+                let commands = match consensus.is_gateway() {
+                    true => consensus
+                        .read_first(group, &indexes, PAGE_BYTES_MAX)
+                        .await
+                        .ok()?,
+                    false => consensus.fetch_first(group, &indexes).await,
+                };
+                let count = Some(commands.len()).filter(|count| *count > 0)?;
                 Some((commands.into_iter().collect(), count))
             };
             load.boxed()
         };
+        let mut bytes = 0;
         for some in read.positions.chunks(UNSIZED_EVENTS) {
-            let rest = missing(some, found);
-            found.extend(self.network.load(read, &rest, ENTRIES_MAX, &source).await);
-            let bytes: usize = found.values().map(|event| event.op.len()).sum();
+            let (mut rest, left) = (some.to_vec(), PAGE_BYTES_MAX - bytes);
+            rest.retain(|at| !found.contains_key(at));
+            let loaded = self
+                .network
+                .load(read, &rest, left, ENTRIES_MAX, &source)
+                .await;
+            bytes += loaded.values().map(|event| event.op.len()).sum::<usize>();
+            found.extend(loaded);
             if bytes > PAGE_BYTES_MAX || !missing(some, found).is_empty() {
                 return;
             }
@@ -143,14 +155,20 @@ impl History {
         if page.bytes <= request.bytes_max {
             let pool = &self.consensus.peers().memory.reads;
             let overloaded = |failure: ReadFailure| Status::resource_exhausted(failure.to_string());
+            // A stalled gateway must not use up the share of its namespace's other readers.
+            let owner = format!("{} for node {from}", read.namespace);
             // Two members would deadlock if each held its own pool and waited for the other's.
-            reserved = Some(match from <= NODE_ID_MAX {
-                true => pool.charge(&read.namespace, read.memory(size)),
-                false => self.reserve(&read, size).await.map_err(overloaded)?,
+            let reserved = reserved.insert(match from <= NODE_ID_MAX {
+                true => pool.charge(&owner, read.memory(size)),
+                false => self
+                    .reserve(&owner, &read, size)
+                    .await
+                    .map_err(overloaded)?,
             });
             let mut found = Found::new();
             self.read_local(&read, &mut found).boxed().await;
             page.events = read.prefix(found);
+            reserved.resize(read.memory(page.encoded_len()));
             if page.events.len() < read.positions.len() {
                 return Err(Status::not_found("this node's log lacks an event"));
             }

@@ -30,7 +30,7 @@ impl Disk {
         }
     }
 
-    async fn read(&self, namespace: &str, indexes: std::ops::Range<u64>, op: u32) -> Found {
+    async fn read(&self, namespace: &str, indexes: impl Iterator<Item = u64>, op: u32) -> Found {
         let read = Read {
             positions: indexes.map(|index| Position::new(index, op)).collect(),
             namespace: namespace.into(),
@@ -44,7 +44,7 @@ impl Disk {
         };
         let positions = &read.positions;
         self.loader
-            .load(&read, positions, DISK_READ_MAX, &source)
+            .load(&read, positions, 15_000, DISK_READ_MAX, &source)
             .await
     }
 }
@@ -81,4 +81,11 @@ async fn reads_leave_a_hung_disk_and_start_no_further_load() {
     }
     assert_eq!(began.elapsed(), DISK_READ_MAX);
     assert_eq!(*disk.loaded.lock(), [3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_of_unknown_size_ends_with_the_event_that_fills_its_page() {
+    let disk = Disk::new(SECOND);
+    assert_eq!(disk.read("/", (3..23).rev(), 47).await.len(), 16);
+    assert_eq!(*disk.loaded.lock(), Vec::from_iter((7..23).rev()));
 }
