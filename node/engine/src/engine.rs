@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
 use roomcast_proto::engineio::{OpenPacket, Transport};
 use roomcast_types::ids::{Entropy, NodeId};
@@ -17,6 +18,7 @@ use super::error::RequestError;
 use super::frames::Frames;
 use super::handler::{Acceptor, Handler};
 use super::heartbeat::Heartbeat;
+use super::outbox::Outbox;
 use super::polling::{Polling, PollingLink, PollingSink, PollingSource};
 use super::rate_limit::RateLimiter;
 use super::registry::Registry;
@@ -34,6 +36,7 @@ pub struct Engine {
     entropy: Entropy,
     config: EngineConfig,
     wire: WireOptions,
+    memory: Arc<Memory>,
     registry: Arc<Registry>,
     counters: Arc<Counters>,
     /// The upper layer.
@@ -56,11 +59,26 @@ impl Engine {
             entropy,
             config,
             wire: WireOptions::default(),
+            memory: Memory::unlimited(),
             registry: Arc::new(Registry::new()),
             counters: Arc::new(Counters::default()),
             acceptor,
             heartbeat_origin: Instant::now(),
         }
+    }
+
+    /// Makes the sessions draw on a node's memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_memory(self, memory: Arc<Memory>) -> Self {
+        Self { memory, ..self }
+    }
+
+    /// The pools that the sessions draw on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory(&self) -> &Memory {
+        &self.memory
     }
 
     /// Enables optional wire formats.
@@ -198,7 +216,7 @@ impl Engine {
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        let (max_payload, outbox) = (self.max_payload(), self.config.outbox);
+        let (max_payload, outbox) = (self.max_payload(), self.new_outbox());
         polling
             .upgrade(connection.into(), max_payload, outbox)
             .await;
@@ -230,6 +248,10 @@ impl Engine {
         }
     }
 
+    pub(crate) fn new_outbox(&self) -> Outbox {
+        Outbox::new(self.config.outbox, Arc::clone(&self.memory))
+    }
+
     pub(crate) fn config(&self) -> &EngineConfig {
         &self.config
     }
@@ -242,7 +264,7 @@ impl Engine {
             Transport::WebSocket => None,
         };
         let counters = Arc::clone(&self.counters);
-        let handle = SessionHandle::new(sid, self.config.outbox, counters, link);
+        let handle = SessionHandle::with_outbox(sid, self.new_outbox(), counters, link);
         handle.set_client(kind);
         let client = if sid.is_eio3() { "eio3" } else { kind.label() };
         metrics::clients(client).increment(1);
@@ -250,7 +272,7 @@ impl Engine {
         debug!(?sid, %remote, transport = transport.name(), client, "session opened");
         handle
             .try_push(&Frames::text(self.open_packet(sid, transport)))
-            .expect("an empty outbox accepts a frame of any size");
+            .expect("an empty outbox accepts a small frame");
         self.registry.insert(&handle);
         self.counters.session_opened();
         let handler = self.acceptor.open(handshake, handle.clone());

@@ -1,9 +1,11 @@
 //! Outgoing data: the Engine.IO packets of one Socket.IO packet, encoded once and shared by all
 //! recipients.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use roomcast_platform::memory::Reservation;
 use roomcast_proto::engineio::{Messages, v3};
 
 use super::wire::{Deflate, Framing};
@@ -35,6 +37,8 @@ pub struct Frames {
     control: bool,
     /// The frames in other framings. The first connection that needs one builds it for all.
     variants: OnceLock<Box<Variants>>,
+    /// Set by the first queue that holds the frames beyond its allowance.
+    memory: OnceLock<AssertUnwindSafe<Reservation>>,
 }
 
 /// Indexed by whether binary messages have a type byte, and then by compression: none, the full
@@ -176,6 +180,15 @@ impl Frames {
         self.websocket.is_empty()
     }
 
+    /// Keeps a reservation, unless the frames have one.
+    pub(crate) fn reserve_once(&self, reserve: impl FnOnce() -> Reservation) {
+        self.memory.get_or_init(|| AssertUnwindSafe(reserve()));
+    }
+
+    pub(crate) fn is_reserved(&self) -> bool {
+        self.memory.get().is_some()
+    }
+
     /// Whether this is a heartbeat or a WebSocket control frame.
     pub(crate) fn is_control(&self) -> bool {
         self.control
@@ -214,6 +227,7 @@ impl Frames {
             attachments,
             control: matches!(class, Class::Control),
             variants: OnceLock::new(),
+            memory: OnceLock::new(),
         }
     }
 
@@ -229,6 +243,7 @@ impl Frames {
             attachments: Box::default(),
             control: true,
             variants: OnceLock::new(),
+            memory: OnceLock::new(),
         }
     }
 }

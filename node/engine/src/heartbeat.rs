@@ -218,6 +218,11 @@ impl Heartbeat {
         self.was_reading_paused = true;
     }
 
+    /// Records that reading was paused at some time since the last PING.
+    pub(crate) fn note_pause(&mut self) {
+        self.was_reading_paused = true;
+    }
+
     /// Records that reading resumes.
     pub(crate) fn resume_reading(&mut self) {
         self.is_reading_paused = false;

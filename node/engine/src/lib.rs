@@ -9,6 +9,8 @@
 //! - `session`: the shared session handle.
 //! - `frames`: encoded outgoing packets.
 //! - `outbox`: the bounded send queue.
+//! - `account`: a session's use of the node's memory.
+//! - `stalls`: closes connections that hold scarce memory and make no progress.
 //! - `batch_writer`: batched writes to idle connections.
 //! - `rate_limit`: per-session rate limits.
 //! - `session_task`: the task that reads, writes and runs the heartbeat.
@@ -42,12 +44,15 @@ mod headers;
 
 pub mod session;
 
+#[doc(hidden)]
+pub mod account;
 pub mod frames;
 pub mod outbox;
 
 mod batch_writer;
 mod rate_limit;
 mod session_task;
+mod stalls;
 
 pub mod close;
 mod error;

@@ -2,6 +2,9 @@
 //!
 //! The session task empties the queue, or a batch writer does while that task is idle. A push never
 //! waits, and the caller decides what to do when the queue is full.
+//!
+//! Frames beyond a small allowance count in the pool `deliveries`. A backlog grows only while half
+//! of that pool is free. The other half is for clients that keep up.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,9 +15,12 @@ use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
+use roomcast_platform::memory::{Memory, Reservation};
+use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::Notify;
 
+use super::account::Account;
 use super::frames::Frames;
 
 /// Frames taken from a session's outbox, to be written front first.
@@ -29,6 +35,11 @@ const IDLE_SLOTS_MAX: usize = 16;
 const LENT_FRAMES_MAX: usize = limits::VOLATILE_BEHIND_MAX / 4;
 /// Maximum bytes queued for a batch writer, for the same reasons as [`LENT_FRAMES_MAX`].
 const LENT_BYTES_MAX: usize = 64 * 1024;
+
+/// The number of checks within the stall deadline.
+pub(crate) const STALL_CHECKS: i16 = 3;
+/// The owner of the memory that replays borrow from `requests`.
+pub(crate) const REPLAYS: &str = "replays";
 
 /// A connection that a batch writer can write to from outside the session task.
 pub(crate) trait SharedWriter: Send + Sync {
@@ -98,6 +109,7 @@ pub struct Outbox {
     /// Notified when the queue falls to its low-water mark.
     space: Notify,
     limits: OutboxLimits,
+    pub(crate) account: Account,
 }
 
 #[derive(Debug)]
@@ -129,10 +141,17 @@ struct State {
     blocked: bool,
     /// Once set, all pushes are rejected.
     closed: bool,
+    /// Whether the pool rejected the last push although the outbox was empty.
+    is_starved: bool,
+    /// Memory that the next push may use even if the pool is full.
+    credit: Option<Box<Reservation>>,
+    /// Checks for a stall since the last write. Negative while a polling response is downloaded.
+    stalled_checks: i16,
 }
 
 impl Outbox {
-    pub(crate) fn new(limits: OutboxLimits) -> Self {
+    /// Creates an empty outbox that draws on `memory`.
+    pub(crate) fn new(limits: OutboxLimits, memory: Arc<Memory>) -> Self {
         let state = State {
             queue: Batch::new(),
             bytes: 0,
@@ -147,12 +166,16 @@ impl Outbox {
             output: Output::Connection,
             blocked: false,
             closed: false,
+            is_starved: false,
+            credit: None,
+            stalled_checks: 0,
         };
         Self {
             state: Mutex::new(state),
             task: AtomicWaker::new(),
             space: Notify::new(),
             limits,
+            account: Account::new(memory),
         }
     }
 
@@ -161,7 +184,16 @@ impl Outbox {
     /// task.
     pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<bool, PushError> {
         let mut state = self.state.lock();
-        let is_first = state.push(frames, self.limits)?;
+        if state.closed {
+            return Err(PushError::Closed);
+        }
+        let cost = state.cost() + frames.len();
+        if !state.fits(frames.len(), self.limits)
+            || cost > limits::QUEUE_ALLOWANCE_BYTES && !self.reserve(&mut state, frames)
+        {
+            return Err(PushError::Full);
+        }
+        let is_first = state.push(frames);
         if state.lent.is_some() {
             let is_backlog = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
             if !is_backlog && state.is_low(self.limits) {
@@ -174,6 +206,54 @@ impl Outbox {
         drop(state);
         self.task.wake();
         Ok(false)
+    }
+
+    /// Counts frames in the pool. Returns false if the pool has no space for them.
+    fn reserve(&self, state: &mut State, frames: &Frames) -> bool {
+        let pool = &self.account.memory().deliveries;
+        if !frames.is_reserved()
+            && let Some(mut credit) = state.credit.take()
+        {
+            credit.resize(frames.len());
+            frames.reserve_once(|| *credit);
+        }
+        let is_small = state.cost() + frames.len() <= limits::BURST_BYTES / 8;
+        let is_backlog = state.frames > 0 && (state.blocked || state.cost() > limits::BURST_BYTES);
+        let is_admitted = match is_backlog {
+            true => !pool.is_half_full(),
+            false => frames.is_reserved() || is_small || pool.free() > 0,
+        };
+        state.is_starved = !is_admitted && state.frames == 0;
+        match is_admitted {
+            true => self.account.charge(frames),
+            false => metrics::overloads(pool.name()).increment(1),
+        }
+        is_admitted
+    }
+
+    /// If the pool rejected a push to the empty outbox, returns a future that waits for `bytes`.
+    /// They come from `requests`, because frames that wait for this push may fill `deliveries`.
+    pub(crate) fn credit(&self, bytes: usize) -> Option<impl Future<Output = ()>> {
+        let is_starved = bytes > 0 && std::mem::take(&mut self.state.lock().is_starved);
+        is_starved.then_some(async move {
+            let pool = &self.account.memory().requests;
+            let credit = pool.reserve(REPLAYS, bytes).await;
+            let mut state = self.state.lock();
+            state.credit = (!state.closed).then(|| Box::new(credit));
+        })
+    }
+
+    /// Returns how many consecutive calls have found a backlog that the client does not read.
+    pub(crate) fn count_stalled_check(&self) -> i16 {
+        let mut state = self.state.lock();
+        let is_stalled = match state.output {
+            Output::None => state.waiting || state.cost() > limits::QUEUE_ALLOWANCE_BYTES,
+            Output::Get => false,
+            Output::Connection => state.blocked,
+        };
+        let checks = state.stalled_checks.saturating_add(1);
+        state.stalled_checks = if is_stalled { checks } else { checks.min(0) };
+        state.stalled_checks
     }
 
     /// Writes the queue to the lent connection, unless the session task has taken it back.
@@ -198,7 +278,8 @@ impl Outbox {
         Some(written).filter(|written| written.frames > 0)
     }
 
-    /// Waits until at most half of the limits is used and a message of `bytes` bytes fits.
+    /// Waits until at most half of the limits is used and a message of `bytes` bytes fits. While
+    /// the pool allows no backlog, waits until the outbox is empty.
     ///
     /// This paces a catch-up from the log. It reserves nothing, so several callers may share the
     /// free space.
@@ -211,7 +292,9 @@ impl Outbox {
                 if state.closed {
                     return Err(Closed);
                 }
-                if state.is_low(self.limits) && state.fits(bytes, self.limits) {
+                let may_grow =
+                    state.frames == 0 || !self.account.memory().deliveries.is_half_full();
+                if may_grow && state.is_low(self.limits) && state.fits(bytes, self.limits) {
                     return Ok(());
                 }
                 state.waiting = true;
@@ -225,6 +308,8 @@ impl Outbox {
     /// writer next. Returns `None` if the previous PING is still queued; only one is sent.
     pub(crate) fn push_ping(&self, ping: Arc<Frames>) -> Option<u64> {
         let mut state = self.state.lock();
+        // The replay that asked for the credit may have ended.
+        state.credit = None;
         state.ping.replace(ping).is_none().then_some(state.written)
     }
 
@@ -275,7 +360,7 @@ impl Outbox {
     /// Rejects all further pushes, wakes callers that wait for space, and stops batch writers.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
-        (state.closed, state.lent) = (true, None);
+        (state.closed, state.lent, state.credit) = (true, None, None);
         drop(state);
         self.space.notify_waiters();
         self.task.wake();
@@ -331,11 +416,8 @@ impl Outbox {
 
     /// Queues a message that the session's previous node had accepted, ignoring the limits.
     pub(crate) fn push_moved(&self, frames: &Arc<Frames>) {
-        let unlimited = OutboxLimits {
-            bytes_max: usize::MAX,
-            frames_max: usize::MAX,
-        };
-        if self.state.lock().push(frames, unlimited) == Ok(true) {
+        self.account.charge(frames);
+        if self.state.lock().push(frames) {
             self.task.wake();
         }
     }
@@ -375,18 +457,12 @@ fn shrink_idle(queue: &mut Batch) {
 
 impl State {
     /// Queues a message. Returns true if the queue was empty, so that a writer must be woken.
-    fn push(&mut self, frames: &Arc<Frames>, limits: OutboxLimits) -> Result<bool, PushError> {
-        if self.closed {
-            return Err(PushError::Closed);
-        }
-        if !self.fits(frames.len(), limits) {
-            return Err(PushError::Full);
-        }
+    fn push(&mut self, frames: &Arc<Frames>) -> bool {
         self.queue.push_back(Arc::clone(frames));
         self.bytes += frames.len();
         self.frames += 1;
         self.pushed += 1;
-        Ok(self.queue.len() == 1)
+        self.queue.len() == 1
     }
 
     /// Implements [`Outbox::try_take`]. If there is anything to write, the session task takes its
@@ -411,12 +487,21 @@ impl State {
 
     /// Accounts for written messages. Returns whether callers that wait for space must be woken.
     fn account(&mut self, written: Written, limits: OutboxLimits) -> bool {
+        self.stalled_checks = match self.output {
+            Output::Connection => 0,
+            _ => ((written.bytes / limits::BURST_BYTES) as i16).saturating_mul(-STALL_CHECKS),
+        };
         self.frames -= written.frames;
         self.bytes -= written.bytes;
         self.written += written.frames as u64;
         let has_space = self.waiting && self.is_low(limits);
         self.waiting &= !has_space;
         has_space
+    }
+
+    /// The memory of the unwritten messages.
+    fn cost(&self) -> usize {
+        self.bytes + self.frames * limits::QUEUE_ITEM_BYTES
     }
 
     /// Whether a message fits. An empty outbox accepts a message of any size.

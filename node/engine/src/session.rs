@@ -11,10 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 use std::task::Poll;
 
 use parking_lot::Mutex;
+use roomcast_platform::memory::Memory;
 use roomcast_types::limits;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
+use super::account::Account;
 use super::batch_writer;
 use super::client::ClientKind;
 use super::close::CloseReason;
@@ -65,7 +67,20 @@ impl SessionHandle {
         counters: Arc<Counters>,
         link: Option<PollingLink>,
     ) -> Self {
-        let outbox = Outbox::new(limits);
+        Self::with_outbox(
+            sid,
+            Outbox::new(limits, Memory::unlimited()),
+            counters,
+            link,
+        )
+    }
+
+    pub(crate) fn with_outbox(
+        sid: Sid,
+        outbox: Outbox,
+        counters: Arc<Counters>,
+        link: Option<PollingLink>,
+    ) -> Self {
         if link.is_some() {
             outbox.set_output(Output::None);
         }
@@ -109,7 +124,21 @@ impl SessionHandle {
     /// # Errors
     /// [`Closed`] when the session is closing or closed.
     pub async fn space(&self, bytes: usize) -> Result<(), Closed> {
+        if let Some(credit) = self.0.outbox.credit(bytes) {
+            tokio::select! {
+                biased;
+                _ = self.closed() => {}
+                () = credit => {}
+            }
+        }
         self.0.outbox.space(bytes).await
+    }
+
+    /// The session's use of the node's memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn account(&self) -> &Account {
+        &self.0.outbox.account
     }
 
     /// Whether a frame pushed now would be written immediately: the WebSocket is not blocked, or a

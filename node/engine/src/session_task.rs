@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::debug;
 
+use super::account::Part;
 use super::close::CloseReason;
 use super::error::TransportError;
 use super::frames::Frames;
@@ -147,6 +148,8 @@ impl Drop for DeregisterGuard {
         }
         let reason = self.handle.finish_close(CloseReason::TransportError);
         self.handle.outbox().discard();
+        self.handle.account().release(Part::Message);
+        self.handle.account().release(Part::Packet);
         self.handle.counters().session_closed(reason);
     }
 }
@@ -155,6 +158,9 @@ impl Drop for DeregisterGuard {
 async fn run_heartbeat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> CloseReason {
     let mut timer = pin!(sleep_until(Instant::now()));
     loop {
+        if handle.account().take_has_waited() {
+            heartbeat.lock().note_pause();
+        }
         let due = heartbeat
             .lock()
             .next(Instant::now(), handle.is_in_namespace());

@@ -119,7 +119,7 @@ fn serve_api(
     let tasks = tasks.child();
     let looking = Arc::clone(&node.diagnostics).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
-    let auth = api_port::auth(config, &tasks)?;
+    let auth = api_port::auth(config, &tasks)?.with_memory(&node.memory);
     let router = api_port::services(node).with_auth(auth.clone());
     let listener = ApiListener::new(listener, http::CONNECTIONS_MAX);
     let listener = listener.secured(node.tls.api_port.clone());
@@ -157,12 +157,16 @@ impl ClientSide {
             ..(&config.engine).into()
         };
         let engine = Engine::new(config.identity.node_id, sessions, entropy, acceptor)
-            .with_wire(config.wire);
+            .with_wire(config.wire)
+            .with_memory(Arc::clone(&node.memory));
+        let engine = Arc::new(engine);
+        let stalls = Arc::clone(&engine).close_stalled();
+        tasks.spawn(tasks.token().run_until_cancelled_owned(stalls));
         let development = config.mode == Mode::Development;
         let files_max = usize::try_from(process::client_files_max()).unwrap_or(usize::MAX);
         let sessions_max = config.engine.sessions_max.min(files_max);
         let parts = ClientPortParts {
-            engine: Arc::new(engine),
+            engine,
             readiness: Arc::<NodeHandle>::clone(&node.handle) as Arc<dyn Readiness>,
             owners: Some(Arc::<Forwarder>::clone(&forwarder)),
             http: HttpSettings {
@@ -242,6 +246,9 @@ impl Node {
             .memory_limit
             .unwrap_or_else(process::memory_max_bytes);
         let limit = edge::tuned("memory_limit", limit);
+        if let Some(tokens) = &clients.tokens {
+            tokens.fit_cache_to(limit);
+        }
         let backends = BackendDoor::default();
         let service = backends.clone();
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);

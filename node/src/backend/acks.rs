@@ -12,7 +12,7 @@ use tokio::task::AbortHandle;
 
 use super::call::{CallError, DeferredAck};
 use crate::api::messages::{self, Payload};
-use crate::socketio::{Ack, Code, Refusal, Socket};
+use crate::socketio::{Ack, Code, Refusal, Socket, error_json};
 
 /// The deferred acknowledgements of one socket, oldest first. Dropping this cancels them.
 #[derive(Debug, Default)]
@@ -100,8 +100,11 @@ fn send(ack: Ack, response: done::Answer) {
 fn reject_with_backend_error(ack: Ack, error: &api::Error) {
     metrics::refusals("backend").increment(1);
     ack.note_refusal(&error.code, &error.message);
-    let error = json!({ "code": error.code, "message": error.message });
-    ack.send(json!({ "ok": false, "error": error }));
+    let mut object = error_json(&error.code, &error.message);
+    if let Some(ms) = error.retry_after_ms {
+        object["retry_after_ms"] = ms.into();
+    }
+    ack.send(json!({ "ok": false, "error": object }));
 }
 
 pub(super) fn reject(ack: Option<Ack>, refusal: &Refusal) {

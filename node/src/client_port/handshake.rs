@@ -217,7 +217,8 @@ async fn admit(
     shared: &Shared,
     handshake: &Handshake,
 ) -> Result<(SessionPermit, HeaderMap), RequestRejection> {
-    let permit = admit_session(shared, handshake.remote)?;
+    let mut permit = admit_session(shared, handshake.remote)?;
+    permit.add_handshake(handshake);
     match shared.engine.acceptor().allow(handshake).await {
         Ok(headers) => Ok((permit, headers)),
         Err(Denied::Forbidden(forbidden)) => {

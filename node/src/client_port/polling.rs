@@ -1,22 +1,27 @@
 //! Translates between HTTP (bodies, statuses, headers) and the engine's polling transport.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 use http::header::{
-    CACHE_CONTROL, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, EXPECT, HeaderValue, SET_COOKIE,
+    CACHE_CONTROL, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HeaderValue,
+    SET_COOKIE,
 };
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
+use roomcast_engine::account::{Account, Part};
 use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
+use roomcast_platform::memory::{Pace, Pool, Reservation, download};
 use roomcast_platform::metrics;
 use roomcast_proto::engineio::{HandshakeError, v3};
 use roomcast_types::limits;
 use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::compression::{Coding, compress};
 use super::respond::RequestRejection;
@@ -110,11 +115,26 @@ async fn get_response(shared: &Shared, payload: Bytes, accepted: Option<Coding>)
         false => "text/plain; charset=UTF-8",
     };
     let Some(coding) = shared.http.compression.coding(accepted, payload.len()) else {
-        return ok_response(payload, kind);
+        return payload_response(shared, payload, kind);
     };
-    let mut response = ok_response(compress(coding, &payload).await, kind);
+    let mut response = payload_response(shared, compress(coding, &payload).await, kind);
     let headers = response.headers_mut();
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
+    response
+}
+
+/// Counts a large payload until the client has read it.
+fn payload_response(shared: &Shared, payload: Bytes, kind: &'static str) -> Response<Body> {
+    let (pool, bytes) = (&shared.engine.memory().requests, payload.len());
+    // Ends the reservation of the session, if the payload still has it.
+    let payload = Vec::from(payload);
+    if bytes <= limits::BURST_BYTES {
+        return ok_response(payload, kind);
+    }
+    let memory = pool.charge("polling responses", bytes);
+    let chunks = ReceiverStream::new(download(pool, memory.attach(payload.into())));
+    let mut response = ok_response(Body::from_stream(chunks.map(Ok::<_, Infallible>)), kind);
+    response.headers_mut().insert(CONTENT_LENGTH, bytes.into());
     response
 }
 
@@ -136,10 +156,11 @@ async fn post(
         metrics::protocol_errors("content_type").increment(1);
         return Ok(empty(StatusCode::BAD_REQUEST));
     }
+    let mut payer = Payer::Session(polling.session().account());
     let received = tokio::select! {
         biased;
         () = upload.session_over() => return Err(HandshakeError::UnknownSid.into()),
-        received = receive(request, shared.engine.max_payload()) => received,
+        received = receive(request, shared.engine.max_payload(), &mut payer) => received,
     };
     match received {
         Ok(body) => handled(upload.handle(body).await),
@@ -160,11 +181,12 @@ async fn forward(
     sid: Sid,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
+    let mut payer = Payer::Forwarder(&shared.engine.memory().requests, None);
     let received = if is_binary(&request) && !sid.is_eio3() {
         metrics::protocol_errors("content_type").increment(1);
         Err(ReceiveError::Aborted)
     } else {
-        let receiving = receive(request, shared.engine.max_payload());
+        let receiving = receive(request, shared.engine.max_payload(), &mut payer);
         let received = timeout(limits::FORWARD_RECEIVE_DEADLINE, receiving).await;
         received.unwrap_or(Err(ReceiveError::Aborted))
     };
@@ -204,7 +226,51 @@ enum ReceiveError {
     Aborted,
 }
 
-async fn receive(request: Request<Incoming>, bytes_max: usize) -> Result<Bytes, ReceiveError> {
+/// Holds the memory of a POST's body.
+enum Payer<'a> {
+    /// A session of this node. It is closed if the body stalls.
+    Session(&'a Account),
+    /// This request, until the session's node has handled it.
+    Forwarder(&'a Arc<Pool>, Option<(Reservation, Pace)>),
+}
+
+impl Payer<'_> {
+    /// Runs `read` after the node has memory for the whole body.
+    async fn read<T>(
+        &mut self,
+        received: usize,
+        expected: usize,
+        read: impl Future<Output = T>,
+    ) -> Result<T, ReceiveError> {
+        match self {
+            _ if received < limits::UPLOAD_ALLOWANCE_BYTES => {}
+            Self::Session(account) => account.receive(Part::Message, received, expected).await,
+            Self::Forwarder(..) if received == expected => {}
+            Self::Forwarder(pool, granted) => {
+                let (_, pace) = match granted {
+                    Some(granted) => granted,
+                    None => {
+                        let owner = match expected {
+                            ..=limits::BURST_BYTES => "medium forwarded requests",
+                            _ => "large forwarded requests",
+                        };
+                        let memory = pool.reserve(owner, expected).await;
+                        granted.insert((memory, Pace::starting_at(received)))
+                    }
+                };
+                pace.advance_to(received);
+                return pace.step(pool, read).await.ok_or(ReceiveError::Aborted);
+            }
+        }
+        Ok(read.await)
+    }
+}
+
+async fn receive(
+    request: Request<Incoming>,
+    bytes_max: usize,
+    payer: &mut Payer<'_>,
+) -> Result<Bytes, ReceiveError> {
     let expects_continue = request.headers().contains_key(EXPECT);
     let mut body = request.into_body();
     let announced = body.size_hint().lower();
@@ -216,8 +282,9 @@ async fn receive(request: Request<Incoming>, bytes_max: usize) -> Result<Bytes, 
         return Err(ReceiveError::TooLarge);
     }
     let reserved = usize::try_from(announced).unwrap_or(bytes_max);
-    let mut received = BytesMut::with_capacity(reserved.min(limits::READ_RESERVE_BYTES_MAX));
-    while let Some(frame) = body.frame().await {
+    let mut received = BytesMut::with_capacity(reserved.min(limits::UPLOAD_ALLOWANCE_BYTES));
+    let expected = body.size_hint().exact().map_or(bytes_max, |_| reserved);
+    while let Some(frame) = payer.read(received.len(), expected, body.frame()).await? {
         let Ok(data) = frame.map_err(|_| ReceiveError::Aborted)?.into_data() else {
             continue;
         };

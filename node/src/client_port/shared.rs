@@ -8,7 +8,9 @@ use axum::Router;
 use axum::body::Body;
 use futures_util::FutureExt;
 use http::{Response, StatusCode};
-use roomcast_engine::{Engine, Owners, Refused};
+use roomcast_engine::{Engine, Handshake, Owners, Refused};
+use roomcast_platform::memory::Reservation;
+use roomcast_platform::metrics;
 use roomcast_platform::rates::Place;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_types::limits;
@@ -46,12 +48,30 @@ pub(super) struct Shared {
     pub(super) unknown_sids: UnknownSids,
 }
 
-/// A session's share of the node's session limit and of its client's per-IP limit.
+/// A session's share of the node's memory and session limit, and of its client's per-IP limit.
 #[derive(Debug)]
 #[expect(dead_code, reason = "held for as long as the session lives")]
 pub(super) struct SessionPermit {
     permit: OwnedSemaphorePermit,
     address: Option<Place>,
+    memory: Reservation,
+}
+
+impl SessionPermit {
+    /// Adds the memory of the handshake, which the session keeps.
+    pub(super) fn add_handshake(&mut self, handshake: &Handshake) {
+        const FIELD_BYTES: usize = 64;
+        let query = handshake
+            .query
+            .iter()
+            .map(|(name, value)| name.len() + value.len());
+        let headers = handshake
+            .headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len());
+        let bytes: usize = query.chain(headers).map(|bytes| bytes + FIELD_BYTES).sum();
+        self.memory.resize(self.memory.bytes() + bytes);
+    }
 }
 
 impl Shared {
@@ -70,7 +90,19 @@ impl Shared {
     /// Acquires a node-wide session permit and combines it with the per-IP one.
     pub(super) fn session_permit(&self, address: Option<Place>) -> Option<SessionPermit> {
         let permit = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
-        Some(SessionPermit { permit, address })
+        let pool = &self.engine.memory().connections;
+        // The rest is for further sockets of the connected clients.
+        if pool.free() <= pool.capacity() / 64 {
+            metrics::overloads(pool.name()).increment(1);
+            return None;
+        }
+        let tls = usize::from(self.http.tls.is_some()) * limits::TLS_CONNECTION_BYTES;
+        let memory = pool.charge("client connections", limits::CONNECTION_BYTES + tls);
+        Some(SessionPermit {
+            permit,
+            address,
+            memory,
+        })
     }
 
     /// Spawns a task that runs only the session and releases its permit at the end.

@@ -5,7 +5,8 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use roomcast_platform::denials::{self, Caller, DenialKind};
 use roomcast_platform::metrics;
-use serde_json::json;
+use roomcast_types::limits;
+use serde_json::{Value, json};
 
 use super::Answer;
 use super::operation::OperationError;
@@ -142,9 +143,23 @@ impl Refusal {
     }
 }
 
+/// Returns the retry time that every interface adds to an error with this code.
+pub(crate) fn retry_after_ms(code: &str) -> Option<u32> {
+    (code == Code::Overloaded.word()).then_some(limits::RETRY_AFTER_S * 1000)
+}
+
+/// Returns the `error` object of an acknowledgement or an HTTP response.
+pub(crate) fn error_json(code: &str, message: &str) -> Value {
+    let mut error = json!({ "code": code, "message": message });
+    if let Some(ms) = retry_after_ms(code) {
+        error["retry_after_ms"] = ms.into();
+    }
+    error
+}
+
 /// Encodes an error acknowledgement. The code may be one that a backend defines.
 pub(crate) fn error_ack(code: &str, message: &str) -> Bytes {
-    let error = json!({ "code": code, "message": message });
+    let error = error_json(code, message);
     format!(r#"[{{"ok":false,"error":{error}}}]"#).into()
 }
 

@@ -503,3 +503,21 @@ async fn operations_reach_the_log_in_the_order_of_their_issue() {
     }
     node.end().await;
 }
+
+#[tokio::test]
+async fn events_for_a_slow_handler_stay_within_the_share_of_their_namespace() {
+    let script = Script::new();
+    let node = script.node().await;
+    let mut wire = node.joined().await;
+    let pool = &node.engine().memory().requests;
+    let _others = pool.charge("others", pool.capacity() - 2_000);
+    for _ in 0..30 {
+        wire.send(r#"42["slow"]"#).await;
+    }
+    node.until("a full share", |_| pool.free() < 600).await;
+    assert!(pool.free() >= 400);
+    script.gate.add_permits(30);
+    script.until_seen(&node, 32).await;
+    node.until("the release", |_| pool.free() == 2_000).await;
+    node.end().await;
+}

@@ -28,7 +28,9 @@ async fn a_full_window_delays_new_calls_and_then_rejects_them() {
     one.send(r#"42/a,3["e"]"#).await;
     let refused = one.next_but_pings().await;
     assert!(
-        refused.starts_with("43/a,3[") && refused.contains("overloaded"),
+        refused.starts_with("43/a,3[")
+            && refused.contains("overloaded")
+            && refused.contains(r#""retry_after_ms":1000"#),
         "{refused}"
     );
     program.answer(held, "[2]").await;

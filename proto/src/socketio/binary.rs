@@ -143,6 +143,14 @@ impl Assembler {
         Ok(self.advance(pending))
     }
 
+    /// Returns the buffered bytes of the incomplete packet, and its number of missing attachments.
+    #[must_use]
+    pub fn progress(&self) -> Option<(usize, usize)> {
+        let pending = self.pending.as_ref()?;
+        let missing = pending.packet.attachments() - pending.received;
+        Some((pending.bytes.min(self.event_bytes_max), missing))
+    }
+
     /// Whether a packet is waiting for attachments.
     #[must_use]
     pub fn is_pending(&self) -> bool {

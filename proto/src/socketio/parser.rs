@@ -223,6 +223,12 @@ impl Decoder {
         }
     }
 
+    /// Returns the buffered bytes of the incomplete packet, and its number of missing attachments.
+    #[must_use]
+    pub fn progress(&self) -> Option<(usize, usize)> {
+        self.assembler.progress()
+    }
+
     /// Whether a packet is waiting for attachments.
     #[must_use]
     pub fn is_pending(&self) -> bool {

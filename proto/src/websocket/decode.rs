@@ -144,6 +144,16 @@ impl Decoder {
         &self.limits
     }
 
+    /// Returns the received bytes of the message in progress, and the size that it can reach.
+    #[must_use]
+    pub fn progress(&self) -> (usize, usize) {
+        let received = self.message.len();
+        match self.body {
+            Some(body) if body.fin && !self.is_compressed => (received, received + body.remaining),
+            _ => (received, self.limits.message_bytes_max),
+        }
+    }
+
     /// Appends received bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         if self.at > 0 {

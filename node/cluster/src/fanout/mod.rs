@@ -40,7 +40,7 @@ use crate::replica::offset;
 use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
 use crate::socket::meta::MetaView;
-use crate::socket::unlogged::{Stamped, UnloggedClass};
+use crate::socket::unlogged::{QueueMemory, Stamped, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
 use expiries::Expiries;
 use index::Index;
@@ -61,7 +61,7 @@ const BATCH_EXTRA_MAX: usize = 15;
 #[derive(Debug)]
 pub(crate) enum FanoutRequest {
     /// Deliver an unlogged event.
-    Emit(Arc<Event>, UnloggedClass, Option<Charge>),
+    Emit(Arc<Event>, UnloggedClass, Option<Charge>, QueueMemory),
     /// List the sockets that this node owns. The reply is `None` without a lease, because the list
     /// would be incomplete.
     OwnedSockets(oneshot::Sender<Option<OwnedSockets>>),
@@ -174,7 +174,7 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn handle(&mut self, request: FanoutRequest) {
         match request {
-            FanoutRequest::Emit(event, class, _share) => self.emit(event, class),
+            FanoutRequest::Emit(event, class, _share, _memory) => self.emit(event, class),
             FanoutRequest::OwnedSockets(reply) => {
                 if reply.send(self.owned_sockets()).is_err() {
                     tracing::trace!("the caller no longer waits for the socket list");

@@ -45,7 +45,7 @@ use crate::replica::remote::{ReadFailure, Wait};
 use crate::replica::setting_changes::Changes;
 use crate::replica::whole::WholeReplica;
 use crate::replica::{Applied, Replica};
-use crate::socket::unlogged::UnloggedClass;
+use crate::socket::unlogged::{QueueMemory, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket};
 use changed_rooms::RecentChanges;
 
@@ -390,9 +390,13 @@ impl Group {
     }
 
     /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full,
-    /// or `user`'s share of that queue.
+    /// or `user`'s share of that queue, or the queue's share of `deliveries`.
     pub(crate) fn emit(&self, event: Arc<Event>, class: UnloggedClass, user: Option<User>) {
-        let request = |charge| FanoutRequest::Emit(event, class, charge);
+        let pool = &self.history.consensus.peers().memory.deliveries;
+        let Some(memory) = QueueMemory::of_event(pool, &event) else {
+            return class.count_dropped(1);
+        };
+        let request = |charge| FanoutRequest::Emit(event, class, charge, memory);
         if !self.volatile_shares.try_send(user, &self.inbox, request) {
             class.count_dropped(1);
         }

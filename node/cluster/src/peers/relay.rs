@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use prost::Message as _;
 use roomcast_platform::edge;
+use roomcast_platform::memory::Pool;
 use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
 use roomcast_raft::Consensus;
@@ -26,7 +28,7 @@ use tokio_stream::{Stream, StreamExt};
 use super::server_events::ServerEvent;
 use crate::fanout::requests::AckArguments;
 use crate::group::Group;
-use crate::socket::unlogged::UnloggedClass;
+use crate::socket::unlogged::{QueueMemory, UnloggedClass};
 
 /// Pause before a broken stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
@@ -34,22 +36,37 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 /// The queue for one peer.
 #[derive(Debug)]
 struct Link {
-    queue: mpsc::Sender<(RelayRequest, Option<Charge>)>,
+    queue: mpsc::Sender<(RelayRequest, Option<Charge>, QueueMemory)>,
     shares: Arc<Shares>,
+    pool: Arc<Pool>,
+    /// The link is an owner in the pool, so that a slow peer leaves space for the others.
+    owner: String,
 }
 
 impl Link {
-    fn new() -> (Self, impl Stream<Item = RelayRequest>) {
+    fn new(to: NodeId, pool: Arc<Pool>) -> (Self, impl Stream<Item = RelayRequest>) {
         let (queue, receiver) = mpsc::channel(limits::RELAY_QUEUE_MAX);
         let shares = Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX);
-        let requests = ReceiverStream::new(receiver).map(|(request, _charge)| request);
-        (Self { queue, shares }, requests)
+        let requests = ReceiverStream::new(receiver).map(|(request, _, _)| request);
+        let owner = format!("relay to node {to}");
+        (
+            Self {
+                queue,
+                shares,
+                pool,
+                owner,
+            },
+            requests,
+        )
     }
 
     /// Returns false if the request is dropped.
     fn push(&self, request: RelayRequest, user: Option<User>) -> bool {
-        self.shares
-            .try_send(user, &self.queue, |charge| (request, charge))
+        let memory = QueueMemory::reserve(&self.pool, &self.owner, request.encoded_len());
+        memory.is_some_and(|memory| {
+            self.shares
+                .try_send(user, &self.queue, |charge| (request, charge, memory))
+        })
     }
 }
 
@@ -198,7 +215,7 @@ impl Relay {
     fn open(&self, to: NodeId) -> Option<Link> {
         let peers = self.consensus.peers();
         let mut client = peers.client(to, peers::Class::Traffic)?;
-        let (link, requests) = Link::new();
+        let (link, requests) = Link::new(to, Arc::clone(&peers.memory.deliveries));
         edge::spawn(async move {
             if let Err(status) = client.relay(requests).await {
                 tracing::debug!(to, %status, "relay stream ended");
@@ -214,9 +231,28 @@ impl Relay {
 mod tests {
     use super::*;
 
+    #[test]
+    fn large_events_for_a_stalled_peer_leave_memory_for_other_peers() {
+        let pool = Pool::new("test", 1_100_000);
+        let links = [2, 3].map(|to| Link::new(to, Arc::clone(&pool)));
+        let emit = Emit {
+            event: vec![0; 100_000].into(),
+            ..Emit::default()
+        };
+        let large = RelayRequest {
+            header: None,
+            kind: Some(Kind::Emit(emit)),
+        };
+        let fill = |link: &Link| (0..100).filter(|_| link.push(large.clone(), None)).count();
+        assert_eq!([fill(&links[0].0), fill(&links[1].0)], [3, 2]);
+        assert!(links[0].0.push(RelayRequest::default(), None));
+        drop(links);
+        assert_eq!(pool.used(), 0);
+    }
+
     #[tokio::test]
     async fn a_flood_of_one_user_leaves_space_for_other_users_and_acknowledgements() {
-        let (link, mut requests) = Link::new();
+        let (link, mut requests) = Link::new(2, Pool::new("test", 0));
         let push = |user: Option<&str>| link.push(RelayRequest::default(), user.map(User::new));
         let queued = (0..limits::RELAY_QUEUE_MAX).filter(|_| push(Some("eve")));
         assert_eq!(queued.count(), limits::VOLATILE_PER_USER_MAX);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use roomcast_engine::{CloseReason, Frames, PushError};
 use roomcast_types::ids::Position;
+use roomcast_types::limits;
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
@@ -136,16 +137,23 @@ impl LocalSocket {
         if let Mode::CatchingUp(backlog) = &mut delivery.mode
             && self.reserve(&mut delivery.quota, &frames)
         {
-            backlog.early.push(position, frames, None);
+            backlog.early.push(position, frames);
         }
     }
 
     /// Reserves quota for frames that cannot be replayed. They must not be dropped, so the
-    /// transport is closed if the quota is exhausted.
-    fn reserve(&self, quota: &mut Quota, frames: &Frames) -> bool {
-        let has_capacity = quota.try_acquire(frames);
+    /// transport is closed if the quota or the socket's share of `deliveries` is exhausted.
+    pub(super) fn reserve(&self, quota: &mut Quota, frames: &Frames) -> bool {
+        let (account, held) = (self.session.account(), quota.cost());
+        let is_keeping_up = held <= limits::BURST_BYTES
+            || held <= limits::SOCKET_ANSWERS_HELD_BYTES_MAX && self.session.is_writable();
+        let free = account.memory().deliveries.free();
+        let has_memory = is_keeping_up || limits::is_within_share(held as u64, free as u64);
+        let has_capacity = has_memory && quota.try_acquire(frames);
         if !has_capacity {
             self.session.close(CloseReason::SlowConsumer);
+        } else if quota.cost() > limits::QUEUE_ALLOWANCE_BYTES {
+            account.charge(frames);
         }
         has_capacity
     }

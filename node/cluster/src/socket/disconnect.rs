@@ -123,7 +123,7 @@ impl LocalSocket {
         let Mode::CatchingUp(mut backlog) = mode else {
             return None;
         };
-        backlog.early.push(Position::MAX, Arc::clone(last), None);
+        backlog.early.push(Position::MAX, Arc::clone(last));
         Some(backlog)
     }
 

@@ -192,7 +192,14 @@ impl LocalSocket {
         let Mode::CatchingUp(backlog) = &mut delivery.mode else {
             return false;
         };
-        let is_held = backlog.early.push_event(position, frames);
+        let is_held = backlog.early.push_event(position, || {
+            let account = self.session.account();
+            let pool = &account.memory().deliveries;
+            let has_memory = !pool.is_half_full() || pool.free() > 0 && self.session.is_writable();
+            has_memory
+                .then(frames)
+                .inspect(|frames| account.charge(frames))
+        });
         if !is_held {
             backlog.replay_until = position;
         }

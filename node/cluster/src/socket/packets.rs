@@ -16,7 +16,6 @@ use roomcast_proto::socketio::{Outgoing, args};
 use roomcast_state::{Event, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use super::delivery::{Delivery, Mode};
@@ -27,12 +26,6 @@ use crate::replica::offset;
 /// The request number of a logged event whose attachment is a packet. No node has the ID 0, so no
 /// real request has this number.
 pub const PACKET_REQUEST: u64 = 0;
-
-/// The approximate memory of a buffered packet, in addition to its bytes.
-const OVERHEAD_BYTES: usize = 192;
-
-/// One permit per byte of the packets that wait for this node's slow clients.
-static HELD_BYTES: Semaphore = Semaphore::const_new(limits::CHANNEL_BYTES_HELD_PER_NODE_MAX);
 
 impl LocalSocket {
     /// Accepts the packet that a logged event carries, if it is addressed to this socket.
@@ -151,17 +144,9 @@ impl LocalSocket {
             }
             self.fall_behind(delivery);
         }
-        // A small backlog is not charged to the node, so stalled clients cannot take that away.
-        let is_small = delivery.quota.fits(
-            &frames,
-            limits::SOCKET_ANSWERS_HELD_MAX,
-            limits::SOCKET_ANSWERS_HELD_BYTES_MAX,
-        );
-        let bytes = usize::from(!is_small) * (frames.len() + OVERHEAD_BYTES);
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        match (&mut delivery.mode, HELD_BYTES.try_acquire_many(bytes)) {
-            (Mode::CatchingUp(backlog), Ok(memory)) if delivery.quota.try_acquire(&frames) => {
-                backlog.early.push(position, frames, Some(memory));
+        match &mut delivery.mode {
+            Mode::CatchingUp(backlog) if self.reserve(&mut delivery.quota, &frames) => {
+                backlog.early.push(position, frames);
             }
             _ => self.close_at_limit(),
         }

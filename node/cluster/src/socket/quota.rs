@@ -1,6 +1,7 @@
 //! Limits the memory used by the frames that are buffered for a socket.
 
 use roomcast_engine::Frames;
+use roomcast_types::limits;
 
 /// A limit on frames and bytes, with the current usage.
 #[derive(Debug, Clone, Copy)]
@@ -24,7 +25,8 @@ impl Quota {
     /// Reserves space for one message; false if it does not fit. Like an outbox, an unused quota
     /// accepts a message of any size.
     pub(super) fn try_acquire(&mut self, frames: &Frames) -> bool {
-        if !self.fits(frames, self.frames_max, self.bytes_max) && self.frames > 0 {
+        let fits = self.frames < self.frames_max && self.bytes + frames.len() <= self.bytes_max;
+        if !fits && self.frames > 0 {
             return false;
         }
         self.frames += 1;
@@ -32,9 +34,9 @@ impl Quota {
         true
     }
 
-    /// Whether the usage would stay within these limits with one more message.
-    pub(super) fn fits(&self, frames: &Frames, frames_max: usize, bytes_max: usize) -> bool {
-        self.frames < frames_max && self.bytes + frames.len() <= bytes_max
+    /// The memory of the reserved messages.
+    pub(super) fn cost(&self) -> usize {
+        self.bytes + self.frames * limits::QUEUE_ITEM_BYTES
     }
 
     /// Replaces the limits, and keeps the usage.

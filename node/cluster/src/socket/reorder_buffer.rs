@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use roomcast_engine::Frames;
 use roomcast_types::ids::Position;
-use tokio::sync::SemaphorePermit;
 
 use super::quota::Quota;
 
@@ -18,8 +17,6 @@ pub(super) struct BufferedFrames {
     pub(super) frames: Arc<Frames>,
     /// True for events; false for ack requests and acknowledgements, which replays omit.
     pub(super) is_replayable: bool,
-    /// For a channel's packet, its share of the node's memory limit.
-    _memory: Option<SemaphorePermit<'static>>,
 }
 
 /// Frames that are ahead of the replay, in log order.
@@ -49,12 +46,12 @@ impl ReorderBuffer {
         self.queue.retain(|early| !early.is_replayable);
     }
 
-    /// Buffers an event. Returns false if it is left to the replay. When the quota is exhausted,
-    /// the events already buffered are left to the replay too.
+    /// Buffers an event. Returns false if it is left to the replay. When the quota is exhausted
+    /// or `frames` returns nothing, the events already buffered are left to the replay too.
     pub(super) fn push_event(
         &mut self,
         position: Position,
-        frames: impl FnOnce() -> Arc<Frames>,
+        frames: impl FnOnce() -> Option<Arc<Frames>>,
     ) -> bool {
         if self.end.is_some() {
             return true;
@@ -62,27 +59,20 @@ impl ReorderBuffer {
         let Some(quota) = &mut self.events else {
             return false;
         };
-        let frames = frames();
-        if !quota.try_acquire(&frames) {
+        let Some(frames) = frames().filter(|frames| quota.try_acquire(frames)) else {
             self.leave_events();
             return false;
-        }
+        };
         self.queue.push_back(BufferedFrames {
             position,
             frames,
             is_replayable: true,
-            _memory: None,
         });
         true
     }
 
     /// Buffers an ack request, an acknowledgement or a packet. The caller enforces their limit.
-    pub(super) fn push(
-        &mut self,
-        position: Position,
-        frames: Arc<Frames>,
-        memory: Option<SemaphorePermit<'static>>,
-    ) {
+    pub(super) fn push(&mut self, position: Position, frames: Arc<Frames>) {
         if self.end.is_some() {
             return;
         }
@@ -90,7 +80,6 @@ impl ReorderBuffer {
             position,
             frames,
             is_replayable: false,
-            _memory: memory,
         });
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use roomcast_engine::Frames;
+use roomcast_platform::memory::{Pool, Reservation};
 use roomcast_proto::socketio::Parser;
 use roomcast_state::Event;
 use roomcast_types::ids::Position;
@@ -34,6 +35,40 @@ impl UnloggedClass {
                 roomcast_platform::metrics::volatile_dropped().increment(count)
             }
         }
+    }
+}
+
+/// The memory of a message in the queue of a fan-out or of a peer.
+#[derive(Debug)]
+pub(crate) struct QueueMemory {
+    _reservation: Option<Reservation>,
+}
+
+impl QueueMemory {
+    /// Returns `None` if the message must be dropped. The queue's length bounds small messages.
+    /// An owner gets a fifth of the pool at most, so that a stalled peer does not affect clients.
+    pub(crate) fn reserve(pool: &Arc<Pool>, owner: &str, bytes: usize) -> Option<Self> {
+        if bytes <= limits::QUEUE_ALLOWANCE_BYTES {
+            return Some(Self { _reservation: None });
+        }
+        if pool.held_by(owner) > limits::BURST_BYTES.max(pool.free() / 4) {
+            roomcast_platform::metrics::overloads(pool.name()).increment(1);
+            return None;
+        }
+        let _reservation = Some(pool.charge(owner, bytes));
+        Some(Self { _reservation })
+    }
+
+    /// Like [`Self::reserve`], for the queue of a fan-out.
+    pub(crate) fn of_event(pool: &Arc<Pool>, event: &Event) -> Option<Self> {
+        let names = event.rooms.iter().chain(&event.except);
+        let names = names.map(|name| name.len() + 2 * size_of_val(name));
+        let parts = names.chain(event.attachments.iter().map(bytes::Bytes::len));
+        Self::reserve(
+            pool,
+            "unlogged events",
+            event.event.len() + parts.sum::<usize>(),
+        )
     }
 }
 

@@ -56,12 +56,7 @@ impl Engine {
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let framing = Framing::new(sid, deflate);
-        let mut probe = Probe::new(
-            connection,
-            framing,
-            self.max_payload(),
-            self.config().outbox,
-        );
+        let mut probe = Probe::new(connection, framing, self.max_payload(), self.new_outbox());
         let probing = timeout(limits::PROBE_DEADLINE, probed(&mut probe, &mut *owner));
         match probing.await.unwrap_or(Err(OwnerLost)) {
             Ok(Taken::Session(session)) => return self.arrive(sid, session, probe, owner).await,
@@ -99,7 +94,7 @@ impl Engine {
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let counters = Arc::clone(self.counters());
-        let handle = SessionHandle::new(sid, self.config().outbox, counters, None);
+        let handle = SessionHandle::with_outbox(sid, self.new_outbox(), counters, None);
         for frames in &session.unwritten {
             handle.outbox().push_moved(frames);
         }

@@ -9,10 +9,13 @@ fn frame(len: usize) -> Arc<Frames> {
 }
 
 fn outbox(bytes_max: usize, frames_max: usize) -> Outbox {
-    Outbox::new(OutboxLimits {
-        bytes_max,
-        frames_max,
-    })
+    Outbox::new(
+        OutboxLimits {
+            bytes_max,
+            frames_max,
+        },
+        Memory::unlimited(),
+    )
 }
 
 #[test]

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
+use crate::account::Part;
 use crate::error::RequestError;
 use crate::handover::Departure;
 use crate::outbox::{Outbox, Output};
@@ -274,11 +275,14 @@ impl PollingLink {
     }
 
     /// Completes the POST after all of its packets were handled, so the client may send the next.
-    pub(super) fn post_handled(&self) {
+    pub(super) fn post_handled(&self, outbox: &Outbox) {
         let mut state = self.0.lock();
         match std::mem::take(&mut state.post) {
             // If the client has disconnected, the next GET detects that.
-            Post::Handling(done) => drop(done.send(())),
+            Post::Handling(done) => {
+                outbox.account.release(Part::Message);
+                done.send(()).ok();
+            }
             other => state.post = other,
         }
     }

@@ -8,6 +8,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use roomcast_platform::memory::Reservation;
 use roomcast_proto::engineio::{base64, payload};
 use roomcast_types::limits;
 use tracing::debug;
@@ -21,6 +23,9 @@ use crate::outbox::{Batch, SharedWriter, Written};
 use crate::session::SessionHandle;
 use crate::transport::FrameSink;
 
+/// How often a payload that waits for memory gives way to a PING or an upgrade.
+const RESERVE_STEP: Duration = Duration::from_millis(500);
+
 pub(crate) struct PollingSink {
     /// Always has a link.
     session: SessionHandle,
@@ -28,15 +33,23 @@ pub(crate) struct PollingSink {
     payload_bytes_max: usize,
     /// Set after the upgrade.
     websocket: Option<UpgradedSink>,
+    /// The next payload's place in the queue for memory.
+    reserving: Option<BoxFuture<'static, Reservation>>,
+    /// The memory of the HTTP connections, until the upgrade.
+    memory: Reservation,
 }
 
 impl PollingSink {
     /// The session must have a link.
     pub(crate) fn new(session: SessionHandle, payload_bytes_max: usize) -> Self {
+        let pool = &session.account().memory().connections;
+        let memory = pool.charge("long-polling", limits::POLLING_BYTES);
         Self {
             session,
             payload_bytes_max,
             websocket: None,
+            reserving: None,
+            memory,
         }
     }
 
@@ -47,6 +60,26 @@ impl PollingSink {
     /// Closes the session for HTTP requests. A pending GET receives `last`.
     fn end_with(&self, last: Result<Bytes, RequestError>) {
         self.link().end(last, self.session.outbox());
+    }
+
+    /// Returns an upper bound for the size of the next payload.
+    fn payload_bytes(&self, batch: &Batch) -> usize {
+        let frames = batch.iter().take(limits::PAYLOAD_PACKETS_MAX);
+        let bytes: usize = frames.map(|frames| payload_len(frames)).sum();
+        let first = batch.front().map_or(0, |frames| payload_len(frames));
+        bytes.min(self.payload_bytes_max).max(first)
+    }
+
+    /// Waits briefly for the memory of a large payload, which is a copy of its frames. It comes
+    /// from `requests`, because those frames may fill `deliveries`.
+    async fn reserve(&mut self, bytes: usize) -> Option<Reservation> {
+        let pool = Arc::clone(&self.session.account().memory().requests);
+        let reserving = self.reserving.get_or_insert_with(|| {
+            Box::pin(async move { pool.reserve("polling responses", bytes).await })
+        });
+        let memory = tokio::time::timeout(RESERVE_STEP, reserving).await.ok()?;
+        self.reserving = None;
+        Some(memory)
     }
 
     /// Moves frames from the batch into one payload.
@@ -118,6 +151,8 @@ impl FrameSink for PollingSink {
         })
         .await;
         if let Writable::WebSocket(sink) = writable {
+            self.reserving = None;
+            self.memory.resize(0);
             self.websocket = Some(sink);
         }
     }
@@ -128,11 +163,27 @@ impl FrameSink for PollingSink {
             if let Some(websocket) = &mut self.websocket {
                 return websocket.write(batch).await;
             }
+            let bytes = self.payload_bytes(batch);
+            let is_large = bytes > limits::BURST_BYTES;
+            let is_ping_alone = is_large && batch[0].is_control();
+            let mut memory = None;
+            if is_large && !is_ping_alone {
+                memory = Box::pin(self.reserve(bytes)).await;
+                if memory.is_none() {
+                    return Ok(Written::default());
+                }
+            }
             let Some(get) = self.link().take_get(self.session.outbox()) else {
                 // An upgrade released the GET.
                 continue;
             };
-            let (payload, written) = self.payload(batch);
+            let (mut payload, written) = match is_ping_alone {
+                true => self.payload(&mut batch.drain(..1).collect()),
+                false => self.payload(batch),
+            };
+            if let Some(memory) = memory {
+                payload = memory.attach(payload);
+            }
             // A client that disconnects before the response closes the session: see `Polling::get`.
             get.send(Ok(payload))
                 .map_err(|_| io::ErrorKind::BrokenPipe)?;

@@ -63,7 +63,7 @@ impl PacketSource for PollingSource {
                 return websocket.next(outbox).await;
             }
             let link = self.link();
-            link.post_handled();
+            link.post_handled(outbox);
             let readable = poll_fn(|cx| {
                 outbox.register_task(cx);
                 link.take_readable().map_or(Poll::Pending, Poll::Ready)

@@ -20,7 +20,7 @@ use crate::client::ClientKind;
 use crate::close::CloseReason;
 use crate::frames::Frames;
 use crate::handover::Departure;
-use crate::outbox::{Batch, Outbox, OutboxLimits};
+use crate::outbox::{Batch, Outbox};
 use crate::transport::{FrameSink, PacketSource};
 use crate::websocket::{WebSocketSink, WebSocketSource};
 use crate::wire::{Framing, Negotiated, WebSocketConnection};
@@ -38,7 +38,7 @@ impl Polling {
             deflate,
         }: Negotiated<R, W>,
         max_payload: usize,
-        outbox: OutboxLimits,
+        outbox: Outbox,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
@@ -163,7 +163,7 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
         connection: WebSocketConnection<R, W>,
         framing: Framing,
         max_payload: usize,
-        outbox: OutboxLimits,
+        outbox: Outbox,
     ) -> Self {
         Self {
             source: WebSocketSource::new(
@@ -173,7 +173,7 @@ impl<R: AsyncRead + Unpin + Send, W: AsyncWrite + Unpin + Send> Probe<R, W> {
                 framing,
             ),
             sink: WebSocketSink::new(connection.write, framing),
-            scratch: Outbox::new(outbox),
+            scratch: outbox,
         }
     }
 

@@ -165,7 +165,13 @@ async fn a_long_queue_is_written_before_its_write_scope_ends() {
 async fn bytes_that_stay_in_a_connections_buffer_are_left_to_the_task() {
     let (mut client, server) = tokio::io::duplex(4);
     let mut sink = WebSocketSink::new(BufWriter::new(server), Default::default()).shared();
-    let (outbox, mut batch) = (Outbox::new(EngineConfig::standard().outbox), Batch::new());
+    let (outbox, mut batch) = (
+        Outbox::new(
+            EngineConfig::standard().outbox,
+            roomcast_platform::memory::Memory::unlimited(),
+        ),
+        Batch::new(),
+    );
     let frames = message_frame("buffered");
     let mut waits = Box::pin(outbox.take(&mut batch, sink.shared_writer()));
     assert!(futures_util::poll!(&mut waits).is_pending());

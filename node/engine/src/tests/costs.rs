@@ -24,7 +24,7 @@ fn read(text: &str) {
     let limits = websocket::Limits {
         message_bytes_max: 1 << 20,
         fragments_max: limits::FRAGMENTS_MAX,
-        reserve_bytes_max: limits::READ_RESERVE_BYTES_MAX,
+        reserve_bytes_max: limits::UPLOAD_ALLOWANCE_BYTES,
     };
     let packets = counted(|| {
         let mut frames = websocket::Decoder::new(limits, &[]);

@@ -38,7 +38,7 @@ fn negotiate(offers: &str) -> Option<String> {
 
 fn read(bytes: &[u8]) -> Result<Packet, CloseReason> {
     let mut source = WebSocketSource::new(bytes, 1000, &[], FRAMING);
-    let outbox = Outbox::new(small().outbox);
+    let outbox = Outbox::new(small().outbox, Memory::unlimited());
     let packet = source.next(&outbox).now_or_never().unwrap();
     packet.map_err(|error| error.close_reason())
 }
@@ -211,4 +211,20 @@ fn fuzz_compressed_messages() {
         assert!(damaged.unwrap_or_default().len() <= message.len());
         true
     });
+}
+
+#[tokio::test]
+async fn a_small_message_that_inflates_to_a_large_one_waits_for_memory() {
+    let memory = Memory::unlimited();
+    let (pool, data) = (Arc::clone(&memory.requests), [7; 50_000]);
+    let frame = masked(0xc2, &DEFLATE.compress(&data).unwrap());
+    let mut source = WebSocketSource::new(&frame[..], 100_000, &[], FRAMING);
+    let outbox = Outbox::new(small().outbox, memory);
+    let others = pool.charge("others", pool.capacity());
+    assert!(source.next(&outbox).now_or_never().is_none());
+    drop(others);
+    assert_eq!(
+        source.next(&outbox).await.unwrap(),
+        Packet::Binary(data.to_vec().into())
+    );
 }

@@ -8,6 +8,7 @@ mod eio3;
 mod frames;
 mod hostile;
 mod lifetime;
+mod memory;
 mod wire;
 
 use std::net::SocketAddr;
@@ -18,6 +19,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 pub(super) use frames::masked;
 use parking_lot::Mutex;
+use roomcast_platform::memory::Memory;
 use roomcast_types::ids::Entropy;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{Notify, mpsc};
@@ -159,7 +161,8 @@ async fn rig_of(query: &str, config: EngineConfig, received: &'static [u8]) -> R
         session: Mutex::new(None),
     });
     let acceptor: Arc<dyn Acceptor> = opener.clone();
-    let engine = Arc::new(Engine::new(1, config, Entropy::from_seed(1), acceptor));
+    let engine = Engine::new(1, config, Entropy::from_seed(1), acceptor);
+    let engine = Arc::new(engine.with_memory(Memory::new(128 << 20, true)));
     let (read, write) = tokio::io::split(server);
     let received = Bytes::from_static(received);
     let connection = WebSocketConnection {

@@ -13,6 +13,7 @@ use roomcast_proto::websocket::{Decoder, Event, Limits};
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
+use crate::account::{Account, Part};
 use crate::deflate::inflate;
 use crate::error::TransportError;
 use crate::frames::Frames;
@@ -29,6 +30,19 @@ pub(crate) struct WebSocketSource<R> {
     io: R,
     decoder: Decoder,
     is_eio3: bool,
+    upload: Upload,
+    /// A small compressed message that needs memory to be inflated, and whether it is text.
+    deflated: Option<Box<(Bytes, bool)>>,
+}
+
+/// The state of the latest message in the session's account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Upload {
+    /// The message is within the allowance.
+    None,
+    Arriving,
+    /// The handler has the message.
+    Complete,
 }
 
 impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
@@ -37,12 +51,14 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
         let limits = Limits {
             message_bytes_max: max_payload,
             fragments_max: limits::FRAGMENTS_MAX,
-            reserve_bytes_max: limits::READ_RESERVE_BYTES_MAX,
+            reserve_bytes_max: limits::UPLOAD_ALLOWANCE_BYTES,
         };
         Self {
             io,
             decoder: Decoder::new(limits, received).with_compression(framing.deflate.is_some()),
             is_eio3: framing.is_eio3,
+            upload: Upload::None,
+            deflated: None,
         }
     }
 
@@ -51,12 +67,67 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
         (self.io, self.decoder.rest())
     }
 
-    /// Decodes the message that the decoder has just returned.
-    fn packet(&self, message: Bytes, is_text: bool) -> Result<Packet, TransportError> {
-        if !self.decoder.is_compressed() {
-            return self.decode(message, is_text);
+    /// Decodes the message that the decoder has just returned, unless it needs memory first.
+    fn packet(
+        &mut self,
+        message: Bytes,
+        is_text: bool,
+        account: &Account,
+    ) -> Option<Result<Packet, TransportError>> {
+        let limit = self.decoder.limits().message_bytes_max;
+        let mut bytes_max = limit.min(limits::UPLOAD_ALLOWANCE_BYTES);
+        if self.upload == Upload::Arriving {
+            (self.upload, bytes_max) = (Upload::Complete, limit);
+            account.complete(Part::Message);
         }
-        let message = inflate(&message, self.decoder.limits().message_bytes_max)?;
+        if !self.decoder.is_compressed() {
+            return Some(self.decode(message, is_text));
+        }
+        match inflate(&message, bytes_max) {
+            Err(TransportError::TooLarge) if bytes_max < limit => {
+                self.deflated = Some(Box::new((message, is_text)));
+                None
+            }
+            inflated => Some(inflated.and_then(|message| self.decode_inflated(message, is_text))),
+        }
+    }
+
+    /// Continues a message that exceeds the allowance, after the node has memory for it.
+    async fn continue_upload(
+        &mut self,
+        account: &Account,
+    ) -> Option<Result<Packet, TransportError>> {
+        let (received, expected) = self.decoder.progress();
+        let received = received.max(limits::UPLOAD_ALLOWANCE_BYTES);
+        self.upload = Upload::Arriving;
+        account.receive(Part::Message, received, expected).await;
+        match self.deflated.take() {
+            Some(deflated) => self.packet(deflated.0, deflated.1, account),
+            None => self.fill().await.err().map(Err),
+        }
+    }
+
+    /// Returns the next packet that has arrived completely.
+    fn next_received(&mut self, outbox: &Outbox) -> Result<Option<Packet>, TransportError> {
+        while self.deflated.is_none()
+            && let Some(event) = self.decoder.next()?
+        {
+            let (message, is_text) = match event {
+                Event::Text(text) => (text, true),
+                Event::Binary(bytes) => (bytes, false),
+                Event::Ping(payload) => {
+                    outbox.push_pong(Frames::websocket_pong(&payload));
+                    continue;
+                }
+                Event::Pong => continue,
+                Event::Close => return Err(TransportError::ClosedByPeer),
+            };
+            return self.packet(message, is_text, &outbox.account).transpose();
+        }
+        Ok(None)
+    }
+
+    fn decode_inflated(&self, message: Bytes, is_text: bool) -> Result<Packet, TransportError> {
         let inflated = message.len();
         let packet = self.decode(message, is_text)?;
         match &packet {
@@ -102,21 +173,23 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
 
 impl<R: AsyncRead + Unpin + Send> PacketSource for WebSocketSource<R> {
     async fn next(&mut self, outbox: &Outbox) -> Result<Packet, TransportError> {
+        if self.upload == Upload::Complete {
+            self.upload = Upload::None;
+            outbox.account.release(Part::Message);
+        }
         loop {
-            match self.decoder.next()? {
-                None => {}
-                Some(Event::Text(text)) => return self.packet(text, true),
-                Some(Event::Binary(bytes)) => return self.packet(bytes, false),
-                Some(Event::Ping(payload)) => {
-                    outbox.push_pong(Frames::websocket_pong(&payload));
-                    continue;
-                }
-                Some(Event::Pong) => continue,
-                Some(Event::Close) => return Err(TransportError::ClosedByPeer),
+            if let Some(packet) = self.next_received(outbox)? {
+                return Ok(packet);
             }
-            // Outside the `match`, or every idle session's future would reserve space for the
-            // event.
-            self.fill().await?;
+            if self.deflated.is_none() && self.decoder.progress().0 < limits::UPLOAD_ALLOWANCE_BYTES
+            {
+                self.fill().await?;
+                continue;
+            }
+            // Boxed, or every idle session's future would reserve space for it.
+            if let Some(packet) = Box::pin(self.continue_upload(&outbox.account)).await {
+                return packet;
+            }
         }
     }
 

@@ -1,13 +1,16 @@
 //! Divides a node's memory limit (docs/internals/design.md, "P13: overload").
 //!
 //! - `pool`: bytes that many owners share.
+//! - `transfer`: ends transfers that hold scarce memory and make no progress.
 
 mod pool;
+mod transfer;
 
 use std::sync::Arc;
 
 pub use pool::{Pool, Reservation};
 use roomcast_types::limits;
+pub use transfer::{Pace, download};
 
 /// The memory of one node.
 #[derive(Debug)]
@@ -55,6 +58,12 @@ impl Memory {
     #[must_use]
     pub fn of_machine() -> Arc<Self> {
         Self::new(crate::process::memory_max_bytes(), true)
+    }
+
+    /// Pools that never fill, for a part that runs outside a node.
+    #[must_use]
+    pub fn unlimited() -> Arc<Self> {
+        Self::new(u64::MAX, true)
     }
 
     /// The limit in bytes.

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_types::limits;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::metrics;
 
@@ -17,12 +20,15 @@ use crate::metrics;
 pub struct Pool {
     name: &'static str,
     capacity: usize,
+    /// Changes only under the lock of `ledger`.
+    used: AtomicUsize,
     ledger: Mutex<Ledger>,
 }
 
 #[derive(Debug, Default)]
 struct Ledger {
-    used: usize,
+    /// When a request was last rejected.
+    rejected_at: Option<Instant>,
     held: BTreeMap<Arc<str>, usize>,
     /// The waiting requests of each owner, oldest first.
     waiting: BTreeMap<Arc<str>, VecDeque<Request>>,
@@ -52,6 +58,7 @@ impl Pool {
         Arc::new(Self {
             name,
             capacity,
+            used: AtomicUsize::new(0),
             ledger: Mutex::default(),
         })
     }
@@ -68,7 +75,32 @@ impl Pool {
 
     /// The reserved bytes.
     pub fn used(&self) -> usize {
-        self.ledger.lock().used
+        self.used.load(Relaxed)
+    }
+
+    /// The bytes that are not reserved. Takes no lock.
+    pub fn free(&self) -> usize {
+        self.capacity.saturating_sub(self.used())
+    }
+
+    /// Whether more than half of the pool is reserved. Takes no lock.
+    pub fn is_half_full(&self) -> bool {
+        self.used() > self.capacity / 2
+    }
+
+    /// Whether the pool is nearly full, or work is waiting or being rejected.
+    pub fn is_scarce(&self) -> bool {
+        let ledger = self.ledger.lock();
+        let is_recent = |at: Instant| at.elapsed() < limits::STALL_DEADLINE;
+        let mut waiting = ledger.waiting.values().flatten();
+        self.free() < self.capacity / 8
+            || ledger.rejected_at.is_some_and(is_recent)
+            || waiting.any(|request| !request.reply.is_closed())
+    }
+
+    /// The bytes that one owner holds.
+    pub fn held_by(&self, owner: &str) -> usize {
+        self.ledger.lock().held.get(owner).copied().unwrap_or(0)
     }
 
     /// The owner that holds the most bytes, and their number.
@@ -85,10 +117,21 @@ impl Pool {
 
     /// Reserves bytes, unless the owner would exceed its share.
     pub fn try_reserve(self: &Arc<Self>, owner: &str, bytes: usize) -> Option<Reservation> {
+        self.try_reserve_above(0, owner, bytes)
+    }
+
+    /// Like [`Self::try_reserve`], but an owner that holds less than `allowance` always succeeds.
+    pub fn try_reserve_above(
+        self: &Arc<Self>,
+        allowance: usize,
+        owner: &str,
+        bytes: usize,
+    ) -> Option<Reservation> {
         let mut ledger = self.ledger.lock();
-        if self.admits(&ledger, owner, bytes) {
+        if self.admits(&ledger, owner, bytes) || *ledger.held.get(owner).unwrap_or(&0) < allowance {
             return Some(self.add(&mut ledger, owner, bytes));
         }
+        ledger.rejected_at = Some(Instant::now());
         drop(ledger);
         metrics::overloads(self.name).increment(1);
         None
@@ -112,7 +155,7 @@ impl Pool {
     }
 
     fn admits(&self, ledger: &Ledger, owner: &str, bytes: usize) -> bool {
-        let free = self.capacity.saturating_sub(ledger.used);
+        let free = self.free();
         ledger.held.get(owner).map_or(free > 0, |held| {
             limits::is_within_share((held + bytes) as u64, free.saturating_sub(bytes) as u64)
         })
@@ -121,16 +164,25 @@ impl Pool {
     fn add(self: &Arc<Self>, ledger: &mut Ledger, owner: &str, bytes: usize) -> Reservation {
         let known = ledger.held.get_key_value(owner);
         let owner = known.map_or_else(|| owner.into(), |(owner, _)| Arc::clone(owner));
-        ledger.change(&owner, 0, bytes);
+        self.change(ledger, &owner, 0, bytes);
         let pool = Arc::clone(self);
         Reservation { pool, owner, bytes }
+    }
+
+    fn change(&self, ledger: &mut Ledger, owner: &Arc<str>, before: usize, after: usize) {
+        self.used.store(self.used() - before + after, Relaxed);
+        let held = ledger.held.entry(Arc::clone(owner)).or_default();
+        *held = *held - before + after;
+        if *held == 0 {
+            ledger.held.remove(owner);
+        }
     }
 
     /// Grants the waiting requests that fit.
     fn serve(self: &Arc<Self>) {
         let mut ledger = self.ledger.lock();
         let mut passed = 0;
-        while passed < ledger.turns.len() && ledger.used < self.capacity {
+        while passed < ledger.turns.len() && self.free() > 0 {
             let owner = ledger.turns.pop_front().expect("an owner is waiting");
             let mut queue = ledger.waiting.remove(&owner).unwrap_or_default();
             let is_due =
@@ -141,7 +193,7 @@ impl Pool {
             {
                 passed = 0;
                 if let Err(mut cancelled) = reply.send(self.add(&mut ledger, &owner, bytes)) {
-                    ledger.change(&owner, std::mem::take(&mut cancelled.bytes), 0);
+                    self.change(&mut ledger, &owner, std::mem::take(&mut cancelled.bytes), 0);
                 }
             }
             if !queue.is_empty() {
@@ -153,15 +205,6 @@ impl Pool {
 }
 
 impl Ledger {
-    fn change(&mut self, owner: &Arc<str>, before: usize, after: usize) {
-        self.used = self.used - before + after;
-        let held = self.held.entry(Arc::clone(owner)).or_default();
-        *held = *held - before + after;
-        if *held == 0 {
-            self.held.remove(owner);
-        }
-    }
-
     fn enqueue(&mut self, owner: &str, bytes: usize) -> oneshot::Receiver<Reservation> {
         let queue = self
             .waiting
@@ -186,6 +229,24 @@ impl Reservation {
         self.bytes
     }
 
+    /// Returns the same data, which keeps this reservation until its last slice is dropped.
+    #[must_use]
+    pub fn attach(self, data: Bytes) -> Bytes {
+        struct Reserved {
+            data: Bytes,
+            _memory: Reservation,
+        }
+        impl AsRef<[u8]> for Reserved {
+            fn as_ref(&self) -> &[u8] {
+                &self.data
+            }
+        }
+        Bytes::from_owner(Reserved {
+            data,
+            _memory: self,
+        })
+    }
+
     /// Corrects the amount after the real size is known, even if the pool is full.
     pub fn resize(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
@@ -193,7 +254,7 @@ impl Reservation {
             return;
         }
         let mut ledger = self.pool.ledger.lock();
-        ledger.change(&self.owner, before, bytes);
+        self.pool.change(&mut ledger, &self.owner, before, bytes);
         let has_waiters = !ledger.turns.is_empty();
         drop(ledger);
         if has_waiters && bytes < before {
@@ -253,6 +314,6 @@ mod tests {
         drop(all);
         assert!(tasks.join_all().await[..3].contains(&"c"));
         let ledger = pool.ledger.lock();
-        assert!(ledger.used == 0 && ledger.waiting.is_empty() && ledger.turns.is_empty());
+        assert!(pool.used() == 0 && ledger.waiting.is_empty() && ledger.turns.is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Authenticates and authorizes requests to the API port, and limits how many run at once.
+//! Authenticates and authorizes requests to the API port.
 //! (docs/internals/design.md, "Authorization".)
 
 use std::net::SocketAddr;
@@ -11,19 +11,18 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
-use roomcast_types::limits;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 
+use super::admission::{self, is_grpc};
 use super::error::HttpError;
 use super::scopes::{Rule, rule};
 use super::until::until;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Principal, Scope};
-use crate::socketio::{Code, Refusal};
+use crate::socketio::Refusal;
 
-/// The content type of gRPC requests. A codec suffix may follow it.
-const GRPC_TYPE: &str = "application/grpc";
 const BEARER: &str = "Bearer ";
 /// The commands that any caller may send to a production node without tokens. All others, such as
 /// membership changes, are accepted from loopback only.
@@ -51,8 +50,8 @@ pub enum Access {
 pub(crate) struct ApiAuth {
     mode: AccessMode,
     open: ApiOpen,
-    /// One permit per running application request.
-    running: Arc<Semaphore>,
+    /// The memory of running application requests.
+    requests: Arc<Pool>,
 }
 
 /// Like [`Access`], but the tokens can be reloaded.
@@ -86,8 +85,14 @@ impl ApiAuth {
         Self {
             mode,
             open,
-            running: Arc::new(Semaphore::new(limits::API_REQUESTS_MAX)),
+            requests: Arc::clone(&Memory::of_machine().requests),
         }
+    }
+
+    /// Makes requests draw on a node's memory.
+    pub(crate) fn with_memory(self, memory: &Memory) -> Self {
+        let requests = Arc::clone(&memory.requests);
+        Self { requests, ..self }
     }
 
     /// Whether `token` currently grants `scope`.
@@ -150,27 +155,17 @@ impl ApiAuth {
         self.authorize_admin(headers, scope)
     }
 
-    /// Takes a concurrency permit, which is held until the response starts.
-    fn permit(&self) -> Result<OwnedSemaphorePermit, Refusal> {
-        let permit = Arc::clone(&self.running).try_acquire_owned();
-        permit.map_err(|_| {
-            Refusal::new(
-                Code::Overloaded,
-                "this node is serving too many API requests",
-            )
-        })
-    }
-
     /// Authorizes and runs an application request. When a stream's token loses its scope, the
     /// stream ends in both directions. Otherwise a backend could keep sending operations.
     async fn run_request(&self, request: Request, next: Next) -> Result<Response, Refusal> {
         let rule = rule(request.uri().path());
         let known = self.authorize(request.headers(), rule.scope)?;
-        let _permit = self.permit()?;
         log_request(known.as_ref(), &request, rule.scope);
-        let (AccessMode::Tokens(tokens), Some((principal, token)), true) =
-            (&self.mode, known, rule.is_stream)
-        else {
+        if !rule.is_stream {
+            return admission::run(&self.requests, rule.scope, request, |it| next.run(it)).await;
+        }
+        let _memory = admission::admit(&self.requests, &request)?;
+        let (AccessMode::Tokens(tokens), Some((principal, token))) = (&self.mode, known) else {
             return Ok(next.run(request).await);
         };
         // Both directions share one future. Otherwise the request could end first, and the handler
@@ -279,12 +274,6 @@ fn log_request(known: Option<&(Arc<Principal>, String)>, request: &Request, scop
         }),
         Scope::Publish | Scope::Read => tracing::trace!(by, path, "API request"),
     }
-}
-
-fn is_grpc(request: &Request) -> bool {
-    let kind = request.headers().get(header::CONTENT_TYPE);
-    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    kind.starts_with(GRPC_TYPE)
 }
 
 /// Middleware for the routes that need no token unless the operator restricts them.

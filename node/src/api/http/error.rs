@@ -8,7 +8,7 @@ use roomcast_types::limits;
 use serde_json::json;
 
 use crate::api::messages;
-use crate::socketio::Refusal;
+use crate::socketio::{Refusal, error_json};
 
 /// The length limit of an error message, which may quote the request body.
 const MESSAGE_CHARS_MAX: usize = 400;
@@ -103,7 +103,7 @@ impl From<QueryRejection> for HttpError {
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let message: String = self.message.chars().take(MESSAGE_CHARS_MAX).collect();
-        let error = json!({ "code": self.code, "message": message });
+        let error = error_json(self.code, &message);
         let body = json!({ "ok": false, "error": error });
         let mut response = (self.status, Json(body)).into_response();
         let headers = response.headers_mut();

@@ -4,6 +4,7 @@
 //! - `serve`: serves HTTP/1 and HTTP/2, with optional TLS.
 //! - `routes`: assembles the router.
 //! - `auth`: authenticates and authorizes requests.
+//! - `admission`: keeps requests and responses within the node's memory.
 //! - `scopes`: the token scope that each route requires.
 //! - `until`: ends a stream when its token is revoked.
 //! - `forward`: forwards `?node=` requests to another node.
@@ -21,6 +22,7 @@
 //! preflight request.
 
 mod admin;
+mod admission;
 mod auth;
 mod console;
 pub(crate) mod diagnostics;

@@ -66,7 +66,10 @@ where
 /// connection with all its streams.
 fn builder() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new());
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .max_buf_size(limits::HEAD_BYTES_READ_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())

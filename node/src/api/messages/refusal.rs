@@ -5,10 +5,12 @@ use roomcast_proto::api;
 use tonic::metadata::MetadataValue;
 use tonic::{Code as Grpc, Status};
 
-use crate::socketio::{Code, Refusal};
+use crate::socketio::{Code, Refusal, retry_after_ms};
 
 /// The gRPC metadata key that carries the error code.
 pub(super) const CODE_METADATA: &str = "roomcast-code";
+/// The standard key for a retry time. The retry policies of gRPC libraries follow it.
+const RETRY_METADATA: &str = "grpc-retry-pushback-ms";
 
 /// Returns a `not_found` error.
 pub(crate) fn not_found(message: &'static str) -> Refusal {
@@ -25,6 +27,7 @@ pub(crate) fn error_of(refusal: &Refusal) -> api::Error {
     api::Error {
         code: refusal.code.word().to_owned(),
         message: refusal.message.to_string(),
+        retry_after_ms: retry_after_ms(refusal.code.word()),
     }
 }
 
@@ -51,6 +54,9 @@ pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
     let mut status = Status::new(code, refusal.message.to_string());
     let code_name = MetadataValue::from_static(refusal.code.word());
     status.metadata_mut().insert(CODE_METADATA, code_name);
+    if let Some(ms) = retry_after_ms(refusal.code.word()) {
+        status.metadata_mut().insert(RETRY_METADATA, ms.into());
+    }
     status
 }
 

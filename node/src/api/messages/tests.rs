@@ -269,4 +269,11 @@ fn check_refusal(refusal: &Refusal, word: &str, grpc: tonic::Code, http: u16) {
         "{word}"
     );
     assert_eq!(error_of(refusal).code, word);
+    let retry = (word == "overloaded").then_some(1000);
+    assert_eq!(error_of(refusal).retry_after_ms, retry);
+    let pushback = status.metadata().get("grpc-retry-pushback-ms");
+    assert_eq!(
+        pushback.map(|ms| ms.to_str().unwrap().parse().unwrap()),
+        retry
+    );
 }

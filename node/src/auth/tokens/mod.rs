@@ -84,6 +84,12 @@ impl From<InvalidToken> for VerifyError {
 }
 
 impl TokenVerifier {
+    /// Shrinks the cache for a node with little memory. Parsed claims are larger than their token.
+    pub(crate) fn fit_cache_to(&self, memory_limit: u64) {
+        let bytes = (memory_limit / 128).min(CACHE_BYTES_MAX as u64);
+        self.cache.0.lock().bytes_max = bytes as usize;
+    }
+
     /// Reads the key files. Blocks.
     ///
     /// # Errors
@@ -428,10 +434,20 @@ type CacheEntry = (Arc<VerifiedToken>, Weak<Keys>);
 #[derive(Default)]
 struct TokenCache(Mutex<CacheEntries>);
 
-#[derive(Default)]
 struct CacheEntries {
     entries: HashMap<Digest, (usize, CacheEntry)>,
     bytes: usize,
+    bytes_max: usize,
+}
+
+impl Default for CacheEntries {
+    fn default() -> Self {
+        Self {
+            entries: HashMap::new(),
+            bytes: 0,
+            bytes_max: CACHE_BYTES_MAX,
+        }
+    }
 }
 
 impl fmt::Debug for TokenCache {
@@ -450,7 +466,7 @@ impl TokenCache {
     /// Caches a token. `bytes` is the token's length.
     fn insert(&self, digest: Digest, bytes: usize, entry: CacheEntry, now_s: u64) {
         let mut cached = self.0.lock();
-        if cached.bytes + bytes > CACHE_BYTES_MAX {
+        if cached.bytes + bytes > cached.bytes_max {
             cached.evict(now_s);
         }
         let before = cached.entries.insert(digest, (bytes, entry));
@@ -466,8 +482,8 @@ impl CacheEntries {
             keys.strong_count() > 0 && now_s < verified.expires_s.saturating_add(LEEWAY_S)
         });
         self.bytes = self.entries.values().map(|(bytes, _)| bytes).sum();
-        if self.bytes > CACHE_BYTES_MAX / 2 {
-            *self = Self::default();
+        if self.bytes > self.bytes_max / 2 {
+            (self.entries, self.bytes) = (HashMap::new(), 0);
         }
     }
 }

@@ -289,3 +289,17 @@ async fn a_partial_request_times_out() {
     let deadline = limits::HEADER_READ_TIMEOUT;
     assert!(waited >= deadline && waited < deadline * 2, "{waited:?}");
 }
+
+#[tokio::test]
+async fn a_node_without_memory_for_a_connection_rejects_its_handshake() {
+    let (port, _) = port_with(100, 100);
+    let _session = open(&port).await;
+    let pool = &port.engine().memory().connections;
+    assert!(pool.used() >= limits::CONNECTION_BYTES);
+    let others = pool.charge("others", pool.free());
+    let (status, _, head) = ask(&port, "GET /socket.io/?EIO=4&transport=websocket", UPGRADE).await;
+    assert!(status == "503" && head.contains("retry-after: 1"), "{head}");
+    assert_eq!(ask(&port, "GET /healthz", "Host: a\r\n").await.0, "200");
+    drop(others);
+    open(&port).await;
+}

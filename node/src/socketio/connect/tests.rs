@@ -66,7 +66,11 @@ async fn connect(
         handshake: Arc::new(handshake()),
         authenticator: None,
         namespace: "/".into(),
-        slot: Slot::connecting(Arc::clone(&handler), &Arc::new(Slots::default())),
+        slot: Slot::connecting(
+            Arc::clone(&handler),
+            &Arc::new(Slots::default()),
+            node.cluster.memory().connections.charge("/", 0),
+        ),
         handler,
         connect_queue: Arc::default(),
     };

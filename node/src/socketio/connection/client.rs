@@ -10,6 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use roomcast_cluster::{Application, Cluster, Disconnection, connect_response};
+use roomcast_engine::account::Part;
 use roomcast_engine::moving::{Adopted, Departed};
 use roomcast_engine::{
     Acceptor, CloseReason, Denied, Handler, Handshake, Message, Refused, SessionHandle,
@@ -45,9 +46,6 @@ static NOT_SERVED: LogThrottle = LogThrottle::new();
 
 /// The main namespace.
 pub(super) const MAIN: &str = "/";
-
-/// How long a client should wait before it retries, when the node cannot serve it.
-const RETRY_AFTER_SECONDS: u32 = 1;
 
 /// The state that all Socket.IO connections of a node share.
 #[derive(Debug)]
@@ -147,7 +145,7 @@ impl Acceptor for Door {
             Some(_) => return Ok(()),
         };
         Err(Refused {
-            retry_after_s: RETRY_AFTER_SECONDS,
+            retry_after_s: limits::RETRY_AFTER_S,
             reason: reason.into(),
         })
     }
@@ -207,6 +205,7 @@ pub(crate) struct Client {
 #[async_trait]
 impl Handler for Client {
     async fn on_message(&mut self, message: Message) -> Result<(), CloseReason> {
+        let was_pending = self.decoder.is_pending();
         let assembled = match message {
             Message::Text(text) if self.session.sid().is_eio3() => {
                 v2::request(text).and_then(|text| self.decoder.text(text))
@@ -218,7 +217,23 @@ impl Handler for Client {
             0 => {}
             count => metrics::json_mended().increment(count),
         }
-        match assembled {
+        if let (Ok(None), Some((bytes, missing))) = (&assembled, self.decoder.progress()) {
+            // The last attachment announces its own size.
+            let expected = if missing > 1 {
+                self.clients.packet_bytes_max()
+            } else {
+                bytes
+            };
+            self.session
+                .account()
+                .receive(Part::Packet, bytes, expected)
+                .await;
+            return Ok(());
+        }
+        if was_pending {
+            self.session.account().complete(Part::Packet);
+        }
+        let handled = match assembled {
             Ok(None) => Ok(()),
             Ok(Some(Assembled::Whole {
                 packet,
@@ -236,7 +251,11 @@ impl Handler for Client {
                 tracing::debug!(%error, "closing a session that sent a malformed packet");
                 Err(violation())
             }
+        };
+        if was_pending {
+            self.session.account().release(Part::Packet);
         }
+        handled
     }
 
     fn take_exemption(&mut self) -> bool {
@@ -322,12 +341,12 @@ impl Client {
                 };
                 self.acks
                     .examine(&event, id.is_some(), || self.session.pushed_count());
-                slot.dispatch(Incoming::Event {
+                let event = Incoming::Event {
                     event,
                     ack: id,
                     is_numeric,
-                })
-                .await;
+                };
+                slot.dispatch(event, self.session.account()).await;
                 Ok(())
             }
             Packet::Ack {
@@ -362,14 +381,17 @@ impl Client {
         };
         let Some(Socket { local, .. }) = slot.socket() else {
             // A socket that is moving here may have a channel.
-            return slot.dispatch(Incoming::ChannelAck { id, ack }).await;
+            return slot
+                .dispatch(Incoming::ChannelAck { id, ack }, self.session.account())
+                .await;
         };
         if let Some(request) = local.take_ack_request(id) {
             let Answer { data, attachments } = ack;
             let ack = roomcast_cluster::AckArguments { data, attachments };
             self.clients.cluster.route_ack(request, local.id, ack);
         } else if local.channel().is_some() {
-            slot.dispatch(Incoming::ChannelAck { id, ack }).await;
+            slot.dispatch(Incoming::ChannelAck { id, ack }, self.session.account())
+                .await;
         }
     }
 
@@ -406,6 +428,12 @@ impl Client {
         if self.slots.is_full() {
             metrics::connects("connection_full").increment(1);
             return self.reject(namespace, &connection_full());
+        }
+        // The handshake has admitted the connection's first socket.
+        let pool = &self.session.account().memory().connections;
+        if pool.free() == 0 && !self.slots.all().is_empty() {
+            metrics::overloads(pool.name()).increment(1);
+            return Err(CloseReason::Overloaded);
         }
         // A connect keeps running even if the client leaves the namespace, so their number is
         // bounded here. No packets are read while this waits.
@@ -481,7 +509,9 @@ impl Client {
     /// Creates the slot for a socket that is about to connect.
     pub(crate) fn connecting(&mut self, namespace: &str, handler: SharedCallbacks) -> Connecting {
         let namespace: Arc<str> = namespace.into();
-        let slot = Slot::connecting(Arc::clone(&handler), &self.slots);
+        let pool = &self.session.account().memory().connections;
+        let memory = pool.charge(&namespace, limits::SOCKET_BYTES);
+        let slot = Slot::connecting(Arc::clone(&handler), &self.slots, memory);
         self.slots.insert(Arc::clone(&namespace), Arc::clone(&slot));
         Connecting {
             cluster: Arc::clone(&self.clients.cluster),

@@ -13,7 +13,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_cluster::{DisconnectListener, Disconnection, Kick, LocalSocket};
+use roomcast_engine::account::Account;
 use roomcast_engine::{CloseReason, Frames};
+use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::Notify;
@@ -53,7 +55,7 @@ impl Incoming {
         match self {
             Self::Event { event, .. } => {
                 let parts = event.args.iter().chain(&event.attachments);
-                event.name.len() + parts.map(Bytes::len).sum::<usize>()
+                event.name.len() + parts.map(|it| it.len() + size_of::<Bytes>()).sum::<usize>()
             }
             Self::ChannelAck { ack, .. } => {
                 ack.data.len() + ack.attachments.iter().map(Bytes::len).sum::<usize>()
@@ -71,6 +73,8 @@ pub(crate) struct Slot {
     space: Notify,
     /// All slots of the connection, including this one. Weak, because they own this slot.
     siblings: Weak<Slots>,
+    /// The socket's fixed cost.
+    _memory: Reservation,
 }
 
 impl fmt::Debug for Slot {
@@ -79,9 +83,30 @@ impl fmt::Debug for Slot {
     }
 }
 
+/// A queued item, with the memory that it holds until its handler returns.
+type Queued = (Incoming, Option<Reservation>);
+
+/// Returns the memory of an event.
+fn cost(bytes: usize) -> usize {
+    bytes + limits::QUEUE_ITEM_BYTES
+}
+
+/// Counts an event that cannot wait. A large one has already waited for memory as an upload. A
+/// smaller one counts only within its namespace's share, so that it cannot stop other namespaces.
+fn charge(account: &Account, bytes: usize) -> Option<Reservation> {
+    let pool = &account.memory().requests;
+    match bytes {
+        ..=limits::QUEUE_ALLOWANCE_BYTES => None,
+        _ if bytes <= limits::UPLOAD_ALLOWANCE_BYTES + limits::READ_CHUNK_BYTES => {
+            pool.try_reserve(&account.owner(), cost(bytes))
+        }
+        _ => Some(pool.charge(&account.owner(), cost(bytes))),
+    }
+}
+
 #[derive(Debug)]
 struct Inner {
-    queue: VecDeque<Incoming>,
+    queue: VecDeque<Queued>,
     queued_bytes: usize,
     /// Whether a handler is running, or the socket is not attached yet.
     busy: bool,
@@ -93,22 +118,35 @@ struct Inner {
 }
 
 impl Inner {
-    /// Whether an event of this size may be queued. An empty queue accepts any event.
-    fn has_space(&self, bytes: usize) -> bool {
-        let fits = self.queued_bytes + bytes <= limits::SOCKET_EVENT_BYTES_QUEUED_MAX;
-        self.queue.len() < limits::SOCKET_EVENTS_QUEUED_MAX && (fits || self.queue.is_empty())
+    /// Returns the memory for an event, if it may be queued. An empty queue accepts any event.
+    fn admit(&self, bytes: usize, account: &Account) -> Option<Option<Reservation>> {
+        let (count, total) = (self.queue.len(), self.queued_bytes + bytes);
+        if count == 0 || total + count * limits::QUEUE_ITEM_BYTES <= limits::QUEUE_ALLOWANCE_BYTES {
+            return Some(charge(account, bytes));
+        }
+        if count >= limits::SOCKET_EVENTS_QUEUED_MAX
+            || total > limits::SOCKET_EVENT_BYTES_QUEUED_MAX
+        {
+            return None;
+        }
+        let pool = &account.memory().requests;
+        pool.try_reserve(&account.owner(), cost(bytes)).map(Some)
     }
 
-    fn pop(&mut self) -> Option<Incoming> {
+    fn pop(&mut self) -> Option<Queued> {
         let next = self.queue.pop_front()?;
-        self.queued_bytes -= next.bytes();
+        self.queued_bytes -= next.0.bytes();
         Some(next)
     }
 }
 
 impl Slot {
     /// Creates a slot for a connecting socket. The caller must call [`Slot::attached`] or drop it.
-    pub(crate) fn connecting(handler: SharedCallbacks, siblings: &Arc<Slots>) -> Arc<Self> {
+    pub(crate) fn connecting(
+        handler: SharedCallbacks,
+        siblings: &Arc<Slots>,
+        memory: Reservation,
+    ) -> Arc<Self> {
         let inner = Inner {
             queue: VecDeque::new(),
             queued_bytes: 0,
@@ -122,6 +160,7 @@ impl Slot {
             inner: Mutex::new(inner),
             space: Notify::new(),
             siblings: Arc::downgrade(siblings),
+            _memory: memory,
         })
     }
 
@@ -155,6 +194,11 @@ impl Slot {
     /// Stores the attached socket, and runs the connect handler and then the queued events. If the
     /// socket has already ended, its disconnect is submitted here, because `end` could not do so.
     pub(crate) async fn attached(self: Arc<Self>, socket: Socket) {
+        socket
+            .local
+            .session
+            .account()
+            .set_owner(&socket.local.namespace);
         {
             let mut inner = self.inner.lock();
             inner.socket = Some(socket.clone());
@@ -176,7 +220,7 @@ impl Slot {
 
     /// Handles or queues an event. Waits while the queue or the user's share of operations is full,
     /// which stops reading from the client.
-    pub(crate) async fn dispatch(self: &Arc<Self>, incoming: Incoming) {
+    pub(crate) async fn dispatch(self: &Arc<Self>, incoming: Incoming, account: &Account) {
         let bytes = incoming.bytes();
         let socket = loop {
             let space = self.space.notified();
@@ -192,8 +236,8 @@ impl Slot {
                     }
                     // Not queued, because the client's disconnect would overtake a queued event.
                     Some(socket)
-                } else if inner.has_space(bytes) {
-                    inner.queue.push_back(incoming);
+                } else if let Some(memory) = inner.admit(bytes, account) {
+                    inner.queue.push_back((incoming, memory));
                     inner.queued_bytes += bytes;
                     return;
                 } else {
@@ -206,9 +250,11 @@ impl Slot {
             }
         };
         let handler = Arc::clone(&self.handler);
-        let running = socket.clone();
-        let mut work: BoxFuture<'static, ()> =
-            Box::pin(async move { handle(&handler, &running, incoming).await });
+        let (running, memory) = (socket.clone(), charge(account, bytes));
+        let mut work: BoxFuture<'static, ()> = Box::pin(async move {
+            handle(&handler, &running, incoming).await;
+            drop(memory);
+        });
         if futures_util::poll!(&mut work).is_ready() {
             if !self.finish() {
                 return;
@@ -236,7 +282,9 @@ impl Slot {
             stop(socket, &how);
         }
         inner.ended = Some(how);
-        inner.queue.push_back(Incoming::Disconnected { reason });
+        inner
+            .queue
+            .push_back((Incoming::Disconnected { reason }, None));
         self.space.notify_one();
         if let (false, Some(socket)) = (inner.busy, inner.socket.clone()) {
             inner.busy = true;
@@ -269,7 +317,7 @@ impl Slot {
             let next = self.inner.lock().pop();
             self.space.notify_one();
             match next {
-                Some(incoming) => {
+                Some((incoming, _memory)) => {
                     if socket.has_operations_backlog() {
                         Box::pin(socket.wait_for_operations()).await;
                     }
@@ -302,7 +350,7 @@ impl Socket {
         };
         let (inner, mut bytes) = (slot.inner.lock(), 0);
         let next = inner.queue.iter().take(limits::CHANNEL_BATCH_PACKETS_MAX);
-        let next = next.take_while(|incoming| {
+        let next = next.map(|(incoming, _)| incoming).take_while(|incoming| {
             bytes += incoming.bytes();
             let is_renewal =
                 matches!(incoming, Incoming::Event { event, .. } if self.is_renewed_by(event));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 mod backup;
 mod batches;
+mod buffers;
 mod damage;
 mod gateways;
 mod insight;
@@ -16,6 +17,7 @@ mod restarts;
 mod users;
 pub use backup::*;
 pub use batches::*;
+pub use buffers::*;
 pub use damage::*;
 pub use gateways::*;
 pub use insight::*;
@@ -39,9 +41,6 @@ pub const WRITE_BATCH_FRAMES_MAX: usize = 64;
 
 /// Bytes per read from a connection. The buffer is on the stack, so an idle connection has none.
 pub const READ_CHUNK_BYTES: usize = 8 * 1024;
-/// Bytes reserved for a message based on its header alone. More is reserved as data arrives, so
-/// that headers without bodies cannot exhaust memory.
-pub const READ_RESERVE_BYTES_MAX: usize = 64 * 1024;
 /// Frames per fragmented message; above this, the connection is closed. Empty fragments would
 /// otherwise cost CPU time without ever reaching the size limit.
 pub const FRAGMENTS_MAX: u32 = 16 * 1024;
@@ -179,7 +178,7 @@ pub const HEADERS_READ_MAX: usize = 256;
 pub const HEAD_BYTES_READ_MAX: usize = 64 * 1024;
 /// How long the upgrade may take after the 101 response. It expires only if the client is gone.
 pub const UPGRADE_DEADLINE: Duration = Duration::from_secs(10);
-/// The `Retry-After` value, in seconds, when the node is full or draining.
+/// The `Retry-After` value, in seconds, when the node is overloaded, full or draining.
 pub const RETRY_AFTER_S: u32 = 1;
 /// The first and the longest pause of the accept loop when the system is out of file descriptors or
 /// memory.
@@ -405,9 +404,6 @@ pub const KEY_BYTES_MAX: usize = 256;
 /// Bytes of an API request, as JSON or as a gRPC message. A larger one fails with `too_large`. The
 /// largest configurable event fits, with its names and its attachments in base64.
 pub const API_REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// API requests in progress on this node, excluding streams. Further ones fail with `overloaded`.
-/// Each may hold a request of the maximum size while it waits for the log.
-pub const API_REQUESTS_MAX: usize = 1024;
 /// Sockets or rooms per page of an API response.
 pub const SOCKETS_PAGE_MAX: usize = 1000;
 /// Bytes of a `publish` packet in addition to its event: its name, target and key.
@@ -425,9 +421,8 @@ pub const API_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a keepalive ping may go unanswered. After that, the connection and its streams are
 /// closed.
 pub const API_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Concurrent calls and streams per connection. It equals what the whole node accepts, because
-/// further calls would wait inside the client without a visible reason.
-pub const API_STREAMS_MAX: u32 = (API_REQUESTS_MAX + FOLLOWERS_MAX + BACKENDS_MAX) as u32;
+/// Concurrent calls and streams per connection. Further calls wait inside the client.
+pub const API_STREAMS_MAX: u32 = (1024 + FOLLOWERS_MAX + BACKENDS_MAX) as u32;
 /// Calls that a client has cancelled before this node accepted them. Above this, the connection is
 /// closed. It is several times the number that can time out together on a busy machine.
 pub const API_RESETS_MAX: usize = 16 * 1024;
@@ -522,8 +517,6 @@ pub const CHANNEL_ROUTE_DEADLINE: Duration = Duration::from_millis(250);
 pub const CHANNEL_PACKETS_HELD_MAX: usize = 256 * 1024;
 /// Bytes of these packets, and of a single packet.
 pub const CHANNEL_BYTES_HELD_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of these packets for all clients of a node. The client that exceeds it is disconnected.
-pub const CHANNEL_BYTES_HELD_PER_NODE_MAX: usize = 256 * 1024 * 1024;
 /// Logged events that wait in memory between these packets. Further ones are read from the log.
 pub const CHANNEL_EVENTS_HELD_MAX: usize = 8192;
 /// Bytes of these events.

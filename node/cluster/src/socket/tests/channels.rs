@@ -153,3 +153,17 @@ async fn a_close_during_a_replay_follows_the_earlier_events_and_precedes_the_lat
         assert!(socket.delivered() < at(10));
     }
 }
+
+#[test]
+fn the_packets_of_a_client_that_does_not_read_stay_within_its_share_of_the_pool() {
+    let large = Bytes::from(format!(r#"["{}"]"#, "x".repeat(MIB)));
+    let (socket, session) = live_from(at(5), 1);
+    bind(&socket);
+    let pool = &session.account().memory().deliveries;
+    let _others = pool.charge("others", pool.capacity() - 20 * MIB);
+    for sequence in 1..=20 {
+        socket.accept(packet(sequence, Kind::Ack, large.clone()), at(5), 0);
+    }
+    assert_eq!(close_reason(&session), Some(CloseReason::SlowConsumer));
+    assert!((2 * MIB..5 * MIB).contains(&pool.free()));
+}

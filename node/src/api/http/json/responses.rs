@@ -51,6 +51,9 @@ struct ErrorOf {
     code: String,
     /// A human-readable description.
     message: String,
+    /// How long to wait before a retry. Present if the code is `overloaded`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after_ms: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -269,9 +272,17 @@ impl From<Outcome> for OutcomeOf {
     fn from(outcome: Outcome) -> Self {
         match outcome {
             Outcome::Published(published) => Self::Published(published.into()),
-            Outcome::Error(api::Error { code, message }) => Self::Refused(Refused {
+            Outcome::Error(api::Error {
+                code,
+                message,
+                retry_after_ms,
+            }) => Self::Refused(Refused {
                 ok: false,
-                error: ErrorOf { code, message },
+                error: ErrorOf {
+                    code,
+                    message,
+                    retry_after_ms,
+                },
             }),
         }
     }

@@ -41,7 +41,7 @@ async fn a_thousand_simultaneous_cancellations_do_not_close_the_connection() {
     let port = port(8).await;
     let mut stream = TcpStream::connect(&port.address).await.unwrap();
     let mut sent = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
-    let last = 2 * limits::API_REQUESTS_MAX as u32 + 1;
+    let last = 2 * 1024 + 1;
     for id in (1..last).step_by(2) {
         sent.extend(frame(HEADERS, END_STREAM_AND_HEADERS, id, GET));
         sent.extend(frame(RST_STREAM, 0, id, CANCEL));
@@ -62,5 +62,5 @@ async fn a_thousand_simultaneous_cancellations_do_not_close_the_connection() {
             break;
         }
     }
-    assert!(streams_max as usize >= limits::API_REQUESTS_MAX);
+    assert_eq!(streams_max, limits::API_STREAMS_MAX);
 }

@@ -1,0 +1,196 @@
+//! A session's use of the node's memory: its owner in the pools, and its upload in progress.
+//!
+//! An upload reserves its whole size at once. Half-received uploads therefore cannot deadlock.
+//! Only attachments after a large text enlarge a reservation. If the pool stays full meanwhile, the
+//! upload counts as stalled.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use roomcast_platform::memory::{Memory, Pace, Reservation};
+use roomcast_types::limits;
+use tokio::time::sleep;
+
+use super::frames::Frames;
+
+/// The owner of a session's memory until its client is admitted to a namespace.
+const NO_NAMESPACE: &str = "new connections";
+
+/// A part of an upload.
+#[derive(Debug, Clone, Copy)]
+pub enum Part {
+    /// A WebSocket message, or the body of a POST.
+    Message,
+    /// Earlier messages that the handler keeps until their packet is complete.
+    Packet,
+}
+
+/// The memory of one session.
+#[derive(Debug)]
+pub struct Account {
+    memory: Arc<Memory>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    namespace: Option<Arc<str>>,
+    upload: Option<Box<Upload>>,
+    is_waiting: bool,
+    /// Whether an upload has waited for memory since the heartbeat last asked.
+    has_waited: bool,
+}
+
+#[derive(Debug, Default)]
+struct Upload {
+    /// Indexed by [`Part`].
+    parts: [Option<Progress>; 2],
+    granted: Option<(Reservation, Pace)>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Progress {
+    received: usize,
+    expected: usize,
+    /// Whether the part waits for the handler, and not for the client.
+    is_complete: bool,
+}
+
+/// What an upload must wait for.
+enum Need {
+    Nothing,
+    Reservation { received: usize, expected: usize },
+    Growth,
+}
+
+impl Account {
+    pub(crate) fn new(memory: Arc<Memory>) -> Self {
+        let state = Mutex::default();
+        Self { memory, state }
+    }
+
+    /// The node's pools.
+    pub fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    /// Makes a namespace the owner of the session's further reservations.
+    pub fn set_owner(&self, namespace: &Arc<str>) {
+        self.state.lock().namespace = Some(Arc::clone(namespace));
+    }
+
+    /// The owner of the session's reservations.
+    pub fn owner(&self) -> Arc<str> {
+        let namespace = self.state.lock().namespace.clone();
+        namespace.unwrap_or_else(|| NO_NAMESPACE.into())
+    }
+
+    /// Counts frames in `deliveries` until they are dropped, once for all of their recipients.
+    pub fn charge(&self, frames: &Frames) {
+        let bytes = frames.len() + limits::QUEUE_ITEM_BYTES;
+        frames.reserve_once(|| self.memory.deliveries.charge(&self.owner(), bytes));
+    }
+
+    /// Records that `received` of at most `expected` bytes have arrived. Waits for memory when the
+    /// upload outgrows its allowance. After a cancellation, repeat the call or release the part.
+    pub async fn receive(&self, part: Part, received: usize, expected: usize) {
+        let progress = Progress {
+            received,
+            expected,
+            is_complete: false,
+        };
+        let (received, bytes) = loop {
+            match self.record(part, progress) {
+                Need::Nothing => return,
+                Need::Growth => Box::pin(sleep(limits::READ_PAUSE_MIN)).await,
+                Need::Reservation { received, expected } => break (received, expected),
+            }
+        };
+        let owner = self.owner();
+        let mut reserving = Box::pin(self.memory.requests.reserve(&owner, bytes));
+        let reservation = std::future::poll_fn(|cx| {
+            let polled = reserving.as_mut().poll(cx);
+            let state = &mut *self.state.lock();
+            state.is_waiting = polled.is_pending();
+            state.has_waited |= state.is_waiting;
+            polled
+        })
+        .await;
+        if let Some(upload) = &mut self.state.lock().upload {
+            upload.granted = Some((reservation, Pace::starting_at(received)));
+        }
+    }
+
+    fn record(&self, part: Part, progress: Progress) -> Need {
+        let mut state = self.state.lock();
+        let upload = state.upload.get_or_insert_default();
+        upload.parts[part as usize] = Some(progress);
+        let [message, packet] = upload.parts.map(Option::unwrap_or_default);
+        // The packet includes a complete message.
+        let earlier = if message.is_complete {
+            0
+        } else {
+            packet.received
+        };
+        let received = packet.received.max(earlier + message.received);
+        let expected = packet.expected.max(earlier + message.expected);
+        let Some((reservation, pace)) = &mut upload.granted else {
+            return match received < limits::UPLOAD_ALLOWANCE_BYTES {
+                true => Need::Nothing,
+                false => Need::Reservation { received, expected },
+            };
+        };
+        pace.advance_to(received);
+        let is_full = expected > reservation.bytes() && self.memory.requests.free() == 0;
+        match (is_full, part) {
+            (false, _) => reservation.resize(expected),
+            (true, Part::Packet) => reservation.resize(received),
+            (true, Part::Message) => return Need::Growth,
+        }
+        Need::Nothing
+    }
+
+    /// Records that a part has arrived completely.
+    pub fn complete(&self, part: Part) {
+        if let Some(upload) = &mut self.state.lock().upload
+            && let Some(progress) = &mut upload.parts[part as usize]
+        {
+            progress.is_complete = true;
+        }
+    }
+
+    /// Records that a part was handled or abandoned.
+    pub fn release(&self, part: Part) {
+        let state = &mut *self.state.lock();
+        state.is_waiting = false;
+        let Some(upload) = &mut state.upload else {
+            return;
+        };
+        upload.parts[part as usize] = None;
+        match (upload.parts, &mut upload.granted) {
+            ([None, None], _) => state.upload = None,
+            // The time that the node took for the part does not count against the client.
+            ([Some(rest), _] | [_, Some(rest)], Some((_, pace))) => {
+                *pace = Pace::starting_at(rest.received);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether reading has paused for memory since the last call.
+    pub(crate) fn take_has_waited(&self) -> bool {
+        let state = &mut *self.state.lock();
+        std::mem::replace(&mut state.has_waited, state.is_waiting)
+    }
+
+    /// Whether the client holds memory for an upload that it does not continue.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.state.lock().upload.as_ref().is_some_and(|upload| {
+            upload.parts.iter().flatten().all(|part| !part.is_complete)
+                && upload
+                    .granted
+                    .as_ref()
+                    .is_some_and(|(_, pace)| pace.is_stalled())
+        })
+    }
+}

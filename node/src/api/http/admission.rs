@@ -1,0 +1,248 @@
+//! Keeps application requests and their responses within the pool `requests`.
+//!
+//! A request's namespace is unknown until its body is parsed. The owner of a small request is
+//! therefore its connection, and larger bodies have one owner per size class.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::{ConnectInfo, Request};
+use axum::http::{Version, header};
+use axum::response::Response;
+use futures_util::{StreamExt, stream};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use roomcast_platform::memory::{Pace, Pool, Reservation, download};
+use roomcast_types::limits;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::config::Scope;
+use crate::socketio::{Code, Refusal};
+
+/// The content type of gRPC requests. A codec suffix may follow it.
+const GRPC_TYPE: &str = "application/grpc";
+/// The flag and the length before a gRPC message.
+const GRPC_PREFIX_BYTES: usize = 5;
+/// Reading stops above this size, and the handler rejects the request as too large.
+const BODY_BYTES_MAX: usize = limits::API_REQUEST_BYTES_MAX + GRPC_PREFIX_BYTES;
+/// The owner of the bodies above [`limits::BURST_BYTES`].
+const LARGE_REQUESTS: &str = "large API requests";
+/// A body exists as bytes, in parsed form and as operations.
+const COPIES: usize = 3;
+/// How long a body waits for memory. A longer wait would be no better than a retry.
+const WAIT_MAX: Duration = Duration::from_secs(limits::RETRY_AFTER_S as u64);
+
+pub(super) fn is_grpc(request: &Request) -> bool {
+    let kind = request.headers().get(header::CONTENT_TYPE);
+    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    kind.starts_with(GRPC_TYPE)
+}
+
+fn overloaded() -> Refusal {
+    Refusal::new(
+        Code::Overloaded,
+        "this node has no memory for further API requests",
+    )
+}
+
+/// Reserves the fixed cost of a request. Each connection can always run a few small ones.
+pub(super) fn admit(pool: &Arc<Pool>, request: &Request) -> Result<Reservation, Refusal> {
+    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+    let owner = format!(
+        "API caller at port {}",
+        peer.map_or(0, |peer| peer.0.port())
+    );
+    let bytes = limits::API_CALL_BYTES;
+    pool.try_reserve_above(4 * bytes, &owner, bytes)
+        .ok_or_else(overloaded)
+}
+
+/// Runs a request that is not a stream.
+pub(super) async fn run<F: Future<Output = Response>>(
+    pool: &Arc<Pool>,
+    scope: Scope,
+    mut request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> Result<Response, Refusal> {
+    let mut memory = admit(pool, &request)?;
+    match request.body().size_hint().exact().map(usize::try_from) {
+        Some(Ok(bytes @ ..=limits::UPLOAD_ALLOWANCE_BYTES)) => memory.resize(cost(bytes)),
+        _ => Box::pin(receive(pool, &mut memory, &mut request)).await?,
+    }
+    let response = handler(request).await;
+    drop(memory);
+    let is_small = |bytes| bytes <= limits::BURST_BYTES as u64;
+    // Only a read can still be rejected as not applied.
+    match scope == Scope::Read && !response.body().size_hint().exact().is_some_and(is_small) {
+        true => Box::pin(hold(pool, response)).await,
+        false => Ok(response),
+    }
+}
+
+fn cost(body_bytes: usize) -> usize {
+    limits::API_CALL_BYTES + COPIES * body_bytes
+}
+
+/// Buffers the body. A large one replaces `memory` with a reservation for its announced size.
+async fn receive(
+    pool: &Arc<Pool>,
+    memory: &mut Reservation,
+    request: &mut Request,
+) -> Result<(), Refusal> {
+    let mut body = std::mem::take(request.body_mut());
+    let (length, mut received) = (body.size_hint().exact(), Vec::new());
+    while received.len() <= limits::UPLOAD_ALLOWANCE_BYTES && read(&mut body, &mut received).await?
+    {
+    }
+    if received.len() > limits::UPLOAD_ALLOWANCE_BYTES {
+        let length = match (is_grpc(request), &received[..]) {
+            (true, &[_, a, b, c, d, ..]) => {
+                Some(u64::from(u32::from_be_bytes([a, b, c, d])) + GRPC_PREFIX_BYTES as u64)
+            }
+            _ => length,
+        };
+        let mut expected = length.map_or(limits::BURST_BYTES, |it| {
+            it.min(BODY_BYTES_MAX as u64) as usize
+        });
+        // A waiting request must hold nothing.
+        memory.resize(0);
+        *memory = reserve(pool, request.version(), expected, &mut body).await?;
+        received.reserve_exact(expected.saturating_sub(received.len()));
+        let mut pace = Pace::starting_at(received.len());
+        while received.len() <= BODY_BYTES_MAX {
+            // A body of unknown length cannot wait, because it already holds memory.
+            if received.len() > expected {
+                expected = BODY_BYTES_MAX.min(2 * received.len());
+                memory.resize(0);
+                *memory = pool
+                    .try_reserve(LARGE_REQUESTS, cost(expected))
+                    .ok_or_else(overloaded)?;
+            }
+            let step = pace.step(pool, read(&mut body, &mut received)).await;
+            if !step.ok_or_else(overloaded)?? {
+                break;
+            }
+            pace.advance_to(received.len());
+        }
+        received.shrink_to_fit();
+    }
+    memory.resize(cost(received.len()));
+    *request.body_mut() = received.into();
+    Ok(())
+}
+
+/// Appends the next part of a body. Returns false at its end.
+async fn read(body: &mut Body, received: &mut Vec<u8>) -> Result<bool, Refusal> {
+    let frame = body.frame().await.transpose();
+    let frame = frame.map_err(|_| Refusal::invalid("the request body is incomplete"))?;
+    if let Some(data) = frame.as_ref().and_then(Frame::data_ref) {
+        received.extend_from_slice(data);
+    }
+    Ok(frame.is_some())
+}
+
+async fn reserve(
+    pool: &Arc<Pool>,
+    version: Version,
+    bytes: usize,
+    body: &mut Body,
+) -> Result<Reservation, Refusal> {
+    let owner = match bytes {
+        ..=limits::BURST_BYTES => "medium API requests",
+        _ => LARGE_REQUESTS,
+    };
+    // An HTTP/2 stream would buffer its whole window while it waits.
+    if version == Version::HTTP_2 {
+        return pool.try_reserve(owner, cost(bytes)).ok_or_else(overloaded);
+    }
+    if let Ok(memory) = timeout(WAIT_MAX, pool.reserve(owner, cost(bytes))).await {
+        return Ok(memory);
+    }
+    // Many callers overlook a response that arrives while they are still sending.
+    let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+    timeout(limits::STALL_DEADLINE, discard).await.ok();
+    Err(overloaded())
+}
+
+/// Counts a large response until the caller has read it.
+async fn hold(pool: &Arc<Pool>, response: Response) -> Result<Response, Refusal> {
+    if response.body().is_end_stream() {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    let body = body.collect().await.map_err(|_| Refusal::internal())?;
+    let (trailers, data) = (body.trailers().cloned(), body.to_bytes());
+    if trailers.is_none() {
+        head.headers
+            .insert(header::CONTENT_LENGTH, data.len().into());
+    }
+    let chunks = match data.len() {
+        ..=limits::BURST_BYTES => stream::iter([data]).left_stream(),
+        bytes => {
+            let memory = pool
+                .try_reserve("API responses", bytes)
+                .ok_or_else(overloaded)?;
+            ReceiverStream::new(download(pool, memory.attach(data))).right_stream()
+        }
+    };
+    let frames = chunks
+        .map(Frame::data)
+        .chain(stream::iter(trailers.map(Frame::trailers)));
+    let body = StreamBody::new(frames.map(Ok::<_, Infallible>));
+    Ok(Response::from_parts(head, Body::new(body)))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::to_bytes;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const LARGE: usize = 100_000;
+
+    /// Runs a request whose handler takes ten seconds and returns the body.
+    async fn echo(pool: Arc<Pool>, request: Request) -> Result<usize, Code> {
+        let handler = |request: Request| async {
+            sleep(Duration::from_secs(10)).await;
+            Response::new(request.into_body())
+        };
+        let response = run(&pool, Scope::Read, request, handler).await;
+        let body = response.map_err(|refusal| refusal.code)?.into_body();
+        Ok(to_bytes(body, usize::MAX).await.unwrap().len())
+    }
+
+    fn post(bytes: usize) -> Request {
+        Request::new(vec![0; bytes].into())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_of_large_requests_is_rejected_and_smaller_ones_succeed() {
+        let pool = Pool::new("test", 5 * cost(LARGE));
+        let sizes = [LARGE; 20].into_iter().chain([20_000, 100]);
+        let calls = sizes.map(|bytes| echo(Arc::clone(&pool), post(bytes)));
+        let outcomes = futures_util::future::join_all(calls).await;
+        assert_eq!(outcomes[..4], [Ok(LARGE); 4]);
+        assert_eq!(outcomes[4..20], [Err(Code::Overloaded); 16]);
+        assert_eq!(outcomes[20..], [Ok(20_000), Ok(100)]);
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_grpc_message_gives_way_to_a_waiting_request() {
+        let pool = Pool::new("test", 2 * cost(LARGE));
+        let start = [&[0][..], &(LARGE as u32).to_be_bytes(), &[0; 10_000]].concat();
+        let body = stream::iter([Ok::<_, Infallible>(start)]).chain(stream::pending());
+        let request = Request::builder().header(header::CONTENT_TYPE, GRPC_TYPE);
+        let request = request.body(Body::from_stream(body)).unwrap();
+        let stalled = tokio::spawn(echo(Arc::clone(&pool), request));
+        sleep(10 * limits::STALL_DEADLINE).await;
+        assert_eq!(pool.used(), cost(LARGE + GRPC_PREFIX_BYTES));
+        assert_eq!(echo(pool, post(LARGE)).await, Ok(LARGE));
+        assert_eq!(stalled.await.unwrap(), Err(Code::Overloaded));
+    }
+}

@@ -1,0 +1,24 @@
+//! What connections and their buffers cost in the pools of `memory-limit`.
+
+use std::time::Duration;
+
+/// The fixed cost of a client connection, with its kernel socket and without its handshake.
+pub const CONNECTION_BYTES: usize = 6 * 1024;
+/// The additional cost of a connection with TLS.
+pub const TLS_CONNECTION_BYTES: usize = 8 * 1024;
+/// The additional cost of long-polling: the buffers of two HTTP connections.
+pub const POLLING_BYTES: usize = 32 * 1024;
+/// The fixed cost of a socket, without its session in the replicated state.
+pub const SOCKET_BYTES: usize = 2 * 1024;
+/// The fixed cost of a running API request.
+pub const API_CALL_BYTES: usize = 8 * 1024;
+/// The cost of a queued frame or event, in addition to its bytes.
+pub const QUEUE_ITEM_BYTES: usize = 192;
+/// What a queue may hold without a reservation, so that ordinary traffic takes no pool's lock.
+pub const QUEUE_ALLOWANCE_BYTES: usize = 2 * 1024;
+/// Bytes of a message or a request that arrive without a reservation. A small one thus never waits.
+pub const UPLOAD_ALLOWANCE_BYTES: usize = 8 * 1024;
+/// What a healthy connection transfers at once.
+pub const BURST_BYTES: usize = 64 * 1024;
+/// A transfer has stalled if [`BURST_BYTES`] take longer. It is ended if its pool is scarce.
+pub const STALL_DEADLINE: Duration = Duration::from_secs(3);
