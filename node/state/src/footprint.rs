@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::namespace::{EventMeta, Namespace};
 use crate::room::Room;
@@ -115,12 +116,21 @@ pub(crate) struct Usage {
     pins: u64,
     deposits: u64,
     /// The events and sessions of each identity. They count as if they shared no room with others.
-    pub(crate) users: OrdMap<Arc<str>, u64>,
+    /// The key is the identity's hash, which is cheaper to compare.
+    users: OrdMap<u64, (u64, Arc<str>)>,
     /// What the group's sum contains of this namespace.
     pub(crate) counted: Footprint,
 }
 
 impl Usage {
+    pub(crate) fn of_user(&self, identity: &str) -> Option<u64> {
+        Some(self.users.get(&xxh3_64(identity.as_bytes()))?.0)
+    }
+
+    pub(crate) fn heaviest_user(&self) -> Option<Arc<str>> {
+        Some(Arc::clone(&self.users.values().max()?.1))
+    }
+
     pub(crate) fn add_event(&mut self, event: &EventMeta) {
         self.items.events += event.footprint();
         self.deposits += u64::from(event.deposit);
@@ -149,10 +159,11 @@ impl Usage {
         let Some(identity) = identity.filter(|it| !it.is_empty() && before != after) else {
             return;
         };
-        match self.users.get_mut(identity) {
-            Some(bytes) if *bytes + after > before => *bytes = *bytes + after - before,
-            Some(_) => drop(self.users.remove(identity)),
-            None => drop(self.users.insert(Arc::clone(identity), after)),
+        let key = xxh3_64(identity.as_bytes());
+        match self.users.get_mut(&key) {
+            Some((bytes, _)) if *bytes + after > before => *bytes = *bytes + after - before,
+            Some(_) => drop(self.users.remove(&key)),
+            None => drop(self.users.insert(key, (after, Arc::clone(identity)))),
         }
     }
 }

@@ -12,6 +12,7 @@ use super::GroupState;
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::Refusal;
 use crate::footprint::{self, Footprint, SessionFootprint};
+use crate::namespace::Namespace;
 use crate::session::Session;
 use crate::tombstones::Tombstones;
 use crate::versions::LEVEL_OF_MEMORY_LIMITS;
@@ -73,9 +74,19 @@ impl Ledger {
         counted.unwrap_or_else(|| session.footprint())
     }
 
-    pub(super) fn replace(&mut self, name: &Arc<str>, before: Footprint, after: Footprint) {
+    /// Brings the sum up to date with a namespace.
+    pub(super) fn count(&mut self, namespace: &mut Namespace) {
+        let after = namespace.footprint();
+        let before = std::mem::replace(&mut namespace.usage.counted, after);
+        self.replace(&namespace.name, before, after);
+    }
+
+    fn replace(&mut self, name: &Arc<str>, before: Footprint, after: Footprint) {
         self.counted.replace(before, after);
-        let [before, after] = [before, after].map(|it| it.tombstones.checked_ilog2());
+        let (before, after) = (
+            before.tombstones.checked_ilog2(),
+            after.tombstones.checked_ilog2(),
+        );
         if before != after {
             if let Some(rank) = before {
                 self.by_tombstones.remove(&(rank, Arc::clone(name)));
@@ -143,12 +154,11 @@ impl GroupState {
         let all = self.namespaces.values();
         let namespace = all.max_by_key(|it| it.usage.counted.total())?;
         let usage = &namespace.usage;
-        let user = usage.users.iter().max_by_key(|(_, bytes)| **bytes);
         Some(NamespaceMemory {
             name: Arc::clone(&namespace.name),
             event_bytes: usage.counted.events + usage.counted.tombstones,
             session_bytes: usage.counted.sessions,
-            heaviest_user: user.map(|(identity, _)| Arc::clone(identity)),
+            heaviest_user: usage.heaviest_user(),
         })
     }
 
@@ -178,9 +188,9 @@ impl GroupState {
             Growth::Events(_) => usage.counted.events,
             Growth::Sessions(_) => usage.counted.sessions,
         });
-        let of_user = identity.and_then(|identity| usage?.users.get(identity));
+        let of_user = identity.and_then(|identity| usage?.of_user(identity));
         // An identity is stopped long before its namespace, so that the other users can continue.
-        let is_user_within = of_user.is_none_or(|of_user| held.min(*of_user) + bytes <= free);
+        let is_user_within = of_user.is_none_or(|of_user| held.min(of_user) + bytes <= free);
         let is_light = held + bytes <= capacity / LIGHT_DIVISOR;
         let respects_reserve = is_light || free >= capacity / RESERVE_DIVISOR;
         match is_user_within && respects_reserve && is_within_share(held + bytes, free) {
@@ -273,23 +283,14 @@ impl GroupState {
     pub(super) fn count_sessions(&mut self) {
         while let Some((id, before)) = self.ledger.changed.pop_first() {
             let session = &self.sessions[&id];
-            if let Some(namespace) = self.namespaces.get_mut(&session.namespace) {
-                let (namespace, after) = (Arc::make_mut(namespace), session.footprint());
+            let after = session.footprint();
+            if after != before
+                && let Some(namespace) = self.namespaces.get_mut(&session.namespace)
+            {
+                let namespace = Arc::make_mut(namespace);
                 let identity = session.identity.as_ref();
                 namespace.usage.replace_session(identity, before, after);
-                let after = namespace.footprint();
-                let before = std::mem::replace(&mut namespace.usage.counted, after);
-                self.ledger.replace(&namespace.name, before, after);
-            }
-        }
-    }
-
-    pub(super) fn count_namespace(&mut self, name: &str) {
-        if let Some(namespace) = self.namespaces.get_mut(name) {
-            let (before, after) = (namespace.usage.counted, namespace.footprint());
-            if before != after {
-                Arc::make_mut(namespace).usage.counted = after;
-                self.ledger.replace(&namespace.name, before, after);
+                self.ledger.count(namespace);
             }
         }
     }

@@ -131,11 +131,15 @@ impl GroupState {
     /// Restores a namespace's invariants after a change. Pins or drops the events that left
     /// retention, rearms the timers, and deletes the namespace or makes it dormant if it is empty.
     pub(super) fn reconcile_namespace(&mut self, name: &str) {
-        self.pin_or_drop(name);
-        self.count_namespace(name);
-        let Some(namespace) = self.namespaces.get(name) else {
+        let Some(mut namespace) = self.namespaces.get_mut(name).map(Arc::make_mut) else {
             return;
         };
+        if !namespace.leaving.is_empty() {
+            let leaving = std::mem::take(&mut namespace.leaving);
+            self.pin_or_drop(name, leaving);
+            namespace = Arc::make_mut(self.namespaces.get_mut(name).expect("it was found above"));
+        }
+        self.ledger.count(namespace);
         let retention = namespace.next_expiry_us();
         let keys = namespace.keys.oldest_us();
         let keys = keys.map(|at_us| at_us + self.settings.key_window_us());
@@ -151,15 +155,12 @@ impl GroupState {
             return;
         }
         let name = Arc::clone(&namespace.name);
-        if let Some(namespace) = self.namespaces.get_mut(&name) {
-            let namespace = Arc::make_mut(namespace);
-            namespace.retention_due_us = retention;
-            namespace.keys_due_us = keys;
-            namespace.check_due_us = next_check;
-            namespace.dormant_at = dormant;
-            if let Some(creator) = namespace.creator.take_if(|_| dormant.is_some()) {
-                self.creators.remove(&(creator, Arc::clone(&name)));
-            }
+        namespace.retention_due_us = retention;
+        namespace.keys_due_us = keys;
+        namespace.check_due_us = next_check;
+        namespace.dormant_at = dormant;
+        if let Some(creator) = namespace.creator.take_if(|_| dormant.is_some()) {
+            self.creators.remove(&(creator, Arc::clone(&name)));
         }
         let (timers, drop_checks) = (&mut self.timers, &mut self.drop_checks);
         timers.rearm(old.0, retention, TimerKey::Retention(Arc::clone(&name)));
@@ -421,16 +422,8 @@ impl GroupState {
         self.backlog.unpins.extend(followers);
     }
 
-    /// Pins or drops each event that has just left retention. It must run after every change to a
-    /// namespace that can drop events.
-    fn pin_or_drop(&mut self, name: &str) {
-        let Some(namespace) = self.namespaces.get_mut(name) else {
-            return;
-        };
-        if namespace.leaving.is_empty() {
-            return;
-        }
-        let leaving = std::mem::take(&mut Arc::make_mut(namespace).leaving);
+    /// Pins or drops each event that has just left retention.
+    fn pin_or_drop(&mut self, name: &str, leaving: imbl::Vector<EventMeta>) {
         let mut before_pinned = Vec::new();
         for event in leaving {
             let pending = self.pending_subscribers(name, &event);
