@@ -40,7 +40,7 @@ pub use peers::backends::{BackendPeers, follow_backends, reach_backend};
 pub use peers::forward::Forwarder;
 pub use peers::members::MembersError;
 pub use peers::server_events::{Application, ServerAnswers, ServerEvent};
-pub use propose::completion::{Attach, Attached, Completion, Opening};
+pub use propose::completion::{Attach, Attached, Completion, DecidedBy, Opening};
 pub use propose::disconnection::{Disconnection, socket_ref};
 pub use propose::result::{Completed, Joined, OperationError, OperationResult};
 pub use replica::offset;

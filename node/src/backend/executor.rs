@@ -117,12 +117,7 @@ impl Executor {
         if let Err(refusal) = self.check_order() {
             return std::future::ready(convert::published(Err(refusal))).boxed();
         }
-        // Clients see a socket's end as `unavailable`, but no retry of a backend can succeed.
-        let if_gone = match is_ordered {
-            true => Code::Invalid,
-            false => Code::Unavailable,
-        };
-        let result = logged.start_or_reject(if_gone).map(move |result| {
+        let result = logged.start_or_reject(is_ordered).map(move |result| {
             let code = result.as_ref().err().map(|refusal| refusal.code);
             if is_ordered
                 && matches!(

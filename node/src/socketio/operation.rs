@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 pub use roomcast_cluster::OperationError;
 pub(crate) use roomcast_cluster::{Completed, OperationResult};
-use roomcast_cluster::{Completion, Group, LocalSocket};
+use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket};
 use roomcast_engine::CloseReason;
 use roomcast_platform::traces::{self, Attribute};
 use roomcast_proto::command::ReplayRequest;
@@ -83,7 +83,7 @@ impl Operation {
         render: impl FnOnce(ReportedResult) -> String + Send + 'static,
     ) {
         let (group, context) = (Arc::clone(&self.group), event_context::current());
-        self.issue(move |result| {
+        self.issue(move |result, _| {
             let Some(ack) = ack else {
                 if let Err(error) = result {
                     event_context::run_with(context, || Refusal::from(error).count());
@@ -108,38 +108,50 @@ impl Operation {
 
     /// Submits the operation immediately, and returns a future for its result.
     pub(crate) fn start(self) -> impl Future<Output = OperationResult> + use<> {
+        self.decide().map(|(result, _)| result)
+    }
+
+    fn decide(self) -> impl Future<Output = (OperationResult, DecidedBy)> + use<> {
         let (sender, receiver) = oneshot::channel();
-        self.issue(move |result| {
-            if sender.send(result).is_err() {
+        self.issue(move |result, by| {
+            if sender.send((result, by)).is_err() {
                 tracing::trace!("the operation's result is no longer awaited");
             }
         });
-        receiver.map(|result| result.unwrap_or(Err(OperationError::UnknownOutcome)))
+        receiver.map(|it| it.unwrap_or((Err(OperationError::UnknownOutcome), DecidedBy::Node)))
     }
 
-    /// Like `start`, but converts a failure to the error that a backend gets. `if_gone` is the code
-    /// for a socket that has ended.
+    /// Like `start`, but converts a failure to the error that a backend gets.
+    ///
+    /// A backend whose operations are ordered holds all of them back until a retry succeeds. Two
+    /// failures therefore count as permanent for it: a socket's end, and a full state.
     pub(crate) fn start_or_reject(
         self,
-        if_gone: Code,
+        is_ordered: bool,
     ) -> impl Future<Output = ReportedResult> + use<> {
         let group = Arc::clone(&self.group);
-        let convert = move |error| match error {
-            OperationError::Gone => Refusal::new(if_gone, error.to_string()),
-            _ => refusal(&group, error),
-        };
-        self.start().map(|result| result.map_err(convert))
+        self.decide().map(move |(result, by)| {
+            result.map_err(|error| match (error, is_ordered) {
+                (OperationError::Gone, true) => Refusal::invalid(error.to_string()),
+                (OperationError::Gone, false) => Refusal::new(Code::Unavailable, error.to_string()),
+                (OperationError::Overloaded, true) if by == DecidedBy::Log => Refusal::new(
+                    Code::Other("memory_full"),
+                    "the namespace has used up its share of the cluster's memory",
+                ),
+                _ => refusal(&group, error),
+            })
+        })
     }
 
     /// Submits the operation without waiting for it. Errors are discarded.
     pub fn forget(self) {
-        self.issue(|_| {});
+        self.issue(|_, _| {});
     }
 
-    fn issue(self, then: impl FnOnce(OperationResult) + Send + 'static) {
+    fn issue(self, then: impl FnOnce(OperationResult, DecidedBy) + Send + 'static) {
         let kind = match self.kind {
             Ok(kind) => kind,
-            Err(error) => return then(Err(error)),
+            Err(error) => return then(Err(error), DecidedBy::Node),
         };
         let socket = self.socket.clone();
         if let Some(socket) = &socket {
@@ -152,7 +164,7 @@ impl Operation {
         });
         let traced = Traced::begin(&kind);
         let resumes = matches!(&kind, Kind::Join(join) if join.replay.is_some() && !join.by_server);
-        let call = Completion::Call(Box::new(move |result| {
+        let call = Completion::Call(Box::new(move |result, by| {
             drop(charge);
             // A client's join with a starting point fails like a connect. If it were applied after
             // its error, the client would get the replay without learning of a gap.
@@ -161,7 +173,7 @@ impl Operation {
             {
                 socket.session.close(reason);
             }
-            then(result);
+            then(result, by);
             if let (Some(traced), Ok(done)) = (traced, result) {
                 traced.end(done.offset, done.is_duplicate, socket.as_deref());
             }
@@ -193,7 +205,7 @@ pub(super) fn refusal(group: &Group, error: OperationError) -> Refusal {
     }
 }
 
-/// Why the transport closes after a join has failed. Returns `None` if apply rejected the join.
+/// Why the transport closes after a join has failed. Returns `None` if no retry can succeed.
 fn close_reason(error: OperationError) -> Option<CloseReason> {
     match error {
         OperationError::Overloaded => Some(CloseReason::Overloaded),

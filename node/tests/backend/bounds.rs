@@ -1,10 +1,14 @@
-//! Tests windows, deadlines and invalid `Hello` messages.
+//! Tests windows, deadlines, a full state and invalid `Hello` messages.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roomcast_proto::api::Hello;
+use roomcast::ServeConfig;
+use roomcast::config::Sources;
+use roomcast_proto::api::operation::{Emit, What};
+use roomcast_proto::api::{Hello, Target, result::Outcome, to_backend::Message};
 
-use crate::mock::MockBackend;
+use crate::mock::{MockBackend, event};
 use crate::node::Node;
 
 #[tokio::test]
@@ -74,5 +78,55 @@ async fn a_hello_that_is_wrong_ends_the_stream_with_its_reason() {
     let status = refused.err().expect("no slash");
     assert_eq!(status.code(), tonic::Code::InvalidArgument);
     assert!(status.message().contains("slash"), "{status}");
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_full_namespace_does_not_hold_back_a_backends_other_operations() {
+    let node = Node::configured(|config| {
+        let flags = [
+            ("node-id", "1"),
+            ("data-dir", config.data_dir.to_str().unwrap()),
+            ("initial-cluster", "1=127.0.0.1:1"),
+            ("client-addr", "127.0.0.1:0"),
+            ("api-addr", "127.0.0.1:0"),
+            ("peer-addr", "127.0.0.1:0"),
+            ("mode", "development"),
+            ("memory-limit", "128MiB"),
+        ];
+        let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
+        *config = ServeConfig::check(Sources::collect(&flags, &|_| None)).unwrap();
+    })
+    .await;
+    let hello = Hello {
+        instance: "one".to_owned(),
+        ..MockBackend::hello(&["/a", "/b"])
+    };
+    let mut program = MockBackend::dial(node.server.api_addr(), hello).await;
+    let mut publish = async |namespace, number: u64, rooms: usize| {
+        let emit = What::Emit(Emit {
+            target: Some(Target {
+                rooms: (0..rooms).map(|room| format!("{number}:{room}")).collect(),
+                except: Vec::new(),
+            }),
+            event: Some(event("e", "[]")),
+            ..Emit::default()
+        });
+        MockBackend::operate_by(&program.mouth(), 0, number, namespace, emit).await;
+        loop {
+            if let (_, Message::Result(result)) = program.next().await.unwrap() {
+                return result.outcome.unwrap();
+            }
+        }
+    };
+    let mut codes = BTreeSet::new();
+    for number in 1..=120 {
+        if let Outcome::Error(error) = publish("/a", number, 1000).await {
+            codes.insert(error.code);
+        }
+    }
+    assert_eq!(Vec::from_iter(codes), ["memory_full"]);
+    assert!(matches!(publish("/b", 121, 1).await, Outcome::Done(_)));
+    drop(program);
     node.end().await;
 }

@@ -32,7 +32,7 @@ use roomcast_types::ids::{GroupId, Incarnation, Position, SocketId};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 
-use crate::propose::completion::Completion;
+use crate::propose::completion::{Completion, DecidedBy};
 use crate::propose::lease::Lease;
 use crate::propose::pending::Pending;
 use crate::propose::result::{OperationError, result_of};
@@ -286,7 +286,9 @@ impl<S: SocketHooks> Fanout<S> {
                 }
                 match completion {
                     Completion::Nothing => {}
-                    Completion::Call(call) => call(result_of(&self.replica, position, result)),
+                    Completion::Call(call) => {
+                        call(result_of(&self.replica, position, result), DecidedBy::Log)
+                    }
                     Completion::Attach(attach) => {
                         self.attach(*attach, incarnation, position, result)
                     }

@@ -376,7 +376,7 @@ fn outcomes_carry_their_positions_in_log_order() {
     let outcomes = Arc::new(Mutex::new(BTreeMap::new()));
     for n in 1..=3_u64 {
         let outcomes = Arc::clone(&outcomes);
-        let call = move |outcome| {
+        let call = move |outcome, _| {
             outcomes.lock().insert(n, outcome);
         };
         fanout

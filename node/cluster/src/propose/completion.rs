@@ -20,9 +20,18 @@ pub enum Completion {
     Attach(Box<Attach>),
     /// A callback, for any other operation. It runs in the fan-out task, so it MUST be short and
     /// never block.
-    Call(Box<dyn FnOnce(OperationResult) + Send>),
+    Call(Box<dyn FnOnce(OperationResult, DecidedBy) + Send>),
     /// No caller waits for the outcome.
     Nothing,
+}
+
+/// Where the result of an operation comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DecidedBy {
+    /// Apply. The caller's later operations may be in the log already.
+    Log,
+    /// This node, which has rejected the operation or has stopped waiting for it.
+    Node,
 }
 
 impl fmt::Debug for Completion {
@@ -42,7 +51,7 @@ impl Completion {
             Self::Attach(attach) => {
                 attach.finish(Attached::Failed(failure));
             }
-            Self::Call(call) => call(Err(failure)),
+            Self::Call(call) => call(Err(failure), DecidedBy::Node),
             Self::Nothing => {}
         }
     }

@@ -213,7 +213,7 @@ mod tests {
 
     fn call(name: &'static str, outcomes: &Outcomes) -> Completion {
         let outcomes = Arc::clone(outcomes);
-        Completion::Call(Box::new(move |outcome| {
+        Completion::Call(Box::new(move |outcome, _| {
             outcomes.lock().push((name, outcome))
         }))
     }
@@ -250,7 +250,7 @@ mod tests {
     /// Takes a completion and runs it if it is a callback.
     fn run(completion: Completion) -> bool {
         match completion {
-            Completion::Call(call) => call(Err(OperationError::Gone)),
+            call @ Completion::Call(_) => call.fail(OperationError::Gone),
             Completion::Attach(_) | Completion::Nothing => return false,
         }
         true

@@ -99,7 +99,7 @@ async fn catch_up(local: &LocalNode) -> Result<(), String> {
 async fn pass_barrier(group: &Group) {
     loop {
         let (reply, outcome) = oneshot::channel();
-        let completion = Completion::Call(Box::new(move |outcome| {
+        let completion = Completion::Call(Box::new(move |outcome, _| {
             reply.send(outcome).ok();
         }));
         // It names no socket, so every version rejects it when it is applied.

@@ -186,7 +186,7 @@ impl Rig {
 
     fn submit_in(&self, namespace: &str, name: &str, deadline: Option<Instant>, bytes: usize) {
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
-        let call = move |outcome| outcomes.lock().push((named, outcome));
+        let call = move |outcome, _| outcomes.lock().push((named, outcome));
         let submission = Submission {
             namespace: namespace.into(),
             kind: op(name).kind.unwrap(),
