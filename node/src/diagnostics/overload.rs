@@ -16,6 +16,8 @@ pub(super) fn sample(cluster: &Cluster) {
     };
     for pool in cluster.memory().pools() {
         set(pool.name(), pool.used() as f64, pool.capacity() as f64);
+        // An old peak would hide the owner that causes the next overload.
+        pool.heaviest();
     }
     let own = cluster.memory().state_bytes() as u64;
     let capacity = state_capacity(cluster).map_or(own, |(capacity, _)| capacity);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,6 +12,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::metrics;
+
+/// How long a pool remembers its heaviest owner. An alert lasts as long.
+const PEAK_LASTS: Duration = Duration::from_secs(300);
 
 /// A part of a node's memory. An owner is usually a namespace.
 ///
@@ -30,6 +34,8 @@ struct Ledger {
     /// When a request was last rejected.
     rejected_at: Option<Instant>,
     held: BTreeMap<Arc<str>, usize>,
+    /// The most bytes that one owner has recently held, that owner, and when.
+    peak: Option<(usize, Arc<str>, Instant)>,
     /// The waiting requests of each owner, oldest first.
     waiting: BTreeMap<Arc<str>, VecDeque<Request>>,
     /// The keys of `waiting`, in the order in which they are served.
@@ -103,11 +109,16 @@ impl Pool {
         self.ledger.lock().held.get(owner).copied().unwrap_or(0)
     }
 
-    /// The owner that holds the most bytes, and their number.
+    /// The owner that has recently held the most bytes, and their number. Only this call forgets
+    /// an old peak.
     pub fn heaviest(&self) -> Option<(Arc<str>, usize)> {
-        let ledger = self.ledger.lock();
-        let heaviest = ledger.held.iter().max_by_key(|(_, bytes)| **bytes);
-        heaviest.map(|(owner, bytes)| (Arc::clone(owner), *bytes))
+        let ledger = &mut *self.ledger.lock();
+        if ledger.peak.as_ref()?.2.elapsed() > PEAK_LASTS {
+            let heaviest = ledger.held.iter().max_by_key(|(_, bytes)| **bytes);
+            ledger.peak =
+                heaviest.map(|(owner, bytes)| (*bytes, Arc::clone(owner), Instant::now()));
+        }
+        ledger.peak.clone().map(|(bytes, owner, _)| (owner, bytes))
     }
 
     /// Reserves bytes for work that must not fail or wait, even if the pool is full.
@@ -175,6 +186,8 @@ impl Pool {
         *held = *held - before + after;
         if *held == 0 {
             ledger.held.remove(owner);
+        } else if ledger.peak.as_ref().is_none_or(|peak| *held > peak.0) {
+            ledger.peak = Some((*held, Arc::clone(owner), Instant::now()));
         }
     }
 
@@ -271,8 +284,6 @@ impl Drop for Reservation {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::time::{sleep, timeout};
 
     use super::*;
@@ -289,7 +300,10 @@ mod tests {
         let giant = pool.try_reserve("d", 5000).unwrap();
         assert!(pool.try_reserve("e", 1).is_none());
         drop((held, giant));
-        assert_eq!((pool.used(), pool.heaviest()), (0, None));
+        assert_eq!(
+            (pool.used(), pool.heaviest()),
+            (0, Some(("d".into(), 5000)))
+        );
     }
 
     #[tokio::test(start_paused = true)]
