@@ -345,7 +345,9 @@ impl Cluster {
     }
 }
 
-const ROOM_RULES: &str = "/*#*=last:2";
+const ROOM_RULES: &str = "/n*#*=last:2";
+/// The events of a flood expire, or the state would stay full for the rest of the run.
+const LOAD_RETENTION: &str = "/flood*=10s/10s,/quiet*=3s/1s";
 
 fn fixed_flags(setup: &Setup) -> Flags {
     let (retention, retention_min, resume_window) = match setup.retention {
@@ -371,6 +373,9 @@ fn fixed_flags(setup: &Setup) -> Flags {
     // These rules make events leave retention out of order.
     if setup.retention == Retention::Short && setup.feature_level == NEWEST_FEATURE_LEVEL {
         flags.push(("retention-by-room", ROOM_RULES.to_owned()));
+    }
+    if setup.scarcity.is_some() {
+        flags.push(("retention-by-namespace", LOAD_RETENTION.to_owned()));
     }
     flags
 }

@@ -22,6 +22,12 @@ const QUICK_BUGS: [&str; 4] = [
     "idempotency-key-ignored",
     "resume-without-fence",
 ];
+/// Bugs that it finds as quickly if every seed has scarce resources.
+const OVERLOAD_BUGS: [&str; 3] = [
+    "state-ignores-memory-limit",
+    "replay-reads-whole-batches",
+    "leader-ignores-slow-disk",
+];
 
 fn read_plan(path: &Path) -> Result<Plan, Failure> {
     let read = || -> Result<Plan, Failure> { Ok(serde_json::from_slice(&std::fs::read(path)?)?) };
@@ -32,8 +38,13 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
     let saved = args.plan.as_deref().map(read_plan).transpose()?;
     let first = args.seed.or(saved.as_ref().map(|plan| plan.seed));
     let first = first.unwrap_or_else(|| rand::random_range(1_000_000..1_000_000_000));
+    let generate = if args.scarce {
+        plan::generate_scarce
+    } else {
+        plan::generate
+    };
     let plan_of = |seed| {
-        let mut plan = saved.clone().unwrap_or_else(|| plan::generate(seed));
+        let mut plan = saved.clone().unwrap_or_else(|| generate(seed));
         plan.setup.gateways = args.gateways.unwrap_or(plan.setup.gateways);
         Plan {
             seed,
@@ -48,6 +59,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
         .collect::<String>();
     options.extend(args.bug.iter().map(|bug| format!(" BUG={bug}")));
     options.extend(args.gateways.map(|count| format!(" GATEWAYS={count}")));
+    options.extend(args.scarce.then_some(" SCARCE=1"));
     let Some(count) = args.seeds else {
         let (plan, outcome) = (plan_of(first), runner::run(&plan_of(first)));
         let (passed, trace) = (outcome.violation.is_none(), outcome.trace.clone());
@@ -102,18 +114,20 @@ pub(crate) fn planted(bugs: &[String], seeds: u64) -> bool {
     let all = planted::BUGS
         .iter()
         .filter(|bug| bugs.is_empty() || bugs.iter().any(|it| it == **bug));
-    all.filter(|bug| !is_found(bug, seeds)).count() == 0
+    all.filter(|bug| !is_found(bug, seeds, plan::generate))
+        .count()
+        == 0
 }
 
-fn is_found(bug: &str, seeds: u64) -> bool {
+fn is_found(bug: &str, seeds: u64, generate: fn(u64) -> Plan) -> bool {
     let plans = (0..seeds).map(|seed| Plan {
         planted: Some(bug.to_owned()),
-        ..plan::generate(seed)
+        ..generate(seed)
     });
     let mut found = None;
     runner::run_all(plans, |plan, outcome| {
         // The failure counts only if the seed passes without the bug.
-        let passes = || runner::run(&plan::generate(plan.seed)).violation.is_none();
+        let passes = || runner::run(&generate(plan.seed)).violation.is_none();
         found = outcome
             .violation
             .filter(|_| passes())
@@ -170,7 +184,16 @@ pub(crate) fn check(scenarios: &Path) -> Result<bool, Failure> {
     record("fixed seeds", search(fixed, "", false, &mut Totals::new())?);
     record("equal traces in two processes", is_deterministic());
     for bug in QUICK_BUGS {
-        record(&format!("planted {bug}"), is_found(bug, FIXED_SEEDS.end));
+        record(
+            &format!("planted {bug}"),
+            is_found(bug, FIXED_SEEDS.end, plan::generate),
+        );
+    }
+    for bug in OVERLOAD_BUGS {
+        record(
+            &format!("planted {bug}"),
+            is_found(bug, FIXED_SEEDS.end, plan::generate_scarce),
+        );
     }
     let failed = results.iter().filter(|passed| !**passed).count();
     println!("sim: {} passed, {failed} failed", results.len() - failed);

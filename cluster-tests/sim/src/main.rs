@@ -6,6 +6,7 @@
 //! - `cluster`: the nodes, their configuration and their supervisor.
 //! - `commands`: the commands of this program.
 //! - `faults`: injects faults.
+//! - `load`: offers more work than the cluster has resources for.
 //! - `operator`: operators who follow the manual.
 //! - `outcome`: the result of a run.
 //! - `plan`: what a run does.
@@ -22,6 +23,7 @@ mod clients;
 mod cluster;
 mod commands;
 mod faults;
+mod load;
 mod operator;
 mod outcome;
 mod plan;
@@ -78,6 +80,9 @@ struct RunArgs {
     /// Start every cluster with this many gateways
     #[arg(long)]
     gateways: Option<usize>,
+    /// Give every seed scarce resources and a load
+    #[arg(long, conflicts_with = "plan")]
+    scarce: bool,
     /// List all failing seeds instead of explaining the first one
     #[arg(long)]
     keep_going: bool,

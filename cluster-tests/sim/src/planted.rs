@@ -28,4 +28,8 @@ pub(crate) const BUGS: &[&str] = &[
     "gateway-skips-evicted-updates",
     "gateway-reads-stale-replica",
     "copies-keep-epoch",
+    // Faults that need scarce resources.
+    "state-ignores-memory-limit",
+    "replay-reads-whole-batches",
+    "leader-ignores-slow-disk",
 ];

@@ -31,6 +31,10 @@ pub(crate) struct Run {
     pub(crate) operator: Operator,
     /// Whether all steps are over, and all nodes were ready after them.
     pub(crate) is_calm: Cell<bool>,
+    /// Whether a run with scarce resources has had nothing but load so far.
+    pub(crate) has_only_load: Cell<bool>,
+    /// The start and the end of the last pause of all disks.
+    pub(crate) disk_pause: Cell<(Duration, Duration)>,
     pub(crate) steps_begun: Cell<u32>,
     pub(crate) steps_under_way: Cell<u32>,
 }
@@ -72,6 +76,8 @@ fn simulate(plan: &'static Plan) {
         clients: Clients::default(),
         operator: Operator::default(),
         is_calm: Cell::new(false),
+        has_only_load: Cell::new(false),
+        disk_pause: Cell::default(),
         steps_begun: Cell::new(0),
         steps_under_way: Cell::new(0),
     }));
@@ -102,12 +108,19 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     }
     note("the cluster is ready");
     run.clients.choose_namespaces(run).await;
+    if run.cluster.setup.scarcity.is_some() {
+        checks::overload::start(run).await;
+    }
     run.clients.start.notify_one();
     join_all(steps.iter().map(|step| async move {
         sleep(Duration::from_millis(step.at_ms)).await;
         run.steps_begun.update(|count| count + 1);
         run.steps_under_way.update(|count| count + 1);
+        if !matches!(step.action, Action::Load(_)) {
+            run.has_only_load.set(false);
+        }
         match step.action {
+            Action::Load(load) => crate::load::offer(run, load, step).await,
             Action::Fault(fault) => faults::inject(run, fault, step).await,
             Action::Operation(operation) => crate::operator::perform(run, operation, step).await,
         }

@@ -35,6 +35,7 @@ pub(crate) async fn check(run: &'static Run) {
         missing.map_or(Ok(()), Err)
     };
     run.until("P4", all_delivered).await;
+    super::overload::finish(run);
     // Without a fault, no connection may break, whichever nodes its requests reach.
     run.is_calm.set(true);
     run.clients.order(Order::Probe);

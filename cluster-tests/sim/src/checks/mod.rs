@@ -5,6 +5,7 @@
 //! - `majority`: the other members while one node has a fault.
 //! - `minority`: a node that is cut off.
 //! - `monitor`: replicas and `status`, throughout the run.
+//! - `overload`: memory, leaders and bystanders under load.
 //! - `resources`: connections, tasks and memory at the end.
 
 pub(crate) mod end;
@@ -12,4 +13,5 @@ pub(crate) mod log;
 pub(crate) mod majority;
 pub(crate) mod minority;
 pub(crate) mod monitor;
+pub(crate) mod overload;
 mod resources;

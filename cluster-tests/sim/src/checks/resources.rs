@@ -37,7 +37,12 @@ fn is_at_baseline(run: &Run, node: &Node) -> Result<(), String> {
     // A node records its metrics for the console's charts.
     let chart_kib = 10 * (clock::now() - process.started_at).as_secs() as usize;
     let event_kib = 2 * run.clients.event_count() + setup.log_cache_bytes as usize / KIB;
-    let kib_max = 1_500 + group_kib * groups + 500 * peers + chart_kib + event_kib;
+    // A load leaves retained events, full caches and grown buffers.
+    let load_kib = setup
+        .scarcity
+        .as_ref()
+        .map_or(0, |_| process.machine.memory_bytes / 2 / KIB);
+    let kib_max = 1_500 + group_kib * groups + 500 * peers + chart_kib + event_kib + load_kib;
     let tasks_max = 35 + 15 * groups + peers * (24 + 4 * groups);
     let connections = network::connection_count(node.host.get(), CLIENTS);
     let limits = [

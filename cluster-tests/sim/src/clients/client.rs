@@ -10,11 +10,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::link::{Link, Transport};
 use super::session::Session;
 use super::{Order, Phase, Seat};
+use crate::checks::overload;
 use crate::run::Run;
 use crate::world::{clock, fail, fired, pick, random_ms, reached};
 
 /// The ping interval plus the ping timeout.
-pub(super) const SILENCE_MAX: Duration = Duration::from_millis(11_500);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(11_500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The longest time between two checks for orders.
 const ORDER_INTERVAL: Duration = Duration::from_millis(100);
@@ -56,6 +57,13 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
                     "P9",
                     format!("{name} lost a {transport:?} connection without a fault: {error}"),
                 );
+            }
+            if client.session.is_connected() {
+                let detail = format!(
+                    "{} lost a {transport:?} connection: {error}",
+                    client.seat.name
+                );
+                overload::needs_fault(run, "bystander", detail);
             }
             client.seat.last_error.replace(error);
         }

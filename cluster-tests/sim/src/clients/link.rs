@@ -45,6 +45,7 @@ pub(crate) struct Link {
 }
 
 struct Pump {
+    host: Option<IpAddr>,
     run: &'static Run,
     incoming: mpsc::Sender<Result<String, String>>,
     node: Rc<Cell<Option<IpAddr>>>,
@@ -52,10 +53,16 @@ struct Pump {
 
 impl Link {
     pub(crate) fn open(run: &'static Run, transport: Transport) -> Self {
+        Self::open_at(run, transport, None)
+    }
+
+    /// Bypasses the load balancer if `host` is given.
+    pub(crate) fn open_at(run: &'static Run, transport: Transport, host: Option<IpAddr>) -> Self {
         let (sender, incoming) = mpsc::channel(1);
         let (outgoing, mut to_send) = mpsc::channel(QUEUE_MAX);
         let node = Rc::<Cell<_>>::default();
         let pump = Pump {
+            host,
             run,
             incoming: sender,
             node: Rc::clone(&node),
@@ -73,7 +80,7 @@ impl Link {
         }
     }
 
-    pub(super) fn send(&self, packet: String) {
+    pub(crate) fn send(&self, packet: String) {
         self.outgoing.try_send(packet).ok();
     }
 }
@@ -120,7 +127,8 @@ impl Pump {
     }
 
     fn any_node(&self) -> Result<IpAddr, Failure> {
-        Ok(self.run.cluster.balance().ok_or("no node is running")?)
+        let host = self.host.or_else(|| self.run.cluster.balance());
+        Ok(host.ok_or("no node is running")?)
     }
 
     async fn open_websocket(&self, query: &str) -> Result<(WebSocket, IpAddr), Failure> {

@@ -21,6 +21,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use self::book::Book;
+pub(crate) use self::client::SILENCE_MAX;
 use crate::api;
 use crate::run::Run;
 use crate::world::{one_in, pick};

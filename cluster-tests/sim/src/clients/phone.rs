@@ -114,6 +114,7 @@ impl Phone {
                 Some(packet) if packet.kind == '2' => self.event(&packet),
                 // The socket has ended before its join.
                 Some(packet) if packet.text("/0/error/code") == Some("unavailable") => return,
+                Some(packet) if packet.text("/0/error/code") == Some("overloaded") => return,
                 Some(packet) if packet.kind == '3' => self.joined(&packet),
                 _ => {}
             }

@@ -7,7 +7,19 @@ use rand::{Rng, SeedableRng};
 
 use super::{Action, Fault, NEWEST_FEATURE_LEVEL, Operation, Plan, Retention, Setup, Step, Who};
 
+/// Every fourth seed has scarce resources.
 pub(crate) fn generate(seed: u64) -> Plan {
+    match seed % 4 {
+        3 => generate_scarce(seed),
+        _ => generate_ample(seed),
+    }
+}
+
+pub(crate) fn generate_scarce(seed: u64) -> Plan {
+    super::scarcity::add_to(generate_ample(seed))
+}
+
+fn generate_ample(seed: u64) -> Plan {
     let rng = &mut StdRng::seed_from_u64(seed ^ 0x706c_616e);
     let mut setup = setup(rng);
     let span_ms = of(rng, &[10_000, 20_000, 30_000]);
@@ -44,7 +56,7 @@ pub(crate) fn generate(seed: u64) -> Plan {
     }
 }
 
-fn of<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
+pub(super) fn of<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
     *values.choose(rng).expect("there are values")
 }
 
@@ -77,6 +89,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         sync_ms: of(rng, &[0, 5, 30]),
         tcp_window_bytes: of(rng, &[4 << 10, 128 << 10]),
         strains_gateways: rng.random(),
+        scarcity: None,
     }
 }
 
@@ -93,6 +106,7 @@ fn step(rng: &mut StdRng, action: Action, span_ms: u64) -> Step {
             ],
         ),
         for_ms: rng.random_range(longest_ms / 8..longest_ms),
+        traffic: None,
     }
 }
 
@@ -139,5 +153,6 @@ fn begin_with_outage(rng: &mut StdRng, steps: &mut Vec<Step>) {
         action: Action::Fault(of(rng, &Fault::NEED_FAILOVER)),
         who: of(rng, &[Who::Leader, Who::Leader, Who::Any]),
         for_ms: OUTAGE_MS,
+        traffic: None,
     });
 }

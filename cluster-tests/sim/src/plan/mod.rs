@@ -1,10 +1,13 @@
 //! What one run does. A seed generates a plan, and a regression scenario is a plan in a file.
 //!
 //! - `generate`: the plan of a seed.
+//! - `scarcity`: scarce resources, and the load that exhausts them.
 
 mod generate;
+mod scarcity;
 
-pub(crate) use generate::generate;
+pub(crate) use generate::{generate, generate_scarce};
+pub(crate) use scarcity::{Machine, Scarcity, Traffic};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const NEWEST_FEATURE_LEVEL: u64 = roomcast::state::FEATURE_LEVEL as u64;
@@ -57,6 +60,8 @@ pub(crate) struct Setup {
     /// The longest duration of a sync without a fault.
     pub(crate) sync_ms: u64,
     pub(crate) tcp_window_bytes: usize,
+    /// Without this, bytes take no time and memory is ample.
+    pub(crate) scarcity: Option<Scarcity>,
 }
 
 impl Setup {
@@ -93,6 +98,7 @@ impl Default for Setup {
             latency_ms: 10,
             sync_ms: 5,
             tcp_window_bytes: 64 << 10,
+            scarcity: None,
         }
     }
 }
@@ -120,6 +126,9 @@ pub(crate) struct Step {
     /// How long a fault lasts, or how long a node stays down.
     #[serde(default)]
     pub(crate) for_ms: u64,
+    /// The sizes of a load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) traffic: Option<Traffic>,
 }
 
 /// Nodes, chosen when the step begins.
@@ -145,6 +154,7 @@ pub(crate) enum Who {
 pub(crate) enum Action {
     Fault(Fault),
     Operation(Operation),
+    Load(Load),
 }
 
 /// Declares an enum and the list of its variants.
@@ -227,6 +237,20 @@ listed! {
         LoseMajority,
         /// Beyond the manual: starts a sole founder on an empty disk while all others are down.
         BootstrapTwice,
+    }
+}
+
+listed! {
+    /// Pressure on a healthy cluster. It is not a fault, so all of P13 must hold.
+    Load {
+        /// Backends publish batches as fast as they can.
+        ApiFlood,
+        /// Clients do the same over WebSocket.
+        SocketFlood,
+        /// Clients miss events, and then resume at one node at the same moment.
+        MassResume,
+        /// No disk finishes a sync.
+        DiskPause,
     }
 }
 

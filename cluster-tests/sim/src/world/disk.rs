@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::process::{self, End};
-use super::{fail, files, fired, heap, note, one_in, random, random_ms, reached, threads};
+use super::{clock, fail, files, fired, heap, note, one_in, random, random_ms, reached, threads};
 
 const SECTOR_BYTES: u64 = 512;
 /// The free space of a disk without a fault.
@@ -89,6 +89,8 @@ pub(crate) struct Disk {
     pub(crate) slowness: Cell<Duration>,
     /// The number of faults that keep every sync from returning.
     pub(crate) hangs: Cell<u32>,
+    /// When the bytes of all syncs so far will have been written.
+    busy_until: Cell<Duration>,
     capacity: Cell<Option<u64>>,
     /// The number of calls that still succeed, and what happens then.
     trap: RefCell<Option<(u64, Trap)>>,
@@ -403,9 +405,30 @@ impl Disk {
         file.unsynced.push(change);
     }
 
+    /// Queues the unsynced bytes of a file, and returns the time until they are written.
+    fn enqueue(&self, entry: Entry) -> Duration {
+        let (Entry::File(id), Some(process)) = (entry, process::current()) else {
+            return Duration::ZERO;
+        };
+        let size = |change: &Change| match change {
+            Change::Write(_, bytes) => bytes.len() as u64,
+            Change::Resize(_) => 0,
+        };
+        let bytes: u64 = self.image.borrow().files[&id]
+            .unsynced
+            .iter()
+            .map(size)
+            .sum();
+        let time = Duration::from_micros(bytes * 1_000_000 / process.machine.disk_bytes_per_second);
+        self.busy_until
+            .update(|until| until.max(clock::now()) + time);
+        self.busy_until.get() - clock::now()
+    }
+
     /// Makes a file or the directory at `path` durable. A thread waits for the disk meanwhile.
     pub(super) fn sync(&self, path: &Path, entry: Entry) -> Result<(), i32> {
-        threads::sleep(self.slowness.get() + random_ms(0..super::plan().setup.sync_ms + 1));
+        let latency = self.slowness.get() + random_ms(0..super::plan().setup.sync_ms + 1);
+        threads::sleep(latency + self.enqueue(entry));
         while self.hangs.get() > 0 && threads::can_wait() {
             threads::sleep(Duration::from_millis(100));
         }

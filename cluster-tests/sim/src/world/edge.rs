@@ -57,17 +57,19 @@ impl Simulator for Edge {
     fn tuned(&self, name: &'static str, value: u64) -> u64 {
         let setup = &plan().setup;
         let only_if = |is_set, small| if is_set { small } else { value };
+        // A load makes the state much larger.
+        let scale = if setup.scarcity.is_some() { 32 } else { 1 };
         value.min(match name {
             "gateway_update_bytes" => only_if(setup.strains_gateways, 4 << 10),
             "reads_from_source" => only_if(setup.strains_gateways, 0),
             "snapshot_entries" => only_if(setup.snapshots_eagerly, 20),
             "snapshot_check_ms" => only_if(setup.snapshots_eagerly, 300),
-            "memory_limit" => 2 << 30,
-            "sweep_sessions_max" => 1,
+            "memory_limit" => return caller().machine.memory_bytes as u64,
+            "sweep_sessions_max" => scale,
             "transfer_rate" => only_if(setup.snapshots_eagerly, 64 << 10),
             "log_segment_bytes" => setup.log_segment_bytes,
             "log_cache_bytes" => setup.log_cache_bytes,
-            "snapshot_chunk_bytes" => SNAPSHOT_CHUNK_BYTES,
+            "snapshot_chunk_bytes" => scale * SNAPSHOT_CHUNK_BYTES,
             _ => panic!("unknown limit: {name}"),
         })
     }

@@ -20,7 +20,7 @@ use libc::{
 };
 
 use super::disk::{self, Change, Disk, Entry, NameChange};
-use super::{is_active, switched_off, trace};
+use super::{heap, is_active, switched_off, trace};
 
 #[derive(Clone)]
 struct Open {
@@ -175,7 +175,7 @@ unsafe extern "C" fn closedir(directory: *mut libc::DIR) -> c_int {
 }
 
 unsafe fn copy(bytes: *const c_void, len: size_t) -> Vec<u8> {
-    unsafe { std::slice::from_raw_parts(bytes.cast(), len) }.to_vec()
+    heap::uncounted(|| unsafe { std::slice::from_raw_parts(bytes.cast(), len) }.to_vec())
 }
 
 #[unsafe(no_mangle)]
@@ -212,7 +212,7 @@ unsafe extern "C" fn pwritev(fd: c_int, pieces: *const iovec, count: c_int, at: 
         &file,
         "write",
         call,
-        Change::Write(at as u64, pieces.concat()),
+        Change::Write(at as u64, heap::uncounted(|| pieces.concat())),
     ) as ssize_t
 }
 

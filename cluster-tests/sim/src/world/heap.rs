@@ -9,10 +9,17 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use mimalloc::MiMalloc;
 
-use super::{is_active, process, switched_off};
+use super::{heap_profile, is_active, process, switched_off};
 
-/// The bytes that a process holds. Blocks can outlive their process, so an account is never freed.
-pub(super) type Account = &'static AtomicUsize;
+/// Blocks can outlive their process, so an account is never freed.
+pub(super) type Account = &'static Usage;
+
+/// The bytes that a process holds, and the most that it has ever held.
+#[derive(Default)]
+pub(super) struct Usage {
+    pub(super) held: AtomicUsize,
+    pub(super) peak: AtomicUsize,
+}
 
 /// Stores the account of each block after the block's end.
 struct Counting;
@@ -41,8 +48,14 @@ unsafe impl GlobalAlloc for Counting {
         if !block.is_null() {
             let is_counted = is_active() && IS_COUNTING.get();
             let owner = is_counted.then(process::current).flatten();
-            let account = owner.map(|process| process.heap);
-            account.map(|bytes| bytes.fetch_add(layout.size(), Relaxed));
+            let account = owner.as_ref().map(|process| process.heap);
+            if let Some((process, usage)) = owner.zip(account) {
+                let held = usage.held.fetch_add(layout.size(), Relaxed) + layout.size();
+                usage
+                    .peak
+                    .store(held.max(usage.peak.load(Relaxed)), Relaxed);
+                heap_profile::allocated(&process, block, layout.size());
+            }
             let trailer = unsafe { block.add(layout.size()) }.cast::<Option<Account>>();
             unsafe { trailer.write_unaligned(account) };
         }
@@ -51,8 +64,9 @@ unsafe impl GlobalAlloc for Counting {
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         let trailer = unsafe { block.add(layout.size()) }.cast::<Option<Account>>();
-        if let Some(bytes) = unsafe { trailer.read_unaligned() } {
-            bytes.fetch_sub(layout.size(), Relaxed);
+        if let Some(usage) = unsafe { trailer.read_unaligned() } {
+            usage.held.fetch_sub(layout.size(), Relaxed);
+            heap_profile::freed(block);
         }
         unsafe { MiMalloc.dealloc(block, with_trailer(layout)) };
     }

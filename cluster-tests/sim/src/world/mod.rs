@@ -2,22 +2,26 @@
 //!
 //! A process runs one simulation on one thread, so the world's state is thread-local.
 //!
+//! - `bandwidth`: the speed of the links between nodes.
 //! - `clock`: monotonic and wall-clock time.
 //! - `disk`: which data is durable, and disk faults.
 //! - `edge`: the node's interface to this world.
 //! - `files`: the file system calls of libc.
 //! - `heap`: the memory that each process holds.
+//! - `heap_profile`: which code holds that memory.
 //! - `network`: TCP connections, partitions and backpressure.
 //! - `observe`: the nodes' logs, metrics and panics.
 //! - `process`: one run of a node.
 //! - `system`: the clocks and the randomness of libc.
 //! - `threads`: blocking code as coroutines.
 
+pub(crate) mod bandwidth;
 pub(crate) mod clock;
 pub(crate) mod disk;
 mod edge;
 mod files;
 mod heap;
+mod heap_profile;
 pub(crate) mod network;
 mod observe;
 pub(crate) mod process;
@@ -166,6 +170,7 @@ pub(crate) fn command(command: impl FnOnce(&mut turmoil::Sim<'_>) + 'static) {
 pub(crate) fn step(sim: &mut turmoil::Sim<'_>) -> turmoil::Result<bool> {
     let is_finished = sim.step()?;
     clock::set(sim.elapsed());
+    bandwidth::after_tick();
     process::after_tick(sim);
     COMMANDS.take().into_iter().for_each(|command| command(sim));
     Ok(is_finished)

@@ -17,10 +17,10 @@ use futures_util::FutureExt;
 use roomcast_platform::edge::{self, Connection, Port};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{fail, heap, one_in, plan, process, random, trace};
+use super::{bandwidth, fail, heap, one_in, plan, process, random, trace};
 
 /// One direction of a connection, as its source and its destination.
-type Direction = (SocketAddr, SocketAddr);
+pub(super) type Direction = (SocketAddr, SocketAddr);
 
 #[derive(Default)]
 struct Network {
@@ -224,7 +224,16 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         ready!(poll_open(cx, self.remote.ip(), self.local.ip()));
         let before = to.filled().len();
-        ready!(Pin::new(&mut self.inner).poll_read(cx, to))?;
+        let share = ready!(bandwidth::poll_share(cx, (self.remote, self.local)));
+        if share < to.remaining() {
+            let mut part = ReadBuf::new(to.initialize_unfilled_to(share));
+            ready!(Pin::new(&mut self.inner).poll_read(cx, &mut part))?;
+            let bytes = part.filled().len();
+            to.advance(bytes);
+        } else {
+            ready!(Pin::new(&mut self.inner).poll_read(cx, to))?;
+        }
+        bandwidth::carried((self.remote, self.local), to.filled().len() - before);
         self.release(to.filled().len() - before);
         Poll::Ready(Ok(()))
     }

@@ -25,6 +25,7 @@ pub(super) fn is_verbose() -> bool {
 }
 
 pub(super) fn install() {
+    super::heap_profile::IS_SAMPLING.set(LOG.as_deref() == Some("heap"));
     let filter = EnvFilter::new(format!("roomcast=info,{}", LOG.as_deref().unwrap_or("off")));
     let subscriber = tracing_subscriber::registry().with(filter).with(NodeLog);
     tracing::subscriber::set_global_default(subscriber).expect("one simulation per process");

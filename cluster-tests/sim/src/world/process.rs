@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use roomcast_platform::metrics::Metrics;
@@ -15,6 +16,7 @@ use tokio::sync::Notify;
 
 use super::disk::Disk;
 use super::{clock, files, heap, network, observe, threads};
+use crate::plan::Machine;
 
 /// Why a process has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +53,7 @@ pub(crate) type Main = Pin<Box<dyn Future<Output = End> + Send>>;
 pub(crate) struct Process {
     pub(crate) name: String,
     pub(crate) host: IpAddr,
+    pub(crate) machine: Machine,
     pub(crate) disk: Option<Rc<Disk>>,
     pub(crate) feature_level: u64,
     pub(crate) started_at: Duration,
@@ -109,6 +112,7 @@ impl Process {
         let process = Rc::new(Self {
             name,
             host,
+            machine: machine_of(host),
             disk,
             feature_level,
             started_at: clock::now(),
@@ -169,7 +173,17 @@ impl Process {
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
-        self.heap.load(std::sync::atomic::Ordering::Relaxed)
+        self.heap.held.load(Relaxed)
+    }
+
+    pub(crate) fn peak_heap_bytes(&self) -> usize {
+        self.heap.peak.load(Relaxed)
+    }
+
+    /// The value of a counter, given with its labels.
+    pub(crate) fn counter(&self, series: &str) -> u64 {
+        let value = |line: &str| line.strip_prefix(series)?.trim().parse().ok();
+        self.metrics.render().lines().find_map(value).unwrap_or(0)
     }
 
     pub(crate) fn is_paused(&self) -> bool {
@@ -264,6 +278,15 @@ impl Process {
     }
 }
 
+fn machine_of(host: IpAddr) -> Machine {
+    match (&super::plan().setup.scarcity, host) {
+        (Some(it), IpAddr::V4(host)) => {
+            it.machines[usize::from(host.octets()[3] - 1) % it.machines.len()]
+        }
+        _ => Machine::AMPLE,
+    }
+}
+
 /// The software of a host. Without a process, the host rejects connections.
 async fn run_host(host: IpAddr) -> turmoil::Result {
     let new = all().into_iter().find(|it| it.host == host);
@@ -282,6 +305,7 @@ async fn run_host(host: IpAddr) -> turmoil::Result {
 
 pub(super) fn after_tick(sim: &mut turmoil::Sim<'_>) {
     for process in all() {
+        crate::checks::overload::check_memory(&process);
         let end = process.end.borrow().clone();
         if let Some(end) = end {
             process.reap(sim, &end);

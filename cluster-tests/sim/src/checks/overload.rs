@@ -1,0 +1,172 @@
+//! Checks P13. The memory limit always holds. The rest holds until the first fault or operation.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use crate::api;
+use crate::cluster::Node;
+use crate::load::socket::Socket;
+use crate::run::Run;
+use crate::world::process::{self, Process};
+use crate::world::{clock, fail, note, one_in, reached};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Longer than the pause between the transfers that spread the leaders of a new cluster.
+const STABLE_AFTER: Duration = Duration::from_secs(5);
+/// How long a publish in a quiet namespace may take, in addition to a pause of the disks.
+const QUIET_BOUND: Duration = Duration::from_secs(3);
+
+pub(crate) fn check_memory(process: &Process) {
+    let (name, peak, limit) = (
+        &process.name,
+        process.peak_heap_bytes(),
+        process.machine.memory_bytes,
+    );
+    if peak > limit {
+        fail(
+            "P13 (memory)",
+            format!("{name} held {peak} bytes, but its limit is {limit}"),
+        );
+    }
+}
+
+/// Reports something that a fault may cause, but load must not.
+pub(crate) fn needs_fault(run: &Run, subject: &str, detail: impl Into<String>) {
+    if run.has_only_load.get() {
+        fail(&format!("P13 ({subject})"), detail);
+    }
+}
+
+/// Load may cause no error other than `overloaded` with a retry time.
+pub(crate) fn check_outcome(run: &Run, outcome: &Value) {
+    if outcome["error"]["code"] == "overloaded" && outcome["error"]["retry_after_ms"].is_u64() {
+        reached("load rejected as overloaded");
+    } else if outcome["ok"] != true {
+        needs_fault(
+            run,
+            "excess work",
+            format!("a request ended with {outcome}"),
+        );
+    }
+}
+
+/// Waits for stable leaders, connects a bystander to each node, and starts the checks.
+pub(crate) async fn start(run: &'static Run) {
+    let stable = async || {
+        let before = terms_and_moves(run).await;
+        sleep(STABLE_AFTER).await;
+        (terms_and_moves(run).await == before)
+            .then_some(before)
+            .ok_or("the leaders keep changing".to_owned())
+    };
+    let before = run.until("liveness", stable).await;
+    run.has_only_load.set(true);
+    for (number, node) in run.cluster.nodes().into_iter().enumerate() {
+        let namespace = format!("/quiet{number}");
+        let socket = Socket::connect(run, Some(node.host.get()), &namespace, json!({})).await;
+        spawn_local(watch_readiness(run, Rc::clone(&node)));
+        spawn_local(async move {
+            if let Err(error) = async { stand_by(run, &node, socket?).await }.await {
+                needs_fault(
+                    run,
+                    "bystander",
+                    format!("{namespace} at {}: {error}", node.name),
+                );
+            }
+        });
+    }
+    spawn_local(watch_leaders(run, before));
+}
+
+pub(super) fn finish(run: &Run) {
+    if run.has_only_load.take() {
+        reached("load without a fault");
+    }
+    for process in process::all()
+        .iter()
+        .filter(|_| run.cluster.setup.scarcity.is_some())
+    {
+        let (peak, limit) = (process.peak_heap_bytes(), process.machine.memory_bytes);
+        note(format!(
+            "{} has held at most {} of {} MiB",
+            process.name,
+            peak >> 20,
+            limit >> 20
+        ));
+        if peak > limit / 2 {
+            reached("over half of the memory used");
+        }
+    }
+}
+
+/// The sum of the groups' terms, and the number of intended transfers. These spread the leaders,
+/// or move them away from a disk that is slower than another.
+async fn terms_and_moves(run: &Run) -> (u64, u64) {
+    let statuses = join_all(run.cluster.members().iter().map(|it| api::status(it))).await;
+    let terms = statuses
+        .iter()
+        .flatten()
+        .map(|it| it.groups.iter().map(|group| group.term).sum());
+    let disk_speed = |it: &Rc<Process>| it.disk.as_ref().map(|_| it.machine.disk_bytes_per_second);
+    let fastest = process::all().iter().filter_map(disk_speed).max();
+    let moves = |it: &Rc<Process>| {
+        let moved = |why| it.counter(&format!("roomcast_leaders_moved_total{{reason=\"{why}\"}}"));
+        moved("spread")
+            + if disk_speed(it) < fastest {
+                moved("disk")
+            } else {
+                0
+            }
+    };
+    (
+        terms.max().unwrap_or(0),
+        process::all().iter().map(moves).sum(),
+    )
+}
+
+async fn watch_leaders(run: &Run, (first_terms, first_moves): (u64, u64)) {
+    while run.has_only_load.get() {
+        let (terms, moves) = terms_and_moves(run).await;
+        if terms + first_moves > first_terms + moves {
+            needs_fault(run, "leaders", "a group has held an election");
+        }
+        sleep(2 * INTERVAL).await;
+    }
+}
+
+async fn watch_readiness(run: &Run, node: Rc<Node>) {
+    while run.has_only_load.get() {
+        if let Err(reason) = api::ready(&node).await {
+            needs_fault(run, "readiness", reason);
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Stays connected, and publishes a small event now and then on either port.
+async fn stand_by(run: &Run, node: &Node, mut socket: Socket) -> Result<(), api::Failure> {
+    while run.has_only_load.get() {
+        let began = clock::now();
+        if one_in(2) {
+            socket
+                .call("publish", &[json!({ "rooms": ["empty"] }), json!("quiet")])
+                .await?;
+        } else {
+            let body =
+                json!({ "namespace": socket.namespace, "rooms": ["empty"], "event": "quiet" });
+            api::post(node, "/v1/publish", body).await?;
+        }
+        let ((from, until), time) = (run.disk_pause.get(), clock::now() - began);
+        if time > QUIET_BOUND + until.saturating_sub(from.max(began)) {
+            return Err(format!("a publish took {time:?}").into());
+        }
+        socket.idle(INTERVAL).await?;
+    }
+    socket.leave().await;
+    Ok(())
+}
