@@ -571,6 +571,15 @@ impl Consensus {
         }
     }
 
+    /// The age of the oldest write that this node's disk has not finished.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disk_lag(&self) -> std::time::Duration {
+        self.member_state()
+            .map(|state| state.wal.lag())
+            .unwrap_or_default()
+    }
+
     /// Whether entries arrive faster than this node's disk writes them.
     #[doc(hidden)]
     #[must_use]

@@ -124,6 +124,7 @@ impl Group {
         let failed = |error: &dyn Display| start_error(id, error);
         let divergence = Arc::<Divergence>::default();
         let mut log = LogStore::new(wal.group(id), divergence.clone());
+        log.page_bytes = peers.memory.stream_page_bytes();
         let snapshots = open_snapshots(config.data_dir.clone(), id, &mut log).await;
         let snapshots = snapshots.map_err(|e| failed(&e))?;
         let transfers = Arc::new(OutgoingSnapshots::default());

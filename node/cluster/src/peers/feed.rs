@@ -112,8 +112,7 @@ impl Feed {
         let page = edge::spawn_blocking(move || Page::encode_start(&view, origins)).await;
         let page = page.map_err(|_| stopping())?;
         metrics::transfer_sent_bytes("state").increment(page.len() as u64);
-        self.pieces
-            .extend(pieces(page, limits::GATEWAY_MESSAGE_BYTES_MAX));
+        self.pieces.extend(pieces(page, page_bytes(&self.group)));
         Ok(())
     }
 
@@ -180,8 +179,7 @@ impl Feed {
         let page = Page::encode(mark, header, &updates, |index| entries.remove(&index));
         let page = page.ok_or_else(|| Status::data_loss("the Raft log lacks a gateway's event"))?;
         self.sent_bytes.increment(page.len() as u64);
-        self.pieces
-            .extend(pieces(page, limits::GATEWAY_MESSAGE_BYTES_MAX));
+        self.pieces.extend(pieces(page, page_bytes(&self.group)));
         self.sent = through;
         self.marked = (through == applied).then(Instant::now);
         Ok(())
@@ -212,9 +210,13 @@ async fn read(group: &Group, indexes: &[u64]) -> Result<BTreeMap<u64, Bytes>, St
         return Ok(BTreeMap::new());
     }
     let consensus = &group.history.consensus;
-    let read = consensus.read_first(group.id, indexes, limits::GATEWAY_MESSAGE_BYTES_MAX);
+    let read = consensus.read_first(group.id, indexes, page_bytes(group));
     let failed = |error| Status::data_loss(format!("cannot read the Raft log: {error}"));
     Ok(read.await.map_err(failed)?.into_iter().collect())
+}
+
+fn page_bytes(group: &Group) -> usize {
+    group.history.consensus.peers().memory.stream_page_bytes()
 }
 
 fn stopping() -> Status {

@@ -85,7 +85,7 @@ impl Submission {
 #[derive(Debug, Clone)]
 pub(crate) struct WriteMemory {
     writes: Arc<Pool>,
-    /// Publishes cannot use this, so a flood of them rejects no other operation.
+    /// A flood of publishes cannot fill this, so it rejects no other operation.
     spare: Arc<Pool>,
 }
 
@@ -97,6 +97,12 @@ impl WriteMemory {
         }
     }
 
+    /// Whether a publish may use the spare memory. Many namespaces together can fill `writes`.
+    fn is_light(&self, namespace: &str, bytes: usize) -> bool {
+        let held = self.writes.held_by(namespace) + self.spare.held_by(namespace);
+        held + bytes <= self.spare.capacity() / 64 && self.spare.used() < self.spare.capacity() / 2
+    }
+
     fn reserve(&self, submission: &Submission) -> Option<Reservation> {
         use Kind::{Connect, Join, Publish, SetData, SetStatus, SocketsJoin};
         let rooms = match &submission.kind {
@@ -106,7 +112,7 @@ impl WriteMemory {
         let bytes = submission.bytes + OPERATION_OVERHEAD_BYTES + rooms * ROOM_OVERHEAD_BYTES;
         let reserved = self.writes.try_reserve(&submission.namespace, bytes);
         reserved.or_else(|| match submission.kind {
-            Publish(_) => None,
+            Publish(_) if !self.is_light(&submission.namespace, bytes) => None,
             // As one owner, these leave space for resumes, acknowledgements, leaves and deletions.
             Connect(_) | Join(_) | SocketsJoin(_) | SetData(_) | SetStatus(_) => {
                 self.spare.try_reserve("growth", bytes)
@@ -208,6 +214,15 @@ fn namespace_of(kind: &Kind) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quiet_namespace_can_publish_while_others_fill_the_pool() {
+        let pool = Pool::new("test", 1 << 20);
+        let (memory, _full) = (WriteMemory::new(&pool), pool.charge("/flood", 1 << 20));
+        let publish = |name: &str| Submission::new(name.into(), Kind::Publish(Default::default()));
+        assert!(memory.reserve(&publish("/flood")).is_none());
+        assert!(memory.reserve(&publish("/quiet")).is_some());
+    }
 
     #[test]
     fn floods_of_publishes_and_joins_leave_memory_for_resumes_and_for_other_namespaces() {

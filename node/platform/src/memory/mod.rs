@@ -116,6 +116,13 @@ impl Memory {
         part_of(self.limit) / 4
     }
 
+    /// The size at which a stream to another node ends a page. Both ends of each stream keep a
+    /// buffer for its largest message, and every group has a stream for each peer.
+    #[must_use]
+    pub fn stream_page_bytes(&self) -> usize {
+        (self.limit / 512).min(1024 * 1024)
+    }
+
     /// All pools.
     #[must_use]
     pub fn pools(&self) -> [&Arc<Pool>; 5] {

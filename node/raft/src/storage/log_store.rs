@@ -45,6 +45,8 @@ pub(crate) struct LogStore {
     finished_appends: watch::Sender<u64>,
     /// Notified after a vote was saved.
     votes: watch::Sender<()>,
+    /// The size of the pages of [`Self::read_page`].
+    pub(crate) page_bytes: usize,
 }
 
 impl LogStore {
@@ -56,6 +58,7 @@ impl LogStore {
             started_appends: Arc::default(),
             finished_appends: watch::Sender::new(0),
             votes: watch::Sender::new(()),
+            page_bytes: PAGE_BYTES,
         }
     }
 
@@ -243,10 +246,10 @@ impl LogStore {
     pub(crate) async fn read_page(&self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
         // Apply always ends with a request for an empty range, which must not wake another thread.
         if from >= to || self.log.is_cached(from) {
-            return self.page(from, to, PAGE_BYTES);
+            return self.page(from, to, self.page_bytes);
         }
         let store = self.clone();
-        blocking(move || store.page(from, to, PAGE_BYTES)).await
+        blocking(move || store.page(from, to, store.page_bytes)).await
     }
 
     /// Reads the stored entries of a range. At a restart, openraft requests them by count, so the

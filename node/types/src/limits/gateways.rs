@@ -7,8 +7,6 @@ use std::time::Duration;
 pub const GATEWAY_UPDATES_RETAINED: Duration = Duration::from_secs(10);
 /// Updates in one page for a gateway. Further ones go into the next page.
 pub const GATEWAY_PAGE_UPDATES_MAX: usize = 256;
-/// Bytes of one message to a gateway. A larger page is sent in several messages.
-pub const GATEWAY_MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 /// Queries of one kind and group that a gateway has in flight. Further ones wait, up to
 /// [`GATEWAY_QUERY_DEADLINE`].
 pub const GATEWAY_QUERIES_MAX: usize = 32;

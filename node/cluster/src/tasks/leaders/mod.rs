@@ -37,6 +37,8 @@ const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// The transfer reason of a leader that its peers cannot connect to.
 const UNREACHABLE: &str = "unreachable";
 
+/// Leaders are not spread at this lag. A transfer that waits for busy disks ends in an election.
+const BUSY_DISK_LAG: Duration = Duration::from_millis(150);
 /// A disk whose queue stays full for this long is slower than the majority's.
 const SLOW_DISK_AFTER: Duration = Duration::from_secs(3);
 
@@ -282,7 +284,7 @@ pub(crate) async fn run(local: Arc<LocalNode>, leaders: Arc<LeaderBalancer>) {
             continue;
         }
         let (view, is_voter_absent) = leaders.view(&local);
-        if view != seen.0 {
+        if view != seen.0 || consensus.disk_lag() >= BUSY_DISK_LAG {
             seen = (view, Instant::now());
             continue;
         }
