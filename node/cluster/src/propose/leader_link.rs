@@ -5,6 +5,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,6 +50,8 @@ pub(crate) struct LeaderLink {
     /// The stream to the most recent leader.
     stream: Option<Stream>,
     failed: Arc<Notify>,
+    /// The number of the last request.
+    sent: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
@@ -70,6 +73,7 @@ impl LeaderLink {
             leadership,
             stream: None,
             failed: Arc::new(Notify::new()),
+            sent: Arc::default(),
         }
     }
 
@@ -102,13 +106,15 @@ impl LeaderLink {
     fn call(&self, leader: NodeId, receiver: mpsc::Receiver<ProposeRequest>) -> Option<()> {
         let mut client = self.consensus.peers().client(leader, Class::Traffic)?;
         let failed = Arc::clone(&self.failed);
-        let group = self.group;
+        let (group, sent) = (self.group, Arc::clone(&self.sent));
         edge::spawn(async move {
             match client.propose(ReceiverStream::new(receiver)).await {
                 Ok(response) => {
-                    let mut responses = response.into_inner();
+                    let (mut responses, mut resent_through) = (response.into_inner(), 0);
                     while let Ok(Some(response)) = responses.message().await {
-                        if !response.accepted {
+                        // One resend covers all requests that preceded the rejection.
+                        if !response.accepted && response.sequence > resent_through {
+                            resent_through = sent.load(Relaxed);
                             failed.notify_one();
                         }
                     }
@@ -163,7 +169,7 @@ impl Leader for LeaderLink {
                 header: Some(self.consensus.peers().header(stream.leader)),
                 group: self.group,
                 command,
-                sequence: 0,
+                sequence: self.sent.fetch_add(1, Relaxed) + 1,
                 grant,
             };
             stream.requests.try_send(request).is_ok()

@@ -410,7 +410,8 @@ impl<L: Leader> Proposer<L> {
             let pause = RETRY_PAUSE * (1 << self.failures.min(5));
             let pause = pause.min(self.transfer_time() / 16).max(RETRY_PAUSE);
             self.retry_at = Some(Instant::now() + pause);
-            self.failures = self.failures.saturating_add(1);
+            // Without a link, a resend transfers nothing, and a pause would lengthen the failover.
+            self.failures = self.failures.saturating_add(self.leader.is_intact().into());
         }
     }
 

@@ -22,6 +22,8 @@ const _: () = assert!(
 
 /// Stands for the namespace of an operation that concerns all namespaces.
 pub(super) const NODE_WIDE: &str = "";
+/// Stands for the namespace of a revocation or of a backup's barrier, which no flood may delay.
+pub(super) const ADMIN: &str = "admin commands";
 /// The memory of a queued operation and its completion, apart from its encoded size.
 const OPERATION_OVERHEAD_BYTES: usize = size_of::<Submission>() + 256;
 /// The same for each room that an operation names.
@@ -204,6 +206,8 @@ fn namespace_of(kind: &Kind) -> Option<&str> {
         Kind::Publish(it) => &it.namespace,
         Kind::SetData(it) => &it.namespace,
         Kind::DeleteEvent(it) => &it.namespace,
+        Kind::Revoke(_) | Kind::LiftRevocation(_) => ADMIN,
+        Kind::Acknowledge(it) if it.socket.is_none() => ADMIN,
         Kind::SocketsJoin(it) => &it.sockets.as_ref()?.namespace,
         Kind::SocketsLeave(it) => &it.sockets.as_ref()?.namespace,
         Kind::DisconnectSockets(it) => &it.sockets.as_ref()?.namespace,

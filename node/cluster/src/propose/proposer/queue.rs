@@ -1,7 +1,8 @@
 //! The operations that wait for a batch (docs/internals/design.md, "Backpressure").
 //!
 //! Each namespace has a lane that keeps its order. The lanes share the log by bytes, using
-//! start-time fair queuing. A node-wide operation never overtakes an earlier operation.
+//! start-time fair queuing. A node-wide operation never overtakes an earlier operation, and
+//! nothing overtakes an admin command.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use roomcast_types::limits;
 use tokio::time::Instant;
 
 use crate::propose::result::OperationError;
-use crate::propose::submissions::{NODE_WIDE, Submission};
+use crate::propose::submissions::{ADMIN, NODE_WIDE, Submission};
 use crate::propose::window::bytes_within;
 
 /// A publish that has waited this long for a working log is rejected. This outlasts a pause of the
@@ -32,7 +33,7 @@ const COST_MIN: usize = limits::BATCH_BYTES_MAX / limits::BATCH_OPS_MAX;
 pub(super) enum Budget {
     /// The first operation may have any size.
     Any(usize),
-    /// Larger operations wait for a grant. So do most publishes of a lane with more bytes.
+    /// Larger operations wait for a grant. So do most publishes while the queue has more bytes.
     Small(usize),
 }
 
@@ -124,7 +125,7 @@ impl Queue {
         let lane = self.lanes.entry(Arc::clone(&submission.namespace));
         let lane = lane.or_insert_with_key(|name| {
             self.turns
-                .insert((self.time, self.arrivals), Arc::clone(name));
+                .insert(turn_of(name, self.time, self.arrivals), Arc::clone(name));
             Lane::default()
         });
         if submission.is_publish() && lane.bytes_max.is_some_and(|max| lane.bytes > max) {
@@ -154,7 +155,9 @@ impl Queue {
             let lane = self.lanes.get_mut(&name).expect("each turn has a lane");
             let next = &lane.waiting[0].submission;
             let larger = batch.with(next);
-            let is_heavy = next.is_publish() && lane.bytes > bytes_max;
+            // Many lanes can be as heavy together as a single one.
+            let is_heavy =
+                next.is_publish() && self.totals.bytes > bytes_max && lane.bytes > bytes_max / 64;
             let needs_grant = next.bytes > bytes_max || is_heavy && larger.bytes > bytes_max / 8;
             if is_early || needs_grant && matches!(budget, Budget::Small(_)) {
                 skipped.push((turn, name));
@@ -171,7 +174,10 @@ impl Queue {
             let cost = next.bytes.max(COST_MIN) as u64;
             taken.extend(lane.waiting.pop_front());
             match lane.waiting.front() {
-                Some(next) => drop(self.turns.insert((self.time + cost, next.arrival), name)),
+                Some(next) => drop(
+                    self.turns
+                        .insert(turn_of(&name, self.time + cost, next.arrival), name),
+                ),
                 None => {
                     // New lanes begin at the current time, and must not starve the others.
                     self.time += cost.div_ceil(self.lanes.len() as u64);
@@ -234,6 +240,10 @@ impl Queue {
     }
 }
 
+fn turn_of(lane: &str, time: u64, arrival: u64) -> (u64, u64) {
+    (if lane == ADMIN { 0 } else { time }, arrival)
+}
+
 /// When an operation has waited too long for a working log.
 fn overdue_at(submission: &Submission) -> Option<Instant> {
     let wait = match submission.is_publish() {
@@ -246,4 +256,22 @@ fn overdue_at(submission: &Submission) -> Option<Instant> {
 fn reject(submission: Submission) {
     metrics::overloads("log").increment(1);
     submission.completion.fail(OperationError::Overloaded);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_admin_command_passes_a_flood_and_keeps_its_place_within_a_batch() {
+        for (earlier, place) in [(2, 2), (2000, limits::BATCH_OPS_MAX - 1)] {
+            let mut queue = Queue::default();
+            for lane in [vec!["/a"; earlier], vec![ADMIN, "/a"]].concat() {
+                let kind = roomcast_proto::command::op::Kind::Away(Default::default());
+                queue.push(Submission::new(lane.into(), kind));
+            }
+            let batch = queue.take(Budget::Any(usize::MAX));
+            assert_eq!(&*batch[place].namespace, ADMIN);
+        }
+    }
 }
