@@ -36,6 +36,7 @@ pub struct Operation {
     group: Arc<Group>,
     socket: Option<Arc<LocalSocket>>,
     kind: Result<Kind, OperationError>,
+    is_ordered: bool,
 }
 
 /// When an acknowledgement is sent, relative to the socket's events.
@@ -53,6 +54,7 @@ impl Operation {
             group,
             socket,
             kind: Ok(kind),
+            is_ordered: false,
         }
     }
 
@@ -61,6 +63,7 @@ impl Operation {
             group,
             socket: None,
             kind: Err(error),
+            is_ordered: false,
         }
     }
 
@@ -130,17 +133,21 @@ impl Operation {
         is_ordered: bool,
     ) -> impl Future<Output = ReportedResult> + use<> {
         let group = Arc::clone(&self.group);
-        self.decide().map(move |(result, by)| {
-            result.map_err(|error| match (error, is_ordered) {
-                (OperationError::Gone, true) => Refusal::invalid(error.to_string()),
-                (OperationError::Gone, false) => Refusal::new(Code::Unavailable, error.to_string()),
-                (OperationError::Overloaded, true) if by == DecidedBy::Log => Refusal::new(
-                    Code::Other("memory_full"),
-                    "the namespace has used up its share of the cluster's memory",
-                ),
-                _ => refusal(&group, error),
+        Self { is_ordered, ..self }
+            .decide()
+            .map(move |(result, by)| {
+                result.map_err(|error| match (error, is_ordered) {
+                    (OperationError::Gone, true) => Refusal::invalid(error.to_string()),
+                    (OperationError::Gone, false) => {
+                        Refusal::new(Code::Unavailable, error.to_string())
+                    }
+                    (OperationError::Overloaded, true) if by == DecidedBy::Log => Refusal::new(
+                        Code::Other("memory_full"),
+                        "the namespace has used up its share of the cluster's memory",
+                    ),
+                    _ => refusal(&group, error),
+                })
             })
-        })
     }
 
     /// Submits the operation without waiting for it. Errors are discarded.
@@ -181,7 +188,8 @@ impl Operation {
                 socket.operation_completed();
             }
         }));
-        self.group.submit_for(self.socket.as_deref(), kind, call);
+        self.group
+            .submit_for(self.socket.as_deref(), kind, call, self.is_ordered);
     }
 }
 

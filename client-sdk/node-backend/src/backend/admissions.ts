@@ -204,7 +204,9 @@ export class Admissions {
     const { uplink } = this.application, rooms = [privateRoom(sid)];
     if (!recovered && !known) {
       // The application has not seen the ID of a new socket yet, so the room with that name has no other member.
-      uplink.operations.submit({ namespace, socketsJoin: { target: { rooms: [sid] }, rooms } }, "ordered");
+      uplink.operations.submit({ namespace, socketsJoin: { target: { rooms: [sid] }, rooms } }, "ordered", ({ error }) => {
+        if (error) this.application.connections.get(sid)?.close();
+      });
     } else if (link === uplink.link) return Boolean((await uplink.operations.request({ call, join: { rooms } }, "once")).done);
     else reply({ operation: { call, join: { rooms } } });
     return true;

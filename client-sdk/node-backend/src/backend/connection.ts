@@ -248,7 +248,11 @@ export class Connection extends EventEmitter {
     const data = this.placedAt && this.socket ? dataOf(this.socket) : undefined;
     if (data === undefined || data === this.storedData) return;
     this.storedData = data;
-    this.application.uplink.operations.submit({ namespace: this.namespace, setData: { socket: this.sid, data } }, mode);
+    this.application.uplink.operations.submit({ namespace: this.namespace, setData: { socket: this.sid, data } }, mode, ({ error }) => {
+      if (error?.code !== "memory_full") return;
+      if (this.storedData === data) this.storedData = "";
+      this.fail(new RoomcastError(error.code, `socket.data was not stored: ${error.message}`));
+    });
   }
 
   private disconnect(close: boolean): void {

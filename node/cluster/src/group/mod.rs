@@ -296,19 +296,27 @@ impl Group {
     /// Submits an operation to the proposer. It fails immediately without a lease. A publish also
     /// fails immediately if the leader's disk is full.
     pub fn submit(&self, kind: Kind, completion: Completion) {
-        self.submit_for(None, kind, completion);
+        self.submit_for(None, kind, completion, false);
     }
 
     /// Like [`Self::submit`]. An operation that names only its socket needs that socket, to stay in
-    /// order with the other operations of the namespace.
+    /// order with the other operations of the namespace. `is_ordered` means that the caller retries
+    /// a rejected operation, and that its later operations must not overtake that retry.
     #[doc(hidden)]
-    pub fn submit_for(&self, socket: Option<&LocalSocket>, kind: Kind, completion: Completion) {
+    pub fn submit_for(
+        &self,
+        socket: Option<&LocalSocket>,
+        kind: Kind,
+        completion: Completion,
+        is_ordered: bool,
+    ) {
         let is_rejected = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
         if !self.holds_lease() || is_rejected {
             completion.fail(OperationError::Unavailable);
             return;
         }
-        self.submissions.submit(socket, kind, completion);
+        self.submissions
+            .submit(socket, kind, completion, is_ordered);
     }
 
     /// Submits a report about this node, after its earlier operations. Returns false, and

@@ -62,7 +62,11 @@ impl Link {
 
     /// Returns false if the request is dropped.
     fn push(&self, request: RelayRequest, user: Option<User>) -> bool {
-        let memory = QueueMemory::reserve(&self.pool, &self.owner, request.encoded_len());
+        let reserve = match request.kind {
+            Some(Kind::Emit(_)) => QueueMemory::reserve,
+            _ => QueueMemory::for_awaited,
+        };
+        let memory = reserve(&self.pool, &self.owner, request.encoded_len());
         memory.is_some_and(|memory| {
             self.shares
                 .try_send(user, &self.queue, |charge| (request, charge, memory))

@@ -40,6 +40,8 @@ pub(crate) struct Submission {
     pub(super) completion: Completion,
     /// When to fail the operation; `None` if it must be applied eventually.
     pub(super) deadline: Option<Instant>,
+    /// Once queued, it is not rejected before its deadline, because later operations depend on it.
+    pub(super) is_ordered: bool,
     /// Held until the operation is applied. `None` for small operations whose number is bounded by
     /// the number of sockets.
     pub(super) memory: Option<Reservation>,
@@ -54,6 +56,7 @@ impl Submission {
             kind,
             completion: Completion::Nothing,
             deadline: None,
+            is_ordered: false,
             memory: None,
         }
     }
@@ -151,7 +154,13 @@ impl Submissions {
 
     /// Queues an operation of a socket or of the server. It fails immediately if it is too large,
     /// or if its namespace has used its share of the memory.
-    pub(crate) fn submit(&self, socket: Option<&LocalSocket>, kind: Kind, completion: Completion) {
+    pub(crate) fn submit(
+        &self,
+        socket: Option<&LocalSocket>,
+        kind: Kind,
+        completion: Completion,
+        is_ordered: bool,
+    ) {
         let namespace = match socket {
             Some(socket) => Arc::clone(&socket.namespace),
             None => namespace_of(&kind).unwrap_or(NODE_WIDE).into(),
@@ -161,6 +170,7 @@ impl Submissions {
             return completion.fail(OperationError::TooLarge);
         }
         submission.completion = completion;
+        submission.is_ordered = is_ordered;
         submission.deadline = Some(Instant::now() + limits::OPERATION_DEADLINE);
         self.reserve_and_send(submission);
     }

@@ -59,6 +59,15 @@ impl QueueMemory {
         Some(Self { _reservation })
     }
 
+    /// Like [`Self::reserve`], but a message that a caller waits for can use a whole share.
+    pub(crate) fn for_awaited(pool: &Arc<Pool>, owner: &str, bytes: usize) -> Option<Self> {
+        let _reservation = match bytes {
+            ..=limits::QUEUE_ALLOWANCE_BYTES => None,
+            _ => Some(pool.try_reserve_above(limits::BURST_BYTES, owner, bytes)?),
+        };
+        Some(Self { _reservation })
+    }
+
     /// Like [`Self::reserve`], for the queue of a fan-out.
     pub(crate) fn of_event(pool: &Arc<Pool>, event: &Event) -> Option<Self> {
         let names = event.rooms.iter().chain(&event.except);

@@ -6,6 +6,7 @@ node-id | 0 | `0` is out of range => 1 to
 node-id | one | `one` is not a valid integer => 1 to
 data-dir |  | is empty => a directory
 data-dir | Cargo.toml/x | `Cargo.toml` is not a directory =>
+memory-limit | 100MiB | `100MiB` is out of range => 128MiB to
 disk-reserve-bytes | much | `much` is not a valid size =>
 snapshot-every-entries | 10 | `10` is out of range => 100 to
 transfer-bytes-per-second | 100KiB | `100KiB` is out of range => 1MiB to

@@ -128,7 +128,10 @@ impl Queue {
                 .insert(turn_of(name, self.time, self.arrivals), Arc::clone(name));
             Lane::default()
         });
-        if submission.is_publish() && lane.bytes_max.is_some_and(|max| lane.bytes > max) {
+        if submission.is_publish()
+            && !submission.is_ordered
+            && lane.bytes_max.is_some_and(|max| lane.bytes > max)
+        {
             return reject(submission);
         }
         self.totals = self.totals.with(&submission);
@@ -247,6 +250,7 @@ fn turn_of(lane: &str, time: u64, arrival: u64) -> (u64, u64) {
 /// When an operation has waited too long for a working log.
 fn overdue_at(submission: &Submission) -> Option<Instant> {
     let wait = match submission.is_publish() {
+        _ if submission.is_ordered => limits::OPERATION_DEADLINE,
         true => PUBLISH_WAIT_MAX,
         false => OTHER_WAIT_MAX,
     };
@@ -260,14 +264,31 @@ fn reject(submission: Submission) {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_proto::command::op::Kind;
+
     use super::*;
+
+    #[test]
+    fn an_ordered_publish_waits_as_long_as_the_operations_after_it() {
+        let (mut queue, now) = (Queue::default(), Instant::now());
+        for is_ordered in [true, false, true, false] {
+            queue.push(Submission {
+                is_ordered,
+                deadline: Some(now + limits::OPERATION_DEADLINE),
+                ..Submission::new("/a".into(), Kind::Publish(Default::default()))
+            });
+            queue.sweep(now + OTHER_WAIT_MAX, true);
+        }
+        let batch = queue.take(Budget::Any(usize::MAX));
+        assert!(batch.len() == 2 && batch.iter().all(|it| it.is_ordered));
+    }
 
     #[test]
     fn an_admin_command_passes_a_flood_and_keeps_its_place_within_a_batch() {
         for (earlier, place) in [(2, 2), (2000, limits::BATCH_OPS_MAX - 1)] {
             let mut queue = Queue::default();
             for lane in [vec!["/a"; earlier], vec![ADMIN, "/a"]].concat() {
-                let kind = roomcast_proto::command::op::Kind::Away(Default::default());
+                let kind = Kind::Away(Default::default());
                 queue.push(Submission::new(lane.into(), kind));
             }
             let batch = queue.take(Budget::Any(usize::MAX));

@@ -188,6 +188,7 @@ impl Rig {
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
         let call = move |outcome, _| outcomes.lock().push((named, outcome));
         let submission = Submission {
+            is_ordered: false,
             namespace: namespace.into(),
             kind: op(name).kind.unwrap(),
             bytes: bytes.max(name.len()),
