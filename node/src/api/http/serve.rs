@@ -69,7 +69,8 @@ fn builder() -> Builder<TokioExecutor> {
     builder
         .http1()
         .timer(TokioTimer::new())
-        .max_buf_size(limits::HEAD_BYTES_READ_MAX);
+        // The longest path and query must fit together with the headers.
+        .max_buf_size(2 * limits::HEAD_BYTES_READ_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
