@@ -389,14 +389,14 @@ impl Leadership {
                 self.backlog.notify_one();
             }
             let known = self.replica.read(GroupState::memory_limit);
-            if limited.is_none_or(|(limit, at)| Some(limit) == known || now >= at + REPEAT_AFTER)
+            if limited.is_none_or(|(replaced, at)| replaced != known || now >= at + REPEAT_AFTER)
                 && let Some(limit) = self.memory_limit()
                 && self
                     .propose(&encode(Body::MemoryLimit(limit)))
                     .await
                     .is_ok()
             {
-                limited = Some((limit, now));
+                limited = Some((known, now));
             }
             if acted.is_some_and(|at: Duration| now < at + REPEAT_AFTER) {
                 continue;

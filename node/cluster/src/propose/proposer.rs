@@ -45,7 +45,7 @@ const RESEND_AFTER: Duration = Duration::from_millis(700);
 /// The pause before resending after a rejection.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// A batch of this size never needs a grant.
-const SMALL_BATCH_BYTES: usize = 128 * 1024;
+const SMALL_BATCH_BYTES: usize = 64 * 1024;
 /// Nor does a batch that the log has recently committed in this time, apart from round trips.
 const PROMPT: Duration = Duration::from_millis(50);
 /// How long a measured speed counts as recent.

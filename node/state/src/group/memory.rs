@@ -162,8 +162,14 @@ impl GroupState {
         })
     }
 
-    pub(super) fn limit_memory(&mut self, limit: MemoryLimit) {
+    /// The group may have grown since the measurement. What it assumes about the other groups for
+    /// that time must not take the reserve, or a busy log would lock out the light owners.
+    pub(super) fn limit_memory(&mut self, mut limit: MemoryLimit) {
         if self.feature_level >= LEVEL_OF_MEMORY_LIMITS {
+            let own = self.memory_bytes();
+            let available = limit.capacity.saturating_sub(limit.other_bytes);
+            let unreserved = available.saturating_sub(own + limit.capacity / RESERVE_DIVISOR);
+            limit.own_bytes = limit.own_bytes.max(own.saturating_sub(unreserved / RIVALS));
             self.ledger.limit = Some(limit);
         }
     }

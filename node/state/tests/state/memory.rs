@@ -245,3 +245,12 @@ fn deleted_namespaces_do_not_fill_the_memory() {
     assert!(group.state.memory_bytes() < 1 << 17 && !group.state.has_backlog());
     assert!(GroupState::decode(&group.state.encode()) == Ok(group.state));
 }
+
+#[test]
+fn a_delayed_measurement_rejects_only_heavy_namespaces() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    repeat(&mut group, 0..600, "publish server /busy to={rooms}");
+    group.line(&format!("memory {CAPACITY} own=0"));
+    let results = group.ops(&["publish server /busy", "publish server /quiet"]);
+    assert_eq!(results, [OVERLOADED, OpResult::Done]);
+}
