@@ -303,11 +303,16 @@ async fn operations_accumulate_while_batches_are_in_flight() {
     rig.submit(&["a"]).await;
     rig.submit(&["b"]).await;
     assert_eq!(rig.batches(), [batch(1, "a")]);
-    rig.submit_large("c").await;
+    // With the waiting byte, this reaches the threshold and still needs no grant.
+    let fill = async |name| {
+        rig.submit_sized(name, None, limits::BATCH_BYTES_WORTHWHILE - 1);
+        settle().await;
+    };
+    fill("c").await;
     assert_eq!(rig.batches(), [batch(2, "b c")], "it is worth its own way");
     assert_eq!(limits::BATCHES_IN_FLIGHT_MAX, 2);
     rig.submit(&["d"]).await;
-    rig.submit_large("e").await;
+    fill("e").await;
     assert_eq!(rig.batches(), []);
     rig.apply(1, 1).await;
     assert_eq!(

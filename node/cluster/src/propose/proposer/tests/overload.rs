@@ -118,8 +118,9 @@ async fn a_log_that_has_just_been_fast_needs_no_grant() {
 
 #[tokio::test(start_paused = true)]
 async fn the_resends_of_a_large_rejected_batch_back_off() {
-    let rig = Rig::registered().await;
+    let rig = Rig::slow().await;
     rig.submit(&[&"x".repeat(limits::BATCH_BYTES_MAX)]).await;
+    rig.grant().await;
     for _ in 0..100 {
         rig.post.trouble.notify_one();
         pass(RETRY_PAUSE).await;
