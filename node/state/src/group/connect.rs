@@ -380,7 +380,11 @@ impl GroupState {
             return Err(Refusal::Stale);
         }
         self.settle_resumed(ctx, resume, effects);
-        let (socket, (start, point), restricted) = match self.decide_resume(ctx.position, resume) {
+        let found = self.find_resumable(resume);
+        let work = found.map_or(0, Session::work);
+        let decision = found.and_then(|session| self.decide_resume(session, ctx.position, resume));
+        self.work += work;
+        let (socket, (start, point), restricted) = match decision {
             Ok(decision) => decision,
             Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
         };
@@ -398,15 +402,14 @@ impl GroupState {
         if let Some(restricted) = restricted {
             self.restrict(ctx.position, restricted, effects);
         }
-        if !resume.moved
-            && self.feature_level >= LEVEL_OF_JOIN_REPLAYS
-            && let Some(subscription) = &mut self.session_mut(&socket).subscription
-        {
+        let records_loss = !resume.moved && self.feature_level >= LEVEL_OF_JOIN_REPLAYS;
+        let session = self.session_mut(&socket);
+        if records_loss && let Some(subscription) = &mut session.subscription {
             (subscription.resumed_at, subscription.loss) = (ctx.position, loss);
         } else {
             loss = None;
         }
-        if let Some(replays) = &mut self.session_mut(&socket).replays {
+        if let Some(replays) = &mut session.replays {
             replays.resumed = point;
         }
         let verdict = self.take_over(ctx, socket, (start, loss), is_takeover, resume, effects);
@@ -437,10 +440,7 @@ impl GroupState {
     }
 
     /// Finds the session to resume: a durable subscriber by name, any other session by pid.
-    pub(super) fn find_resumable(
-        &self,
-        resume: &command::Resume,
-    ) -> Result<&Session, ResumeRefusal> {
+    fn find_resumable(&self, resume: &command::Resume) -> Result<&Session, ResumeRefusal> {
         if let Some(name) = &resume.subscriber {
             return self.find_subscriber(&resume.namespace, resume.identity.as_deref(), name);
         }
@@ -475,10 +475,10 @@ impl GroupState {
     /// and its restricted copy if the client has lost access to rooms.
     fn decide_resume(
         &self,
+        session: &Session,
         position: Position,
         resume: &command::Resume,
     ) -> Result<(SocketId, ReplayStart, Option<Session>), ResumeRefusal> {
-        let session = self.find_resumable(resume)?;
         if session.identity.as_deref() != resume.identity.as_deref() {
             return Err(ResumeRefusal::OtherIdentity);
         }
@@ -636,7 +636,7 @@ impl GroupState {
             // report.
             session.held = Some(position);
         });
-        let session = self.session_mut(&socket);
+        let session = Arc::clone(&self.sessions[&socket]);
         let generation = session.generation;
         let pid = session.pid;
         let rooms = session.rooms().cloned().collect();
@@ -644,10 +644,10 @@ impl GroupState {
             Presence::Away { expires_us } => {
                 self.mark_presence(&socket);
                 self.timers.cancel(expires_us, TimerKey::Session(socket));
-                self.record_change_by_id(position, &socket, LifecycleKind::Back);
+                self.record_change(position, &session, LifecycleKind::Back);
             }
             Presence::Connected => {
-                self.disown(old_owner, &Arc::clone(&self.sessions[&socket]));
+                self.disown(old_owner, &session);
                 effects.push(Effect::Fenced {
                     position,
                     socket,
@@ -657,7 +657,7 @@ impl GroupState {
                 });
             }
         }
-        self.own(&Arc::clone(&self.sessions[&socket]));
+        self.own(&session);
         let at = position;
         self.touch(&socket, || match resume.moved {
             true => Touch::Moved { start, at },

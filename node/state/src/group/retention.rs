@@ -263,11 +263,12 @@ impl GroupState {
 
     /// Changes a session's cursor, owner, presence or hold, and updates the indexes that depend on
     /// them. Once a session is counted in its namespace, these fields must be changed only here.
+    /// `change` must not alter the session's footprint.
     pub(super) fn change_session(&mut self, id: &SocketId, change: impl FnOnce(&mut Session)) {
         let reached = self
             .cursor(id)
             .expect("the caller has checked that the session exists");
-        let session = self.session_mut(id);
+        let session = Arc::make_mut(self.sessions.get_mut(id).expect("it was found above"));
         let (before, held_before) = (session.cursor_key(), session.held_by());
         change(session);
         if session.follows() != before.0 {

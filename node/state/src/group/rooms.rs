@@ -274,8 +274,11 @@ impl GroupState {
                 .shrink(keys_max, has_shares.then_some(rate), &mut turn);
         }
         let name = Arc::clone(&namespace.name);
-        let rooms = intern_all(namespace, &publish.rooms);
-        let except = intern_all(namespace, &publish.except);
+        let rooms = match publish.request {
+            None => intern_all(&publish.rooms, |it| namespace.add_to_track(it, position)),
+            Some(_) => intern_all(&publish.rooms, |room| namespace.intern(room)),
+        };
+        let except = intern_all(&publish.except, |room| namespace.intern(room));
         if publish.request.is_none() {
             let names = rooms.iter().chain(&except);
             let bytes = payload_bytes(&publish) + publish.sender.len() as u64 + charge(names);
@@ -593,9 +596,12 @@ pub(super) fn distinct<'a>(rooms: &'a [String], passes: impl Fn(&str) -> bool) -
 }
 
 /// Returns the shared copies of room names, without duplicates.
-fn intern_all(namespace: &Namespace, rooms: &[String]) -> Vec<Arc<str>> {
-    let rooms = distinct(rooms, |_| true).into_iter();
-    rooms.map(|room| namespace.intern(room)).collect()
+fn intern_all(rooms: &[String], mut intern: impl FnMut(&str) -> Arc<str>) -> Vec<Arc<str>> {
+    match rooms {
+        [] => Vec::new(),
+        [room] => vec![intern(room.as_str())],
+        _ => distinct(rooms, |_| true).into_iter().map(intern).collect(),
+    }
 }
 
 /// Returns the size of the payload, which `event_bytes_max` limits.

@@ -41,13 +41,16 @@ impl GroupState {
         token: Option<Box<Token>>,
         data: &[u8],
     ) {
-        self.session_index.remove(&self.sessions[socket]);
-        self.session_mut(socket).token = token;
+        let session = &self.sessions[socket];
+        let has_new_data = session.data_from_token && session.data != data;
+        if session.token != token {
+            self.session_index.remove(session);
+            self.session_mut(socket).token = token;
+            self.session_index.insert(&self.sessions[socket]);
+        }
         self.touch(socket, || Touch::Data);
-        self.session_index.insert(&self.sessions[socket]);
-        let session = self.session_mut(socket);
-        if session.data_from_token && session.data != data {
-            session.data = Bytes::copy_from_slice(data);
+        if has_new_data {
+            self.session_mut(socket).data = Bytes::copy_from_slice(data);
             self.record_change_by_id(position, socket, LifecycleKind::Updated);
         }
     }

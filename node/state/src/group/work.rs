@@ -41,7 +41,6 @@ impl GroupState {
             Some(Kind::Join(it)) => it.rooms.len(),
             Some(Kind::Leave(it)) => it.rooms.len(),
             Some(Kind::AcknowledgeAll(it)) => it.except.len(),
-            Some(Kind::Resume(it)) => self.find_resumable(it).map_or(0, |it| it.work()),
             Some(Kind::Renew(it)) => {
                 let id = it.socket.as_ref().and_then(|it| bytes16(&it.id).ok());
                 let session = id.and_then(|id| self.sessions.get(&SocketId(id)));

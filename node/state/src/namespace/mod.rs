@@ -325,13 +325,25 @@ impl Namespace {
         })
     }
 
-    /// Adds a replayable event. The caller must then call [`Self::enforce_size`].
+    /// Adds a new event to a room, and returns the shared copy of the room's name.
+    pub(super) fn add_to_track(&mut self, name: &str, position: Position) -> Arc<str> {
+        // An existing room needs only one lookup.
+        if let Some((shared, room)) = self.rooms.get_key_value_mut(name) {
+            let before = room.footprint(name);
+            room.track.push(position);
+            self.usage.items.replace(before, room.footprint(name));
+            return Arc::clone(shared);
+        }
+        let name: Arc<str> = Arc::from(name);
+        self.change_room(&name, |room| room.track.push(position));
+        name
+    }
+
+    /// Adds a replayable event, after [`Self::add_to_track`] for each room. The caller must
+    /// then call [`Self::enforce_size`].
     pub(super) fn record(&mut self, event: EventMeta, budget: &mut Budget) {
         if event.rooms.is_empty() {
             self.broadcasts.push(event.position);
-        }
-        for name in event.rooms.iter() {
-            self.change_room(name, |room| room.track.push(event.position));
         }
         self.usage.add_event(&event);
         let (rooms, now_us) = (Arc::clone(&event.rooms), event.at_us);
