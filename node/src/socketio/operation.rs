@@ -138,9 +138,6 @@ impl Operation {
             .map(move |(result, by)| {
                 result.map_err(|error| match (error, is_ordered) {
                     (OperationError::Gone, true) => Refusal::invalid(error.to_string()),
-                    (OperationError::Gone, false) => {
-                        Refusal::new(Code::Unavailable, error.to_string())
-                    }
                     (OperationError::Overloaded, true) if by == DecidedBy::Log => Refusal::new(
                         Code::Other("memory_full"),
                         "the namespace has used up its share of the cluster's memory",

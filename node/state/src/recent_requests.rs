@@ -44,13 +44,8 @@ impl RecentRequests {
             return;
         }
         self.bytes += bytes(event);
-        // The event's bytes are slices, which would keep its whole entry in memory.
-        let mut copy = Event::clone(event);
-        let parts = [&mut copy.event, &mut copy.source.sender].into_iter();
-        for part in parts.chain(&mut copy.attachments) {
-            *part = Bytes::copy_from_slice(part);
-        }
-        self.recent.push_back((Arc::new(copy), recipients.clone()));
+        self.recent
+            .push_back((Arc::clone(event), recipients.clone()));
         while self.recent.len() > limits::QUESTIONS_KEPT_MAX
             || self.bytes > limits::QUESTIONS_KEPT_BYTES_MAX && self.recent.len() > 1
         {

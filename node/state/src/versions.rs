@@ -76,6 +76,9 @@ pub(crate) const LATEST_FORMAT: u8 = 12;
 /// The first format with the state of [`LEVEL_OF_EPOCHS`].
 pub(crate) const FORMAT_OF_EPOCHS: u8 = 12;
 
+/// The first format with the state of [`LEVEL_OF_MEMORY_LIMITS`].
+pub(crate) const FORMAT_OF_MEMORY_LIMITS: u8 = 12;
+
 /// The first format with the state of [`LEVEL_OF_BOUNDED_ENTRIES`].
 pub(crate) const FORMAT_OF_BOUNDED_ENTRIES: u8 = 12;
 

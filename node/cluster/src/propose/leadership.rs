@@ -460,6 +460,12 @@ impl Leadership {
 
     /// The memory limit to write, if the log's is out of date.
     fn memory_limit(&self) -> Option<MemoryLimit> {
+        let is_enabled = self.replica.read(|state| {
+            state.epoch().is_some() && state.feature_level() >= LEVEL_OF_MEMORY_LIMITS
+        });
+        if !is_enabled || is_planted("state-ignores-memory-limit") {
+            return None;
+        }
         let members = self.consensus.members().into_iter();
         let mut capacities: Capacities = members.map(|member| (member.id, None)).collect();
         for (node, incarnation) in self.replica.read(GroupState::producer_incarnations) {
@@ -472,12 +478,8 @@ impl Leadership {
         capacities.insert(self.consensus.node_id(), Some(own));
         let others = (0..).zip(&*self.groups).filter(|(id, _)| *id != self.group);
         let other_bytes = others.map(|(_, replica)| replica.memory_bytes()).sum();
-        self.replica.read(|state| {
-            let is_enabled = state.epoch().is_some()
-                && state.feature_level() >= LEVEL_OF_MEMORY_LIMITS
-                && !is_planted("state-ignores-memory-limit");
-            due_limit(state, &capacities, other_bytes).filter(|_| is_enabled)
-        })
+        self.replica
+            .read(|state| due_limit(state, &capacities, other_bytes))
     }
 
     /// The feature level to raise the group to, once every node supports a higher one.

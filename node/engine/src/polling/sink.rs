@@ -83,8 +83,8 @@ impl PollingSink {
     }
 
     /// Moves frames from the batch into one payload.
-    fn payload(&self, batch: &mut Batch) -> (Bytes, Written) {
-        let mut bytes = BytesMut::new();
+    fn payload(&self, batch: &mut Batch, capacity: usize) -> (Bytes, Written) {
+        let mut bytes = BytesMut::with_capacity(capacity);
         let mut written = Written::default();
         let mut packets = 0;
         while let Some(front) = batch.front() {
@@ -178,8 +178,8 @@ impl FrameSink for PollingSink {
                 continue;
             };
             let (mut payload, written) = match is_ping_alone {
-                true => self.payload(&mut batch.drain(..1).collect()),
-                false => self.payload(batch),
+                true => self.payload(&mut batch.drain(..1).collect(), 0),
+                false => self.payload(batch, bytes),
             };
             if let Some(memory) = memory {
                 payload = memory.attach(payload);

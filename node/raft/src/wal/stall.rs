@@ -30,7 +30,7 @@ impl Wal {
 
     /// The age of the oldest frame that is not durable.
     pub(crate) fn lag(&self) -> Duration {
-        let since = self.shared.tail.lock().unsynced_since;
+        let since = self.shared.tail.lock().unsynced_since();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 

@@ -76,8 +76,8 @@ pub(super) struct Tail {
     batch: Batch,
     /// The number of queued bytes.
     pub(super) waiting_bytes: usize,
-    /// When the oldest frame that is not durable was queued.
-    pub(super) unsynced_since: Option<Instant>,
+    /// When the oldest frame of the writer's current batch was queued.
+    batch_queued_at: Option<Instant>,
     /// When the oldest frame that the writer has not taken was queued.
     waiting_since: Option<Instant>,
     /// When a caller last finished waiting for room.
@@ -118,7 +118,7 @@ impl Tail {
             next,
             batch: Batch::default(),
             waiting_bytes: 0,
-            unsynced_since: None,
+            batch_queued_at: None,
             waiting_since: None,
             full_at: None,
             writing_since: None,
@@ -161,6 +161,7 @@ impl Tail {
     /// Takes all queued frames as one batch.
     pub(super) fn take(&mut self) -> Batch {
         self.waiting_bytes = 0;
+        self.batch_queued_at = self.unsynced_since();
         self.waiting_since = None;
         self.writing_since = Some(Instant::now());
         let mut batch = std::mem::take(&mut self.batch);
@@ -171,9 +172,14 @@ impl Tail {
     /// Records that the last batch, and everything before `synced`, is durable.
     pub(super) fn finished(&mut self, synced: Option<Position>) {
         self.writing_since = None;
-        self.unsynced_since = self.waiting_since;
+        self.batch_queued_at = None;
         self.shortage = None;
         self.synced = synced.unwrap_or(self.synced);
+    }
+
+    /// Returns when the oldest frame that is not durable was queued.
+    pub(super) fn unsynced_since(&self) -> Option<Instant> {
+        self.batch_queued_at.or(self.waiting_since)
     }
 
     /// Returns how long the writer has been working on its current batch.
@@ -266,8 +272,7 @@ impl Tail {
         let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
         self.next.offset += HEADER_BYTES as u32 + len;
         self.waiting_bytes += HEADER_BYTES + payload.len();
-        let since = *self.waiting_since.get_or_insert_with(Instant::now);
-        self.unsynced_since.get_or_insert(since);
+        self.waiting_since.get_or_insert_with(Instant::now);
         Slot { position, len }
     }
 }

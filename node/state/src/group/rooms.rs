@@ -332,11 +332,18 @@ impl GroupState {
     fn event_of(
         &self,
         ctx: OpContext,
-        publish: command::Publish,
+        mut publish: command::Publish,
         namespace: Arc<str>,
         rooms: Vec<Arc<str>>,
         except: Vec<Arc<str>>,
     ) -> Arc<Event> {
+        if publish.request.is_some() {
+            // Ack requests are retained, and a slice would keep the whole entry in memory.
+            let parts = [&mut publish.event, &mut publish.sender].into_iter();
+            for part in parts.chain(&mut publish.attachments) {
+                *part = Bytes::copy_from_slice(part);
+            }
+        }
         Arc::new(Event {
             request: publish.request.map(|number| AckRequest {
                 number,

@@ -36,9 +36,9 @@ use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
 use crate::versions::{
     FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_JOIN_REPLAYS,
-    FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
-    FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT, LEVEL_OF_EPOCHS,
-    LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
+    FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE,
+    FORMAT_WITHOUT_GATEWAYS, FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT,
+    LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
     LEVEL_OF_UNTRUSTED_USERS,
 };
 
@@ -116,7 +116,7 @@ impl GroupState {
             self.backlog.write(out, self.format());
             self.settings.room_rules.write(out);
         }
-        if self.format() >= FORMAT_OF_EPOCHS {
+        if self.format() >= FORMAT_OF_MEMORY_LIMITS {
             self.ledger.write(out);
         }
         out.count(self.namespaces.len());
@@ -188,7 +188,7 @@ impl GroupState {
             state.backlog = Backlog::read(&mut from, version)?;
             settings.room_rules = RoomRules::read(&mut from)?;
         }
-        if version >= FORMAT_OF_EPOCHS {
+        if version >= FORMAT_OF_MEMORY_LIMITS {
             state.ledger.read(&mut from)?;
         }
         state.set_settings(settings);

@@ -151,9 +151,11 @@ impl Queue {
     /// Removes the operations of the next batch, and returns them in the order of their arrival.
     pub(super) fn take(&mut self, budget: Budget) -> Vec<Submission> {
         let (Budget::Any(bytes_max) | Budget::Small(bytes_max)) = budget;
-        let mut taken = Vec::with_capacity(self.totals.count.min(limits::BATCH_OPS_MAX));
+        let mut taken: Vec<Waiting> = Vec::new();
         let (mut batch, mut skipped) = (Totals::default(), Vec::new());
-        while let Some((turn, name)) = self.turns.pop_first() {
+        // The next turn of a lane that has no rival.
+        let mut only: Option<((u64, u64), Arc<str>)> = None;
+        while let Some((turn, name)) = only.take().or_else(|| self.turns.pop_first()) {
             let is_early = &*name == NODE_WIDE && self.has_earlier_than(&self.lanes[&name]);
             let lane = self.lanes.get_mut(&name).expect("each turn has a lane");
             let next = &lane.waiting[0].submission;
@@ -170,6 +172,9 @@ impl Queue {
                 skipped.push((turn, name));
                 break;
             }
+            if taken.is_empty() {
+                taken.reserve_exact(self.totals.count.min(limits::BATCH_OPS_MAX));
+            }
             (batch, self.totals) = (larger, self.totals.without(next));
             lane.bytes -= next.bytes;
             lane.served += next.bytes;
@@ -177,10 +182,13 @@ impl Queue {
             let cost = next.bytes.max(COST_MIN) as u64;
             taken.extend(lane.waiting.pop_front());
             match lane.waiting.front() {
-                Some(next) => drop(
-                    self.turns
-                        .insert(turn_of(&name, self.time + cost, next.arrival), name),
-                ),
+                Some(next) => {
+                    let turn = turn_of(&name, self.time + cost, next.arrival);
+                    match self.turns.is_empty() {
+                        true => only = Some((turn, name)),
+                        false => drop(self.turns.insert(turn, name)),
+                    }
+                }
                 None => {
                     // New lanes begin at the current time, and must not starve the others.
                     self.time += cost.div_ceil(self.lanes.len() as u64);

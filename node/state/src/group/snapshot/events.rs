@@ -12,7 +12,7 @@ use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::read_event;
 use crate::namespace::{EventMeta, Namespace, PinnedEvent};
 use crate::room::Track;
-use crate::versions::{FORMAT_OF_EPOCHS, FORMAT_OF_UNTRUSTED_USERS};
+use crate::versions::{FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_UNTRUSTED_USERS};
 
 pub(super) fn write_events(
     out: &mut Writer,
@@ -44,7 +44,7 @@ pub(super) fn write_events(
                 out.option(event.owner.as_deref(), Writer::text);
             }
         }
-        if version >= FORMAT_OF_EPOCHS {
+        if version >= FORMAT_OF_MEMORY_LIMITS {
             out.int(event.deposit.into());
         }
     }
@@ -69,7 +69,7 @@ pub(super) fn read_events(
             (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
             event.owner = read_owner(from, &mut owners)?;
         }
-        if version >= FORMAT_OF_EPOCHS {
+        if version >= FORMAT_OF_MEMORY_LIMITS {
             event.deposit = from.int_up_to(u16::MAX.into(), "deposit")? as u16;
         }
         let position = event.position;
