@@ -135,10 +135,10 @@ impl Pending {
         std::mem::take(&mut self.inner.lock().must_resend)
     }
 
-    /// Fails the callbacks of an overdue batch with an unknown outcome. The batch stays in flight.
+    /// Fails a batch's overdue callbacks with an unknown outcome. The batch stays in flight.
     /// Attaches are kept: the connection has its own timeout, and a socket that is attached after
     /// that is immediately marked as disconnected.
-    pub(crate) fn give_up(&self, sequence: u64) {
+    pub(crate) fn give_up(&self, sequence: u64, is_overdue: impl Fn(usize) -> bool) {
         let completions: Vec<Completion> = {
             let mut inner = self.inner.lock();
             let Some(batch) = inner.batches.get_mut(&sequence) else {
@@ -147,9 +147,10 @@ impl Pending {
             let calls = batch
                 .completions
                 .iter_mut()
-                .filter(|c| matches!(c, Completion::Call(_)));
+                .enumerate()
+                .filter(|(op, it)| is_overdue(*op) && matches!(it, Completion::Call(_)));
             calls
-                .map(|slot| std::mem::replace(slot, Completion::Nothing))
+                .map(|(_, slot)| std::mem::replace(slot, Completion::Nothing))
                 .collect()
         };
         for completion in completions {
@@ -293,9 +294,9 @@ mod tests {
         let (pending, outcomes) = (registered(7), Outcomes::default());
         let (attach, mut attached) = attach();
         pending.add(1, vec![call("a", &outcomes), attach]);
-        pending.give_up(1);
-        pending.give_up(1);
-        pending.give_up(2);
+        pending.give_up(1, |_| true);
+        pending.give_up(1, |_| true);
+        pending.give_up(2, |_| true);
         let unknown = Err(OperationError::UnknownOutcome);
         assert_eq!(*outcomes.lock(), [("a", unknown)]);
         assert!(attached.try_recv().is_err(), "not answered");

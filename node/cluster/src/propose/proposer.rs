@@ -61,6 +61,9 @@ struct InFlight {
     sent: Instant,
     /// When the link was last known to have the batch.
     checked: Instant,
+    /// The deadline of each operation.
+    deadlines: Vec<Option<Instant>>,
+    /// The earliest of them that has not been handled.
     deadline: Option<Instant>,
     /// When its grant was requested, if it has one.
     requested: Option<Instant>,
@@ -356,7 +359,7 @@ impl<L: Leader> Proposer<L> {
             return false;
         }
         let (now, op_count) = (Instant::now(), taken.len());
-        let deadline = taken.iter().filter_map(|it| it.deadline).min();
+        let deadlines: Vec<_> = taken.iter().map(|it| it.deadline).collect();
         let churn = taken.iter().filter(|it| it.is_churn()).count();
         self.coalesce_until =
             (churn >= limits::BATCH_CROWD_MIN).then(|| now + limits::BATCH_CROWD_PAUSE);
@@ -392,7 +395,8 @@ impl<L: Leader> Proposer<L> {
             command,
             sent: now,
             checked: now,
-            deadline,
+            deadline: deadlines.iter().flatten().copied().min(),
+            deadlines,
             requested,
             _memory: memory,
         });
@@ -456,8 +460,10 @@ impl<L: Leader> Proposer<L> {
         self.coalesce_until.take_if(|until| *until <= now);
         for batch in &mut self.in_flight {
             if batch.deadline.is_some_and(|deadline| deadline <= now) {
-                batch.deadline = None;
-                self.pending.give_up(batch.sequence);
+                let deadlines = batch.deadlines.iter().flatten().copied();
+                batch.deadline = deadlines.filter(|at| *at > now).min();
+                let is_overdue = |op: usize| batch.deadlines[op].is_some_and(|at| at <= now);
+                self.pending.give_up(batch.sequence, is_overdue);
             }
         }
         if self.queue.sweep_at().is_some_and(|at| at <= now) {

@@ -460,6 +460,24 @@ async fn at_its_deadline_a_queued_operation_is_unavailable_and_a_sent_one_unknow
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_operation_of_a_batch_keeps_its_own_deadline() {
+    let rig = Rig::registered().await;
+    rig.submit_until("old", Some(Instant::now() + SECOND));
+    rig.submit(&["fresh"]).await;
+    assert_eq!(rig.batches(), [batch(1, "old fresh")]);
+    pass(2 * SECOND).await;
+    assert_eq!(
+        rig.failed(),
+        [failed("old", OperationError::UnknownOutcome)]
+    );
+    pass(limits::OPERATION_DEADLINE).await;
+    assert_eq!(
+        rig.failed(),
+        [failed("fresh", OperationError::UnknownOutcome)]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_detach_ends_the_incarnation_and_the_next_one_starts_at_sequence_one() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
