@@ -15,7 +15,6 @@ use roomcast_proto::command::ReplayRequest;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_types::ids::Position;
-use roomcast_types::limits;
 use tokio::sync::oneshot;
 
 use super::refusal::{Code, Refusal};
@@ -162,10 +161,7 @@ impl Operation {
             socket.operation_issued();
         }
         let user = socket.as_ref().and_then(|socket| socket.user.get());
-        let charge = user.map(|user| {
-            let units = 1 + kind.encoded_len() / limits::OPERATION_UNIT_BYTES;
-            self.group.operation_shares().charge(*user, units)
-        });
+        let charge = user.map(|user| self.group.charge_operation(*user, &kind));
         let traced = Traced::begin(&kind);
         let resumes = matches!(&kind, Kind::Join(join) if join.replay.is_some() && !join.by_server);
         let call = Completion::Call(Box::new(move |result, by| {

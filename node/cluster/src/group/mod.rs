@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use roomcast_platform::edge;
 use roomcast_platform::opaque::Opaque;
-use roomcast_platform::shares::{Shares, User};
+use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_proto::command::{Settings, op::Kind};
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_proto::socketio::Parser;
@@ -123,6 +123,12 @@ impl Group {
     /// Returns each user's operations that have no outcome yet.
     pub fn operation_shares(&self) -> &Arc<Shares> {
         &self.submissions.shares
+    }
+
+    /// Charges an operation to its user's share.
+    #[doc(hidden)]
+    pub fn charge_operation(&self, user: User, kind: &Kind) -> Charge {
+        self.submissions.charge(user, kind)
     }
 
     /// Starts the group's tasks.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use roomcast_platform::memory::{Pool, Reservation};
-use roomcast_platform::shares::Shares;
+use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_proto::command::op::Kind;
 use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_types::limits;
@@ -28,6 +28,8 @@ pub(super) const ADMIN: &str = "admin commands";
 const OPERATION_OVERHEAD_BYTES: usize = size_of::<Submission>() + 256;
 /// The same for each room that an operation names.
 const ROOM_OVERHEAD_BYTES: usize = 40;
+/// One user's operations in a group hold at most this fraction of the pool.
+const USER_DIVISOR: usize = 8;
 
 /// A queued operation.
 #[derive(Debug)]
@@ -67,13 +69,7 @@ impl Submission {
 
     /// What the operation counts towards [`limits::BATCH_ROOMS_MAX`].
     pub(super) fn room_count(&self) -> usize {
-        match &self.kind {
-            Kind::Connect(connect) => connect.rooms.len(),
-            Kind::Join(join) => join.rooms.len(),
-            Kind::Leave(leave) => leave.rooms.len(),
-            Kind::Publish(publish) => publish.rooms.len() / 8,
-            _ => 0,
-        }
+        room_count(&self.kind)
     }
 
     /// Whether the operation occurs in bursts when many clients connect or disconnect at once.
@@ -110,11 +106,7 @@ impl WriteMemory {
 
     fn reserve(&self, submission: &Submission) -> Option<Reservation> {
         use Kind::{Connect, Join, Publish, SetData, SetStatus, SocketsJoin};
-        let rooms = match &submission.kind {
-            Publish(publish) => publish.rooms.len() + publish.except.len(),
-            _ => submission.room_count(),
-        };
-        let bytes = submission.bytes + OPERATION_OVERHEAD_BYTES + rooms * ROOM_OVERHEAD_BYTES;
+        let bytes = submission.bytes + overhead_bytes(&submission.kind);
         let reserved = self.writes.try_reserve(&submission.namespace, bytes);
         reserved.or_else(|| match submission.kind {
             Publish(_) if !self.is_light(&submission.namespace, bytes) => None,
@@ -150,6 +142,14 @@ impl Submissions {
             },
             submitted,
         )
+    }
+
+    /// Charges an operation to its user's share. The share's units shrink with the pool.
+    pub(crate) fn charge(&self, user: User, kind: &Kind) -> Charge {
+        let unit = self.memory.writes.capacity() / USER_DIVISOR / limits::OPERATIONS_PER_USER_MAX;
+        let bytes = kind.encoded_len() + overhead_bytes(kind);
+        let units = bytes.div_ceil(unit.clamp(1, limits::OPERATION_UNIT_BYTES));
+        self.shares.charge(user, units)
     }
 
     /// Queues an operation of a socket or of the server. It fails immediately if it is too large,
@@ -208,6 +208,25 @@ impl Submissions {
     }
 }
 
+fn room_count(kind: &Kind) -> usize {
+    match kind {
+        Kind::Connect(connect) => connect.rooms.len(),
+        Kind::Join(join) => join.rooms.len(),
+        Kind::Leave(leave) => leave.rooms.len(),
+        Kind::Publish(publish) => publish.rooms.len() / 8,
+        _ => 0,
+    }
+}
+
+/// The memory of a queued operation, apart from its encoded size.
+fn overhead_bytes(kind: &Kind) -> usize {
+    let rooms = match kind {
+        Kind::Publish(publish) => publish.rooms.len() + publish.except.len(),
+        _ => room_count(kind),
+    };
+    OPERATION_OVERHEAD_BYTES + rooms * ROOM_OVERHEAD_BYTES
+}
+
 /// The namespace that an operation names.
 fn namespace_of(kind: &Kind) -> Option<&str> {
     Some(match kind {
@@ -228,6 +247,23 @@ fn namespace_of(kind: &Kind) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_user_waits_long_before_the_namespace_is_rejected() {
+        for (bytes, rooms) in [(0, 0), (8_000, 1), (50_000, 1), (0, 1_000)] {
+            let (pool, eve) = (Pool::new("test", 1 << 20), User::new("eve"));
+            let (queue, _submitted) = Submissions::new(WriteMemory::new(&pool));
+            let kind = Kind::Publish(roomcast_proto::command::Publish {
+                event: vec![0; bytes].into(),
+                rooms: vec!["r".to_owned(); rooms],
+                ..Default::default()
+            });
+            let allowed = (0..10_000).take_while(|_| !queue.shares.is_used_up(eve));
+            let charges: Vec<_> = allowed.map(|_| queue.charge(eve, &kind)).collect();
+            assert!(charges.iter().all(|_| queue.try_submit(kind.clone())));
+            assert!((1..pool.capacity() / 4).contains(&pool.used()));
+        }
+    }
 
     #[test]
     fn a_quiet_namespace_can_publish_while_others_fill_the_pool() {

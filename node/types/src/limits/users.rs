@@ -5,6 +5,7 @@
 /// Operations of one user that wait for a group's log. Above this, the user's next event waits.
 pub const OPERATIONS_PER_USER_MAX: usize = 2048;
 /// An operation counts once more for each multiple of this size, so bytes are shared too.
+/// A node with little memory uses a smaller size.
 pub const OPERATION_UNIT_BYTES: usize = 8 * 1024;
 /// Connects of one user that wait for the log. Further ones wait outside the node's queue.
 pub const CONNECTS_PER_USER_MAX: usize = super::CONNECTING_MAX / 16;
