@@ -22,6 +22,7 @@ use roomcast_state::{Event, LEVEL_OF_THIN_GATEWAYS};
 use roomcast_types::ids::{NodeId, SocketId};
 use roomcast_types::limits;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 
@@ -30,7 +31,7 @@ use crate::fanout::requests::AckArguments;
 use crate::group::Group;
 use crate::socket::unlogged::{QueueMemory, UnloggedClass};
 
-/// Pause before a broken stream is opened again.
+/// The shortest time between two attempts to open a stream to one peer.
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 
 /// The queue for one peer.
@@ -41,6 +42,7 @@ struct Link {
     pool: Arc<Pool>,
     /// The link is an owner in the pool, so that a slow peer leaves space for the others.
     owner: String,
+    opened: Instant,
 }
 
 impl Link {
@@ -55,9 +57,15 @@ impl Link {
                 shares,
                 pool,
                 owner,
+                opened: Instant::now(),
             },
             requests,
         )
+    }
+
+    /// Whether the stream is broken and may be replaced. Until then, its requests are dropped.
+    fn is_replaceable(&self) -> bool {
+        self.queue.is_closed() && self.opened.elapsed() >= REOPEN_PAUSE
     }
 
     /// Returns false if the request is dropped.
@@ -193,9 +201,9 @@ impl Relay {
             Kind::ServerAnswer(_) => "server_answer",
         };
         let mut links = self.links.lock();
-        if !links.contains_key(&to) {
-            // Forget the links to nodes that have left.
-            links.retain(|_, link| !link.queue.is_closed());
+        if links.get(&to).is_none_or(Link::is_replaceable) {
+            // This also forgets the links to nodes that have left.
+            links.retain(|_, link| !link.is_replaceable());
         }
         let link = match links.entry(to) {
             Entry::Occupied(known) => known.into_mut(),
@@ -210,9 +218,6 @@ impl Relay {
             return roomcast_platform::metrics::relay_sent(label).increment(1);
         }
         roomcast_platform::metrics::relay_dropped(label).increment(1);
-        if link.queue.is_closed() {
-            links.remove(&to);
-        }
     }
 
     /// Opens a link; `None` if the node is unknown.
@@ -224,8 +229,6 @@ impl Relay {
             if let Err(status) = client.relay(requests).await {
                 tracing::debug!(to, %status, "relay stream ended");
             }
-            // The sender notices that this stream is closed and opens a new one.
-            tokio::time::sleep(REOPEN_PAUSE).await;
         });
         Some(link)
     }
@@ -252,6 +255,16 @@ mod tests {
         assert!(links[0].0.push(RelayRequest::default(), None));
         drop(links);
         assert_eq!(pool.used(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_fails_at_once_is_replaced_only_after_a_pause() {
+        let (intact, _requests) = Link::new(2, Pool::new("test", 0));
+        let (broken, requests) = Link::new(3, Pool::new("test", 0));
+        drop(requests);
+        assert!(!broken.push(RelayRequest::default(), None) && !broken.is_replaceable());
+        tokio::time::sleep(REOPEN_PAUSE).await;
+        assert!(broken.is_replaceable() && !intact.is_replaceable());
     }
 
     #[tokio::test]
