@@ -62,6 +62,18 @@ use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHan
 use roomcast_cluster::Startup;
 use roomcast_cluster::{Cluster, Forwarder, OwnSettings};
 
+/// The backends' part of the 15 s that the Helm chart allows a shutdown beyond `drain_timeout`.
+/// Raft needs 4 s to stop.
+const BACKENDS_TIMEOUT: Duration = Duration::from_secs(15 - 4)
+    .saturating_sub(limits::HAND_OVER_DEADLINE)
+    .saturating_sub(limits::SETTLE_DEADLINE);
+
+const _: () = assert!(
+    limits::BACKEND_ANNOUNCE_DEADLINE.as_millis() + limits::BACKEND_DRAIN_DEADLINE.as_millis()
+        < BACKENDS_TIMEOUT.as_millis(),
+    "the timeout must not shorten the time for open calls"
+);
+
 /// The reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
@@ -450,8 +462,12 @@ async fn shut_down(
     {
         tracing::warn!("draining timed out; closing the remaining connections");
     }
-    if let Some(backends) = backends {
-        backends.drain().await;
+    if let Some(backends) = backends
+        && tokio::time::timeout(BACKENDS_TIMEOUT, backends.drain())
+            .await
+            .is_err()
+    {
+        tracing::warn!("the streams of this node's backends did not end in time");
     }
     tokio::join!(cluster.settle(), diagnostics::announce_shutdown(cluster));
     roomcast_platform::logging::hush_consensus();
