@@ -1,6 +1,8 @@
 /** An operation that was not carried out, usually because it exceeds a limit of the cluster. */
 export class RoomcastError extends Error {
   override readonly name = "RoomcastError";
+  /** How long to wait before a retry, if the node has named a time. */
+  readonly retryAfterMs?: number | undefined;
 
   constructor(
     /** A machine-readable reason, such as `too_large`. */
@@ -8,8 +10,10 @@ export class RoomcastError extends Error {
     message: string,
     /** The name of the event that was not sent, if the operation was an emit. */
     readonly event?: string,
+    retryAfterMs?: number | null,
   ) {
     super(event === undefined ? `roomcast: ${message}` : `roomcast: the event ${JSON.stringify(event)} was not sent: ${message}`);
+    this.retryAfterMs = retryAfterMs ?? undefined;
   }
 }
 

@@ -1,6 +1,7 @@
 import { status, type ClientReadableStream, type ServiceError } from "@grpc/grpc-js";
 import { warn, type Node, type Nodes } from "./nodes.js";
 import type { Followed__Output } from "./protocol/roomcast/v1/Followed.js";
+import { retryAfterOf, retryPause } from "./sending.js";
 
 const REDIAL_PAUSE_MS = 200;
 /** The watchdog counts ticks, so that a blocked event loop does not look like a hung node. */
@@ -69,11 +70,13 @@ export class Follower {
       this.after = item.offset;
       this.onItem(item, gap);
     });
+    let retryAfterMs = 0;
     stream.on("error", (error: ServiceError) => {
+      retryAfterMs = retryAfterOf(error);
       if (this.stream === stream) warn(`roomcast: reading from ${node.address} failed with ${status[error.code]} and is retried`);
     });
     stream.on("close", () => {
-      if (this.stream === stream) this.failOver();
+      if (this.stream === stream) this.failOver(retryAfterMs);
     });
   }
 
@@ -84,11 +87,11 @@ export class Follower {
     if (++this.silentTicks > SILENT_TICKS_MAX || this.laggingTicks > LAGGING_TICKS_MAX) this.failOver();
   }
 
-  private failOver(): void {
+  private failOver(retryAfterMs = 0): void {
     this.hangUp();
     this.silentTicks = this.laggingTicks = 0;
     this.committed = undefined;
-    this.redial = setTimeout(() => { this.dial(); }, REDIAL_PAUSE_MS);
+    this.redial = setTimeout(() => { this.dial(); }, retryPause(REDIAL_PAUSE_MS, retryAfterMs));
   }
 
   private hangUp(): void {

@@ -85,7 +85,7 @@ export class Outbox {
         return false;
       });
       return !batch.length;
-    });
+    }, ({ outcomes }) => Math.max(0, ...outcomes.map(({ error }) => error?.retryAfterMs ?? 0)));
     if (response instanceof RoomcastError) for (const job of batch) job.done(response);
   }
 

@@ -1,9 +1,20 @@
+import type { ServiceError } from "@grpc/grpc-js";
 import type { Event } from "./protocol/roomcast/v1/Event.js";
 
 /** What is sent together. */
 export const BATCH_BYTES_MAX = 1024 * 1024;
 /** Refusals that pass: the log has no leader, or too much to do. */
 export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", "timeout"]);
+
+/** The pause before a retry: the node's retry time plus up to 50%, and at least `usualMs`. */
+export function retryPause(usualMs: number, retryAfterMs = 0): number {
+  return Math.max(usualMs, Math.ceil(retryAfterMs * (1 + Math.random() / 2)));
+}
+
+/** The retry time of a failed call in milliseconds, or 0. */
+export function retryAfterOf(error: ServiceError | null): number {
+  return Number(error?.metadata.get("grpc-retry-pushback-ms")[0]) || 0;
+}
 
 /** What an event takes in a message. */
 export function eventBytes(event: Event | null | undefined): number {

@@ -1,8 +1,10 @@
 // Compares the queue of operations with their sequential execution, while results are reordered, lost or negative. Needs no nodes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Metadata, status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { Operations } from "../dist/esm/backend/operations.js";
+import { Outbox } from "../dist/esm/outbox.js";
 
 const target = { rooms: ["socket"] };
 const operations = fc.constantFrom(
@@ -75,4 +77,29 @@ test("retries leave the rooms and the data that the program's order gives", (t) 
     }
     assert.deepEqual([model.actual, model.unsettled, model.queue.size], [model.expected, 0, 0]);
   }), { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 3000) });
+});
+
+test("a retry time postpones the retry of all operations", (t) => {
+  const pauses = new Set(), model = new Model();
+  t.mock.method(Math, "random", () => 0.5);
+  t.mock.method(globalThis, "setTimeout", (_, ms) => pauses.add(ms) && ms);
+  t.mock.method(globalThis, "clearTimeout", (ms) => pauses.delete(ms));
+  [{ code: "unavailable" }, { code: "overloaded", retryAfterMs: 1000 }, { code: "unavailable" }].forEach((error, index) => {
+    model.submit({ emit: { target } });
+    model.queue.settle({ number: index + 1, error });
+  });
+  assert.deepEqual([...pauses], [1250]);
+});
+
+test("a batch waits for the retry time of its call or of its outcomes", async (t) => {
+  const outbox = new Outbox({ nodes: ["127.0.0.1:1"] });
+  const responses = [
+    [{ code: status.RESOURCE_EXHAUSTED, metadata: Metadata.fromHttp2Headers({ "grpc-retry-pushback-ms": "1000" }) }],
+    ...[{ code: "overloaded", retryAfterMs: 2000 }, { code: "unavailable" }, undefined].map((error) => [null, { outcomes: [{ error }] }]),
+  ];
+  t.mock.method(Math, "random", () => 0.5);
+  t.mock.method(outbox.caller.nodes, "dial", () => ({ close() {}, api: { PublishBatch: (...args) => args.at(-1)(...responses.shift()) } }));
+  const wait = t.mock.method(outbox.caller, "wait", () => undefined);
+  await new Promise((done) => outbox.push({ publish: {}, done }));
+  assert.deepEqual(wait.mock.calls.map((call) => call.arguments[0]), [1250, 2500, 200]);
 });

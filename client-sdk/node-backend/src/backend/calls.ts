@@ -43,7 +43,7 @@ export class CallAcks {
     uplink.operations.submit({ namespace, ask: { target, event, timeoutMs } }, "once", ({ answers, error }) => {
       const [answer] = answers?.answers ?? [];
       if (answer) connection.receive(ACK, answer.args || "[]", answer.attachments, packet.id);
-      else if (error) fail(new RoomcastError(error.code, error.message, event.name));
+      else if (error) fail(new RoomcastError(error.code, error.message, event.name, error.retryAfterMs));
     });
   }
 }

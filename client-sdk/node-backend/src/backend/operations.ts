@@ -1,7 +1,7 @@
 import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { Operation } from "../protocol/roomcast/v1/Operation.js";
 import type { Result__Output } from "../protocol/roomcast/v1/Result.js";
-import { eventBytes, PASSING } from "../sending.js";
+import { eventBytes, PASSING, retryPause } from "../sending.js";
 import { batches } from "./batches.js";
 import type { Link } from "./link.js";
 
@@ -56,6 +56,7 @@ export class Operations {
   /** The registration in flight. Later operations wait for it, because their events may invite clients to a new namespace. */
   private registration = 0;
   private retry: NodeJS.Timeout | undefined;
+  private retryAt = 0;
   private retries = 0;
   private isRetry = false;
 
@@ -116,16 +117,25 @@ export class Operations {
     const isGone = found.operation.setData && error?.message.includes("socket is gone");
     if (error && !isGone && (found.mode === "once" ? error.code === "unavailable" && found.operation.ask : PASSING.has(error.code))) {
       found.isSent = false;
-      this.retry ??= setTimeout(() => {
-        const doublings = Math.log2(++this.retries / RETRIES_PER_NODE);
-        if (doublings >= 0 && Number.isInteger(doublings)) this.link().redial();
-        else this.repeat();
-      }, RETRY_PAUSE_MS);
+      this.scheduleRetry(error.retryAfterMs);
     } else if (!found.change) this.finish(found, result);
     else if (found.isSent && !found.attempts) {
       found.change.result = result;
       if (!this.pending.has(found.change.previous)) this.finishChanges(found);
     }
+  }
+
+  /** All operations share one retry, so a later retry time postpones it. */
+  private scheduleRetry(retryAfterMs = 0): void {
+    if (this.retry && (!retryAfterMs || performance.now() + retryAfterMs <= this.retryAt)) return;
+    const pause = retryPause(RETRY_PAUSE_MS, retryAfterMs);
+    clearTimeout(this.retry);
+    this.retryAt = performance.now() + pause;
+    this.retry = setTimeout(() => {
+      const doublings = Math.log2(++this.retries / RETRIES_PER_NODE);
+      if (doublings >= 0 && Number.isInteger(doublings)) this.link().redial();
+      else this.repeat();
+    }, pause);
   }
 
   private finishChanges(first: Pending | undefined): void {

@@ -4,7 +4,7 @@ import { ownSockets, read } from "../own.js";
 import type { BackendEvent__Output } from "../protocol/roomcast/v1/BackendEvent.js";
 import type { _roomcast_v1_Done_Answer as Answer } from "../protocol/roomcast/v1/Done.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
-import { eventBytes, within } from "../sending.js";
+import { eventBytes, retryPause, within } from "../sending.js";
 import { encode, type NamedEvent } from "../text.js";
 import type { Application } from "./application.js";
 import { ExpiringMap } from "./expiring.js";
@@ -43,7 +43,7 @@ export class Processes {
     }
     void this.deliver(namespace, event, callback !== undefined).then(({ answers, error }) => {
       const missing = answers?.missing.length, acks = answers?.answers.filter(({ args }) => args !== ABSENT.args) ?? [];
-      const failure = error && new RoomcastError(error.code, error.message, event.name);
+      const failure = error && new RoomcastError(error.code, error.message, event.name, error.retryAfterMs);
       const timeout = missing ? new Error(`timeout reached: missing ${String(missing)} responses`) : null;
       if (callback) callback(error?.code === "closed" ? null : failure ?? timeout, acks.map((ack) => read(ack)[0]));
       else if (failure) uplink.report(failure);
@@ -79,8 +79,9 @@ export class Processes {
       const result = await uplink.operations.request({ namespace, tell: { event, withAck, key, timeoutMs: TIMEOUT_MS } }, "once");
       const isInDoubt = result.error?.code === "lost" || Boolean(result.answers?.missing.length);
       const mayRepeat = result.error?.code === "overloaded" || (isInDoubt && uplink.hasChannels);
-      if (!mayRepeat || Date.now() + RETRY_PAUSE_MS >= deadline) return result;
-      await sleep(RETRY_PAUSE_MS);
+      const pause = retryPause(RETRY_PAUSE_MS, result.error?.retryAfterMs);
+      if (!mayRepeat || Date.now() + pause >= deadline) return result;
+      await sleep(pause);
     }
   }
 

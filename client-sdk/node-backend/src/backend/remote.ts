@@ -7,7 +7,7 @@ import type { FetchSocketsResponse__Output as Page } from "../protocol/roomcast/
 import type { RemoteSocket__Output } from "../protocol/roomcast/v1/RemoteSocket.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
 import { privateRoom, visible } from "../rooms.js";
-import { within } from "../sending.js";
+import { retryAfterOf, retryPause, within } from "../sending.js";
 import type { Application } from "./application.js";
 import { chunks } from "./batches.js";
 import { NAMES_MAX } from "./membership.js";
@@ -60,10 +60,10 @@ export async function listSockets(uplink: Uplink, namespace: string, anyOf: stri
 
 /** Asks the node of the current stream, until one responds or the server closes. */
 async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<Page | undefined> {
-  for (let attempt = 0; !uplink.isClosed; attempt++) {
+  for (let attempt = 0, retryAt = 0; !uplink.isClosed; attempt++) {
     if (attempt) await sleep(RETRY_PAUSE_MS);
     const { node } = uplink.link;
-    if (!node) continue;
+    if (!node || performance.now() < retryAt) continue;
     const [error, page] = await new Promise<[ServiceError | null, Page?]>((resolve) => {
       const call = node.api.FetchSockets(request, node.metadata, { deadline: Date.now() + DEADLINE_MS }, (...outcome) => {
         clearInterval(watching);
@@ -73,6 +73,7 @@ async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<P
     });
     if (page) return page;
     if (error && PERMANENT.has(error.code)) throw error;
+    retryAt = performance.now() + retryPause(0, retryAfterOf(error));
   }
   return undefined;
 }

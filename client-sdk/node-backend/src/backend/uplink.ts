@@ -149,7 +149,7 @@ export class Uplink {
       return;
     }
     operations.submit({ namespace, emit: { target, event, numericName, key: this.key() } }, "ordered", ({ error }) => {
-      if (error) fail(new RoomcastError(error.code, error.message, event.name));
+      if (error) fail(new RoomcastError(error.code, error.message, event.name, error.retryAfterMs));
     });
   }
 

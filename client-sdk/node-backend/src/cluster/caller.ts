@@ -5,6 +5,7 @@ import { reaches, sameLog } from "../follower.js";
 import { Nodes, warn, type Node, type NodesOptions } from "../nodes.js";
 import type { HistoryRequest } from "../protocol/roomcast/v1/HistoryRequest.js";
 import type { HistoryResponse__Output } from "../protocol/roomcast/v1/HistoryResponse.js";
+import { retryAfterOf, retryPause } from "../sending.js";
 
 export type Call<Response> = (node: Node, options: CallOptions, done: requestCallback<Response>) => void;
 
@@ -31,8 +32,10 @@ export class Caller {
     return this.retried.size > 0;
   }
 
-  /** Returns the first response that `accept` agrees to, or a permanent failure. */
-  async call<Response>(call: Call<Response>, accept: (response: Response) => boolean = () => true): Promise<Response | RoomcastError> {
+  /** Returns the first response that `accept` agrees to, or a permanent failure. `retryAfter` reads the retry time of any other response. */
+  async call<Response>(
+    call: Call<Response>, accept: (response: Response) => boolean = () => true, retryAfter?: (response: Response) => number,
+  ): Promise<Response | RoomcastError> {
     for (let ms = DEADLINE_MS; !this.stopped;) {
       const node = this.node ??= this.nodes.dial();
       const [error, response] = await new Promise<[ServiceError | null, Response | undefined]>((resolve) => {
@@ -49,10 +52,16 @@ export class Caller {
       }
       if (this.node === node) this.disconnect();
       this.retried.add(call);
-      await sleep(RETRY_PAUSE_MS);
+      const pause = retryPause(RETRY_PAUSE_MS, response ? retryAfter?.(response) : retryAfterOf(error));
+      await this.wait(pause);
     }
     this.retried.delete(call);
     return new RoomcastError("closed", "the server was closed before a node confirmed the operation");
+  }
+
+  /** Sleeps in steps, so that a long pause does not delay a stop. */
+  private async wait(ms: number): Promise<void> {
+    for (let left = ms; left > 0 && !this.stopped; left -= RETRY_PAUSE_MS) await sleep(Math.min(left, RETRY_PAUSE_MS));
   }
 
   /** Reads a room's history from a node that has reached the offset `fresh`. */
