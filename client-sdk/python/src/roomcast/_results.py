@@ -15,11 +15,13 @@ class Published:
 class RoomcastError(Exception):
     """A failure with a machine-readable `code`, such as `forbidden`."""
 
-    def __init__(self, code: str, message: str) -> None:
+    def __init__(self, code: str, message: str, *, retry_after: float | None = None) -> None:
         # Task queues pickle exceptions, which restores them from `args`.
         super().__init__(code, message)
         self.code = code
         self.message = message
+        self.retry_after = retry_after
+        """The seconds to wait before a retry, if the node has named a time."""
 
     def __str__(self) -> str:
         return f"{self.code}: {self.message}"
@@ -28,8 +30,8 @@ class RoomcastError(Exception):
 class PublishError(RoomcastError):
     """A publish failed. With the code `unknown_outcome`, the event may exist; retry with the same `key`."""
 
-    def __init__(self, code: str, message: str, key: str) -> None:
-        super().__init__(code, message)
+    def __init__(self, code: str, message: str, key: str, *, retry_after: float | None = None) -> None:
+        super().__init__(code, message, retry_after=retry_after)
         self.args = (code, message, key)
         self.key = key
 

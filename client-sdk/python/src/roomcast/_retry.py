@@ -1,9 +1,11 @@
 """Decides which failures are retried, and after which delay."""
 
 import random
+import re
 from collections.abc import Iterator
+from typing import Any
 
-from ._results import PublishError
+from ._results import PublishError, RoomcastError
 
 OUTCOME_UNKNOWN = frozenset({"unknown_outcome", "timeout"})
 TEMPORARY = OUTCOME_UNKNOWN | {"unavailable", "overloaded", "rate_limited"}
@@ -12,11 +14,26 @@ DELAY_MIN_S = 0.05
 DELAY_MAX_S = 2.0
 
 
-def publish_error(code: str, message: str, key: str, *, may_be_applied: bool) -> PublishError:
+def publish_error(last: RoomcastError, key: str, *, may_be_applied: bool) -> PublishError:
     """The failure of the last attempt says nothing about the outcome of an earlier one."""
+    code, message = last.code, last.message
     if may_be_applied and code != "unknown_outcome":
-        return PublishError("unknown_outcome", f"the last attempt failed with {code}: {message}", key)
-    return PublishError(code, message, key)
+        code, message = "unknown_outcome", f"the last attempt failed with {code}: {message}"
+    return PublishError(code, message, key, retry_after=last.retry_after)
+
+
+def seconds(value: object, *, per_second: int = 1000) -> float | None:
+    """Parses a retry time, which is in milliseconds by default. Ignores an invalid one."""
+    return int(str(value)) / per_second if re.fullmatch(r"[0-9]{1,10}", str(value)) else None
+
+
+def grpc_retry_after(error: Any) -> float | None:
+    return seconds(dict(tuple(error.trailing_metadata() or ())).get("grpc-retry-pushback-ms"))
+
+
+def pause(usual: float, retry_after: float | None) -> float:
+    """The node's retry time plus up to 50%, and at least the usual delay."""
+    return max(usual, (retry_after or 0) * random.uniform(1, 1.5))
 
 
 def delays() -> Iterator[float]:

@@ -15,7 +15,7 @@ from typing import Any, NotRequired, TypedDict
 
 import grpc
 
-from . import _checks, _payload
+from . import _checks, _payload, _retry
 from ._callbacks import resolve
 from ._grpc import MESSAGE_BYTES_MAX, ApiToken, Endpoints, Tls
 from ._proto import adopt
@@ -36,9 +36,11 @@ _logger = logging.getLogger(__name__)
 class Refused(Exception):
     """A handler raises it to reject a client's request. An operation raises it if the node rejects it."""
 
-    def __init__(self, code: str, message: str) -> None:
+    def __init__(self, code: str, message: str, *, retry_after: float | None = None) -> None:
         super().__init__(message)
         self.code = code
+        self.retry_after = retry_after
+        """The seconds to wait before a retry of the operation. Clients do not receive it."""
 
 
 class Joined(TypedDict):
@@ -128,6 +130,7 @@ class Backend:
         endpoints = Endpoints(nodes, token, tls)
         last_errors: dict[str, str | None] = {}
         for node in itertools.cycle(endpoints.nodes):
+            retry_after = None
             try:
                 await self.__serve(endpoints, node)
             except grpc.aio.AioRpcError as error:
@@ -136,9 +139,10 @@ class Backend:
                 if last_errors.get(node) != error.details():
                     _logger.warning("%s: the stream to %s failed: %s", self.name, node, error.details())
                 last_errors[node] = error.details()
+                retry_after = _retry.grpc_retry_after(error)
             finally:
                 self.__end_stream()
-            await asyncio.sleep(REDIAL_PAUSE_S)
+            await asyncio.sleep(_retry.pause(REDIAL_PAUSE_S, retry_after))
 
     def __end_stream(self) -> None:
         if self.__outgoing is not None:
@@ -161,7 +165,8 @@ class Backend:
         awaited = self.__results[number] = asyncio.get_running_loop().create_future()
         result: protocol.Result = await awaited
         if result.HasField("error"):
-            raise Refused(result.error.code, result.error.message)
+            retry_after = result.error.retry_after_ms / 1000 or None
+            raise Refused(result.error.code, result.error.message, retry_after=retry_after)
         return result
 
     def _send(self, **message: Any) -> None:

@@ -14,7 +14,7 @@ import grpc
 from . import _checks, _payload, _retry
 from ._grpc import MESSAGE_BYTES_MAX, ApiToken, Endpoints, Tls
 from ._proto import api_pb2 as api
-from ._results import Published, PublishError
+from ._results import Published, PublishError, RoomcastError
 
 _METHOD = "/roomcast.v1.Api/Publish"
 # The permanent failures that a proxy or another service reports, without `roomcast-code`.
@@ -55,11 +55,12 @@ class _Attempts:
         metadata = dict(tuple(error.trailing_metadata() or ()))
         code = metadata.get("roomcast-code") or _CODES.get(error.code(), "unknown_outcome")
         self._may_be_applied |= code in _retry.OUTCOME_UNKNOWN
-        delay = next(self._delays)
+        retry_after = _retry.grpc_retry_after(error)
+        delay = _retry.pause(next(self._delays), retry_after)
         if code in _retry.TEMPORARY and time.monotonic() + delay < self._deadline:
             return delay
-        message = f"{node}: {error.details()}"
-        raise _retry.publish_error(code, message, self._key, may_be_applied=self._may_be_applied) from None
+        last = RoomcastError(code, f"{node}: {error.details()}", retry_after=retry_after)
+        raise _retry.publish_error(last, self._key, may_be_applied=self._may_be_applied) from None
 
 
 class _Base(Generic[_Channel]):

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ssl
+import time
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from functools import partial
@@ -177,9 +178,7 @@ class Client:
         except RoomcastError as error:
             if isinstance(error, Disconnected) and not may_be_applied:
                 raise
-            raise _retry.publish_error(
-                error.code, error.message, key, may_be_applied=may_be_applied
-            ) from None
+            raise _retry.publish_error(error, key, may_be_applied=may_be_applied) from None
         if ack is None:
             raise PublishError("unknown_outcome", "the session was lost, and the key with it", key)
         return Published(ack["offset"], ack.get("duplicate", False))
@@ -224,6 +223,7 @@ class Client:
 
     async def _retry(self, attempt: Callable[[Connection], Awaitable[T]]) -> T:
         delays = _retry.delays()
+        deadline, may_be_applied = time.monotonic() + self._timeout, False
         async with self._deadline("unknown_outcome"):
             while True:
                 connection = await self._connection()
@@ -232,7 +232,11 @@ class Client:
                 except RoomcastError as error:
                     if error.code not in _retry.TEMPORARY:
                         raise
-                await asyncio.sleep(next(delays))
+                    may_be_applied |= error.code in _retry.OUTCOME_UNKNOWN
+                    delay = _retry.pause(next(delays), error.retry_after)
+                    if error.retry_after and not may_be_applied and time.monotonic() + delay >= deadline:
+                        raise
+                await asyncio.sleep(delay)
 
     async def _run(self) -> None:
         connecting = asyncio.create_task(self._session.run())

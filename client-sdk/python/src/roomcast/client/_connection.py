@@ -19,6 +19,7 @@ import aiohttp
 import engineio
 from socketio import packet
 
+from .. import _retry
 from .._results import Disconnected, RoomcastError
 
 MESSAGE_BYTES_MAX = 8 << 20
@@ -61,7 +62,8 @@ def checked(ack: Any) -> Any:
     """Raises the error that an acknowledgement contains."""
     match ack:
         case {"ok": False, "error": {"code": str(code)} as error}:
-            raise RoomcastError(code, str(error.get("message", "")))
+            retry_after = _retry.seconds(error.get("retry_after_ms"))
+            raise RoomcastError(code, str(error.get("message", "")), retry_after=retry_after)
     return ack
 
 
@@ -96,6 +98,9 @@ class Connection:
                 url, dict(self._transport.headers), ["websocket"], self._transport.path
             )
         except engineio.exceptions.ConnectionError as error:
+            headers = getattr(error.__context__, "headers", None) or {}
+            if retry_after := _retry.seconds(headers.get("Retry-After"), per_second=1):
+                raise RoomcastError("unavailable", str(error.__context__), retry_after=retry_after) from error
             raise ConnectionError(str(error.__context__ or error)) from error
         await self._send(self._encode(packet.CONNECT, auth))
 

@@ -5,6 +5,7 @@ import contextlib
 import itertools
 import logging
 import random
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -73,13 +74,19 @@ class Session:
         """Connects to one node after the other, until the server rejects or disconnects the client."""
         delays = _retry.delays()
         urls = itertools.cycle(random.sample(self._urls, len(self._urls)))
+        # A draining node names a retry time too, which must not delay the move to another node.
+        retry_at: dict[str, float] = {}
         while True:
-            url, connection = next(urls), Connection(self._transport, self._receive)
+            if (url := next(urls)) in retry_at:
+                await asyncio.sleep(retry_at.pop(url) - time.monotonic())
+            connection = Connection(self._transport, self._receive)
             try:
                 await _first(self._serve(connection, url), connection.ended.wait())
                 self.last_failure = f"{url}: the connection was lost"
             except Exception as error:  # noqa: BLE001 - the token callbacks can raise anything
                 self.last_failure = f"{url}: {error!r}"
+                if isinstance(error, RoomcastError):
+                    retry_at[url] = time.monotonic() + _retry.pause(0, error.retry_after)
             except asyncio.CancelledError:
                 if self._has_session.is_set():
                     await self._finish(connection)
@@ -134,6 +141,7 @@ class Session:
         accepted = self._auth.get("token")
         while await self._token_expiring.wait():
             self._token_expiring.clear()
+            retry_after = None
             try:
                 await self._fetch_token()
                 if (token := self._auth.get("token")) == accepted:
@@ -144,8 +152,9 @@ class Session:
                     accepted = token
             except Exception as error:  # noqa: BLE001 - the token callback can raise anything
                 _logger.warning("the token was not renewed: %r", error)
+                retry_after = error.retry_after if isinstance(error, RoomcastError) else None
                 self._token_expiring.set()
-            await asyncio.sleep(RENEWAL_INTERVAL_S)
+            await asyncio.sleep(_retry.pause(RENEWAL_INTERVAL_S, retry_after))
 
     async def _report_progress(self, connection: Connection) -> None:
         reported = None

@@ -1,0 +1,85 @@
+"""Retry times, against mock servers."""
+
+import asyncio
+import pickle
+from types import SimpleNamespace
+from typing import Any
+
+import grpc
+import pytest
+import socketio
+from aiohttp import web
+
+from cluster import DEADLINE_S
+from roomcast import AsyncPublisher, Client, PublishError, RoomcastError, _retry
+from test_session import serving
+
+TIMEOUT_S = 5000
+
+
+@pytest.fixture
+def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """Records and skips long sleeps."""
+    skipped: list[float] = []
+    real = asyncio.sleep
+
+    async def sleep(delay: float) -> None:
+        if delay > 500:
+            skipped.append(delay)
+        await real(0 if delay > 500 else delay)
+
+    monkeypatch.setattr("asyncio.sleep", sleep)
+    monkeypatch.setattr("random.uniform", lambda low, high: (low + high) / 2)
+    return skipped
+
+
+@pytest.mark.parametrize("value", [None, "", "soon", -1, True, float("inf"), 10**400])
+def test_an_invalid_retry_time_is_ignored(value: object) -> None:
+    assert _retry.seconds(value) is None
+
+
+async def test_a_publisher_waits_for_the_retry_time_within_its_timeout(pauses: list[float]) -> None:
+    times = ["1000000", "6000000"]
+
+    async def publish(_: bytes, context: Any) -> None:
+        metadata = ("roomcast-code", "overloaded"), ("grpc-retry-pushback-ms", times.pop(0))
+        await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "busy", metadata)
+
+    methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(publish)}
+    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("roomcast.v1.Api", methods)])
+    node = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    await server.start()
+    try:
+        async with AsyncPublisher(node, timeout=TIMEOUT_S, attempt_timeout=DEADLINE_S) as publisher:
+            with pytest.raises(PublishError, match=r"^overloaded") as raised:
+                await asyncio.wait_for(publisher.publish("room", "n"), DEADLINE_S)
+    finally:
+        await server.stop(None)
+    assert (pauses, pickle.loads(pickle.dumps(raised.value)).retry_after) == ([1250], 6000)
+
+
+async def test_a_client_waits_for_the_retry_times_of_handshakes_and_requests(pauses: list[float]) -> None:
+    server = socketio.AsyncServer(async_mode="aiohttp", always_connect=True)
+    rejections = [web.Response(status=503, headers={"retry-after": "2000"})]
+    errors = [{"code": "overloaded", "retry_after_ms": ms} for ms in (1_000_000, 6_000_000)]
+
+    async def handle(request: web.Request) -> Any:
+        return rejections.pop() if rejections else await server.handle_request(request)
+
+    async def connect(sid: str, *_: object) -> None:
+        session = {"id": "id", "pid": "pid", "recovered": False, "reason": "new"}
+        await server.emit("roomcast:session", (session, {"resume": "e.7.0"}), to=sid)
+
+    server.on("connect", connect)
+    server.on("publish", lambda *_: {"ok": False, "error": errors.pop(0)})
+    node = SimpleNamespace(
+        attach=lambda app: app.router.add_get("/socket.io/", handle), shutdown=server.shutdown
+    )
+    async with (
+        asyncio.timeout(DEADLINE_S),
+        serving(node) as url,
+        Client(url, on_gap=print, timeout=TIMEOUT_S) as client,
+    ):
+        with pytest.raises(RoomcastError, match=r"^overloaded") as raised:
+            await client.publish("room", "n")
+    assert (pauses, raised.value.retry_after) == ([pytest.approx(2500, abs=DEADLINE_S), 1250], 6000)
