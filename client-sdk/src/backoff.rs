@@ -59,10 +59,21 @@ impl Backoff {
         base.mul_f64(1.0 + jitter * (2.0 * random.clamp(0.0, 1.0) - 1.0))
     }
 
+    /// The next delay, which also respects the server's retry time.
+    pub(crate) fn delay_after(&mut self, retry_after: Option<Duration>, random: f64) -> Duration {
+        let requested = with_jitter(retry_after.unwrap_or_default(), random);
+        self.next_delay(random).max(requested)
+    }
+
     /// Resets the delay after a namespace has connected.
     pub(crate) fn reset(&mut self) {
         self.attempt = 0;
     }
+}
+
+/// A server's retry time plus up to 50 %. `random` is uniform in `[0, 1)`.
+pub(crate) fn with_jitter(retry_after: Duration, random: f64) -> Duration {
+    retry_after.saturating_add(retry_after.mul_f64(random / 2.0))
 }
 
 #[cfg(test)]
@@ -85,6 +96,17 @@ mod tests {
     fn jitter_spreads_the_first_retry_over_half_to_one_and_a_half_seconds() {
         assert_eq!(delays(0.0, 1), [500]);
         assert_eq!(delays(1.0, 1), [1500]);
+    }
+
+    #[test]
+    fn jitter_only_lengthens_a_retry_time() {
+        let secs = Duration::from_secs;
+        let delay =
+            |time, random| Backoff::new(BackoffOptions::default()).delay_after(time, random);
+        assert_eq!(delay(None, 0.5), secs(1));
+        assert_eq!(delay(Some(secs(8)), 0.0), secs(8));
+        assert_eq!(delay(Some(secs(8)), 0.5), secs(10));
+        assert_eq!(delay(Some(Duration::MAX), 0.5), Duration::MAX);
     }
 
     #[test]

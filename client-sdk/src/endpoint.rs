@@ -141,8 +141,8 @@ impl EndpointList {
         })
     }
 
-    pub(crate) fn count(&self) -> usize {
-        self.endpoints.len()
+    pub(crate) fn is_forced(&self) -> bool {
+        self.forced.is_some()
     }
 
     /// Makes `endpoint` the next one, once; it need not be in the list.

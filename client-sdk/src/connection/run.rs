@@ -1,17 +1,17 @@
 //! The connection task's main loop: wait until a socket needs a transport, open one, serve it, and
 //! repeat.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::auth::RetryPolicy;
-use crate::backoff::Backoff;
+use crate::backoff::{Backoff, with_jitter};
 use crate::connection::live::{Incoming, OpenTransport};
 use crate::connection::write_half::{Sockets, WriteHalf};
 use crate::endpoint::{Endpoint, EndpointList};
@@ -108,8 +108,8 @@ pub(crate) struct Connection {
     backoff: Backoff,
     /// Whether the next attempt waits for the backoff.
     is_delayed: bool,
-    /// The `Retry-After` of the last rejected attempt.
-    retry_after: Option<Duration>,
+    /// The start and length of the pause that `Retry-After` has requested, by authority.
+    retry_after: BTreeMap<String, (Instant, Duration)>,
     /// Half-open transports.
     abandoned: VecDeque<(Reader, WriteHalf)>,
 }
@@ -130,7 +130,7 @@ impl Connection {
             shared,
             commands,
             is_delayed: false,
-            retry_after: None,
+            retry_after: BTreeMap::new(),
             abandoned: VecDeque::new(),
         }
     }
@@ -192,9 +192,8 @@ impl Connection {
 
     /// Tries the next endpoint. Returns `None` if it does not respond with an open packet.
     async fn establish(&mut self) -> Result<Option<OpenTransport>, Shutdown> {
-        self.wait_before_attempt().await?;
+        let endpoint = self.wait_for_endpoint().await?;
         self.is_delayed = true;
-        let endpoint = self.endpoints.next_endpoint(rand::random());
         let (transport, open) = match self.attempt(&endpoint).await? {
             Ok(opened) => opened,
             Err(error) => {
@@ -241,21 +240,34 @@ impl Connection {
         for socket in self.sockets() {
             socket.on_attempt_failed(&text);
         }
-        if let TransportError::Refused { retry_after, .. } = error {
-            self.retry_after = *retry_after;
+        if let TransportError::Refused {
+            retry_after: Some(time),
+            ..
+        } = error
+        {
+            let pause = (Instant::now(), with_jitter(*time, rand::random()));
+            self.retry_after
+                .insert(endpoint.authority().to_owned(), pause);
         }
     }
 
-    /// Waits for the backoff. `Retry-After` is honoured only if there is no other endpoint.
-    async fn wait_before_attempt(&mut self) -> Result<(), Shutdown> {
-        let retry_after = self.retry_after.take();
-        if !self.is_delayed {
-            return Ok(());
+    /// Waits for the backoff, and then for the `Retry-After` of the endpoint that it returns.
+    async fn wait_for_endpoint(&mut self) -> Result<Endpoint, Shutdown> {
+        if self.is_delayed {
+            let delay = self.backoff.next_delay(rand::random());
+            self.pause(delay).await?;
         }
-        let mut delay = self.backoff.next_delay(rand::random());
-        if let (Some(retry_after), 1) = (retry_after, self.endpoints.count()) {
-            delay = delay.max(retry_after);
+        let mut endpoint = self.endpoints.next_endpoint(rand::random());
+        while let Some((since, delay)) = self.retry_after.remove(endpoint.authority()) {
+            self.pause(delay.saturating_sub(since.elapsed())).await?;
+            if self.endpoints.is_forced() {
+                endpoint = self.endpoints.next_endpoint(rand::random());
+            }
         }
+        Ok(endpoint)
+    }
+
+    async fn pause(&mut self, delay: Duration) -> Result<(), Shutdown> {
         let pause = sleep(delay);
         tokio::pin!(pause);
         loop {

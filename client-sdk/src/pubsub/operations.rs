@@ -71,22 +71,24 @@ impl Pubsub {
         after: &str,
     ) -> Result<Joined, PubsubError> {
         let rooms: Vec<String> = rooms.into_iter().map(Into::into).collect();
-        self.join_in(None, &rooms, Some(after)).await
+        self.join_in(None, &rooms, Some(after)).await.0
     }
 
+    /// Also returns the server's retry time.
     pub(crate) async fn join_in(
         &self,
         session: Option<SessionNumber>,
         rooms: &[String],
         after: Option<&str>,
-    ) -> Result<Joined, PubsubError> {
+    ) -> (Result<Joined, PubsubError>, Option<Duration>) {
         // Older nodes accept only a single name.
         let mut args = match rooms {
             [room] => vec![json!(room)],
             rooms => vec![json!(rooms)],
         };
         args.extend(after.map(|after| json!({"after": after})));
-        Response::read(self.send(session, "join", args.into()).await?)?.decode()
+        let (response, retry_after) = self.attempt(session, "join", args.into()).await;
+        (response.and_then(Response::decode), retry_after)
     }
 
     /// Leaves a room and returns the offset of the leave. The socket receives none of the room's

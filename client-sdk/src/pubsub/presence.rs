@@ -1,5 +1,7 @@
 //! [`Presence`]: a task that keeps a room's member list current, across reconnects.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use tokio::sync::{broadcast, watch};
 use tokio::time::sleep;
@@ -72,6 +74,7 @@ impl Pubsub {
             state: self.socket.state(),
             diffs,
             roster: Roster::default(),
+            retry_after: None,
         };
         tracker.subscribe().await?;
         let members = tracker.roster.members();
@@ -128,6 +131,8 @@ struct Tracker {
     state: watch::Receiver<ConnectionState>,
     diffs: broadcast::Receiver<Value>,
     roster: Roster,
+    /// The retry time in the last response.
+    retry_after: Option<Duration>,
 }
 
 impl Tracker {
@@ -157,7 +162,7 @@ impl Tracker {
             self.pubsub.connected_session().await?;
             match self.subscribe().await {
                 Err(error) if error.is_temporary() => {
-                    sleep(backoff.next_delay(rand::random())).await
+                    sleep(backoff.delay_after(self.retry_after, rand::random())).await;
                 }
                 outcome => return outcome,
             }
@@ -185,8 +190,10 @@ impl Tracker {
         Ok(())
     }
 
-    async fn request(&self, options: Value) -> Result<Update, PubsubError> {
+    async fn request(&mut self, options: Value) -> Result<Update, PubsubError> {
         let args = Args::from([json!(self.room), options]);
-        self.pubsub.request("presence", args).await?.decode()
+        let (response, retry_after) = self.pubsub.attempt(None, "presence", args).await;
+        self.retry_after = retry_after;
+        response?.decode()
     }
 }

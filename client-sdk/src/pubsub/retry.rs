@@ -72,13 +72,10 @@ impl Pubsub {
                 let message = "the session was lost before the publish was acknowledged";
                 return Err(PubsubError::new(ErrorCode::UnknownOutcome, message));
             }
-            let response = self.send(Some(session), "publish", request.clone()).await;
-            let pause = response
-                .as_ref()
-                .ok()
-                .and_then(retry_after)
-                .unwrap_or_default();
-            let error = match response.and_then(Response::read) {
+            let (response, retry_after) = self
+                .attempt(Some(session), "publish", request.clone())
+                .await;
+            let error = match response {
                 Ok(response) => return Ok(response.published()),
                 Err(error) => error,
             };
@@ -92,8 +89,21 @@ impl Pubsub {
                 return Err(error);
             }
             attempts.last_error = Some(error);
-            sleep(pause.max(backoff.next_delay(rand::random()))).await;
+            sleep(backoff.delay_after(retry_after, rand::random())).await;
         }
+    }
+
+    /// Sends a request once. Also returns the server's retry time, because the released
+    /// [`PubsubError`] cannot gain a field.
+    pub(super) async fn attempt(
+        &self,
+        session: Option<SessionNumber>,
+        event: &str,
+        args: Args,
+    ) -> (Result<Response, PubsubError>, Option<Duration>) {
+        let response = self.send(session, event, args).await;
+        let time = response.as_ref().ok().and_then(retry_after);
+        (response.and_then(Response::read), time)
     }
 
     /// Waits until the socket is connected. Fails if it has stopped trying.

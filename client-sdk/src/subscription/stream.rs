@@ -288,13 +288,15 @@ async fn join(
 ) -> Result<Joined, PubsubError> {
     let mut backoff = Backoff::new(RETRY_BACKOFF);
     loop {
-        match pubsub
+        let (joined, retry_after) = pubsub
             .join_in(Some(session), &rooms, after.as_deref())
-            .await
-        {
+            .await;
+        match joined {
             // Without the `history` permission, the subscription continues after a gap.
             Err(error) if error.code == ErrorCode::Forbidden && after.is_some() => after = None,
-            Err(error) if error.is_temporary() => sleep(backoff.next_delay(rand::random())).await,
+            Err(error) if error.is_temporary() => {
+                sleep(backoff.delay_after(retry_after, rand::random())).await;
+            }
             outcome => return outcome,
         }
     }

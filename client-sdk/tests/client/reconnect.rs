@@ -201,6 +201,23 @@ async fn retry_after_is_respected_when_there_is_no_other_endpoint() {
 }
 
 #[tokio::test]
+async fn retry_after_applies_to_each_endpoint_separately() {
+    let (first, second) = (FakeServer::start().await, FakeServer::start().await);
+    let client = Client::new([first.url(), second.url()], hasty()).unwrap();
+    let started = Instant::now();
+    let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
+    for (server, seconds) in [(&first, 1), (&second, 3600)] {
+        let mut stream = server.accept_tcp().await;
+        assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
+        let head = format!("HTTP/1.1 503 X\r\nretry-after: {seconds}\r\ncontent-length: 0\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+    }
+    first.accept_connect("40", REPLY).await;
+    assert!(started.elapsed() >= SECOND);
+    connected(&mut inbox).await;
+}
+
+#[tokio::test]
 async fn a_connection_attempt_to_a_silent_server_times_out() {
     let (silent, server) = (FakeServer::start().await, FakeServer::start().await);
     let options = roomcast_client::ClientOptions {
