@@ -73,9 +73,11 @@ fn new_replica(
     holding: Holding,
     memory: &Memory,
     budget: &Arc<UpdateBudget>,
+    turn: &Arc<tokio::sync::Mutex<()>>,
 ) -> (Arc<Replica>, mpsc::Receiver<Applied>) {
     let (effects, applied) = mpsc::channel(limits::EFFECTS_MAX);
     let replica = Replica::new(group, effects).holding(holding).within(budget);
+    let replica = replica.restoring_in(turn);
     (Arc::new(replica.queuing(memory.effects_bytes())), applied)
 }
 
@@ -97,8 +99,9 @@ impl Cluster {
         let (created, memory) = (Mutex::new(Vec::new()), Arc::clone(&start.memory));
         let window = Window::new(&start.consensus.timings, memory.log_queue_bytes() / 2);
         let budget = UpdateBudget::new(memory.gateway_update_bytes());
+        let turn = Arc::new(tokio::sync::Mutex::new(()));
         let machine = |group| {
-            let (replica, applied) = new_replica(group, holding, &memory, &budget);
+            let (replica, applied) = new_replica(group, holding, &memory, &budget, &turn);
             created.lock().push((Arc::clone(&replica), applied));
             replica as Arc<dyn StateMachine>
         };

@@ -41,7 +41,7 @@ use roomcast_state::{
 use roomcast_types::ids::{GroupId, NodeId, Position};
 use roomcast_types::limits;
 use tokio::sync::futures::Notified;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Mutex, Notify, mpsc, watch};
 
 use apply_time::ApplyTime;
 use setting_changes::Changes;
@@ -117,6 +117,8 @@ pub struct Replica {
     bytes_applied: AtomicU64,
     /// The memory of the state. Other groups read it without waiting for apply.
     memory_bytes: AtomicU64,
+    /// Locked while one of the node's groups holds both its old state and its new one.
+    restore_turn: Arc<Mutex<()>>,
     /// The number of snapshots that have replaced the state.
     restores: AtomicU64,
     /// The value of `restores` at which the log last had all retained events.
@@ -152,6 +154,7 @@ impl Replica {
             entries_applied: roomcast_platform::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
             memory_bytes: AtomicU64::new(0),
+            restore_turn: Arc::default(),
             restores: AtomicU64::new(0),
             backfilled: AtomicU64::new(0),
             changes: Changes::default(),
@@ -180,6 +183,14 @@ impl Replica {
     pub(crate) fn queuing(self, queued_bytes_max: usize) -> Self {
         Self {
             queued_bytes_max,
+            ..self
+        }
+    }
+
+    /// Makes the replicas that share `turn` restore their snapshots one at a time.
+    pub(crate) fn restoring_in(self, turn: &Arc<Mutex<()>>) -> Self {
+        Self {
+            restore_turn: Arc::clone(turn),
             ..self
         }
     }
@@ -364,6 +375,7 @@ impl StateMachine for Replica {
     }
 
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {
+        let turn = Arc::clone(&self.restore_turn).lock_owned().await;
         // Decoding a large state is slow, so keep it off the async workers.
         let decoded = edge::spawn_blocking(move || {
             GroupState::decode(&snapshot).map_err(|error| RestoreError(error.to_string()))
@@ -383,8 +395,8 @@ impl StateMachine for Replica {
             self.changes.restored(state.current_settings());
             std::mem::replace(&mut *current, state.into())
         };
-        // Freeing a large state is slow too, and must not hold a lock.
-        drop(edge::spawn_blocking(move || drop((former, updates))));
+        // Freeing a large state is slow too, and must not hold the state's lock.
+        drop(edge::spawn_blocking(move || drop((former, updates, turn))));
         self.applied.send_replace(index);
         self.restores.fetch_add(1, Ordering::Release);
         self.report(Applied::Restored).await;
@@ -511,5 +523,19 @@ mod tests {
             assert!(replica.make_room(1000).now_or_never().is_none());
             assert_eq!(applied.recv_many(&mut Vec::new(), 9).await, 3);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn groups_restore_their_snapshots_one_at_a_time() {
+        let (turn, snapshot) = (Arc::new(Mutex::new(())), GroupState::new().encode());
+        let replica = Replica::new(0, mpsc::channel(1).0).restoring_in(&turn);
+        let other_group = turn.lock().await;
+        let mut restore = replica.restore(snapshot.clone());
+        let early = tokio::time::timeout(Duration::from_secs(60), &mut restore).await;
+        assert!(early.is_err());
+        drop(other_group);
+        restore.await.unwrap();
+        replica.restore(snapshot).await.unwrap();
+        assert_eq!(replica.restores(), 2);
     }
 }
