@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
+use prost::Message as _;
 use roomcast_proto::api::operation::Tell;
 use roomcast_proto::api::{
     BackendEvent, EmitWithAckResponse, PublishResponse, done, emit_with_ack_response::Answer,
@@ -12,12 +13,13 @@ use roomcast_proto::api::{
 };
 use tokio::time::timeout;
 
+use super::budget::reserve_calls;
 use super::call::call_backend;
 use super::executor::Executor;
 use super::hub::Hub;
 use super::registry::Backend;
 use crate::api::messages;
-use crate::socketio::{Io, Refusal};
+use crate::socketio::{Code, Io, Refusal};
 
 /// Sends an event to the namespace's other backends. The future completes when all have replied or
 /// the timeout expires. Nothing is sent before its first poll.
@@ -42,10 +44,12 @@ pub(super) fn send(
     if is_repeated {
         response.missing = hub.registry.returning(io.namespace());
     }
-    let others = hub.registry.serving(io.namespace()).into_iter();
-    let others =
-        others.filter(|binding| binding.registered().hears && binding.backend.id != sender.id);
-    let replies = others.map(|binding| {
+    let mut others = hub.registry.serving(io.namespace());
+    others.retain(|binding| binding.registered().hears && binding.backend.id != sender.id);
+    let bytes = event.encoded_len() * others.len();
+    let full = |_| Refusal::new(Code::Overloaded, "too many events are waiting for backends");
+    let memory = reserve_calls(&hub.cluster.memory().requests, bytes).map_err(full)?;
+    let replies = others.into_iter().map(|binding| {
         let response = send_to_one(
             Arc::clone(hub),
             io.clone(),
@@ -62,6 +66,7 @@ pub(super) fn send(
     let replies = join_all(replies);
     Ok(async move {
         let replies = replies.await;
+        drop(memory);
         if !event.wants_answer && !is_repeated {
             return result::Outcome::Done(PublishResponse::default());
         }

@@ -9,12 +9,25 @@ use roomcast_types::limits;
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
+use super::budget::Held;
+
 /// A reply to a call.
 #[derive(Debug)]
 pub(super) struct Reply {
     /// The caller's own ID for the call.
     pub(super) call: u64,
     pub(super) what: ReplyKind,
+    _held: Held,
+}
+
+impl Reply {
+    pub(super) fn new(call: u64, what: ReplyKind, held: Held) -> Self {
+        Self {
+            call,
+            what,
+            _held: held,
+        }
+    }
 }
 
 /// The content of a [`Reply`].
@@ -189,7 +202,12 @@ impl CallTable {
             for pending in lost {
                 let (call, written) = (pending.call, pending.written);
                 let what = ReplyKind::Lost { written };
-                if pending.replies.send(Reply { call, what }).await.is_err() {
+                if pending
+                    .replies
+                    .send(Reply::new(call, what, None))
+                    .await
+                    .is_err()
+                {
                     tracing::trace!(call, "no caller is waiting for a lost call");
                 }
             }

@@ -21,6 +21,7 @@
 //! - `compat`: the released way to start this module.
 //! - `convert`: conversions to and from the stream's messages.
 //! - `call_table`: the open calls of one stream.
+//! - `budget`: the bytes that may wait in one direction of a stream.
 //! - `stream`: the stream of a local backend.
 //! - `tunnel`: carries calls to a backend on another node.
 //! - `peer_service`: the receiving end of other nodes' tunnels and subscriptions.
@@ -35,6 +36,7 @@ mod announce;
 mod backend_events;
 mod backends;
 mod binding;
+mod budget;
 mod call;
 mod call_table;
 mod channels;

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use async_trait::async_trait;
-use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use prost::Message as _;
 use roomcast_cluster::BackendPeers;
+use roomcast_platform::memory::Memory;
 use roomcast_proto::api::{FromBackend, Route, ToBackend, to_backend};
 use roomcast_proto::peer::{
     BackendLost, BackendRequest, BackendResponse, BackendsSeen, backend_request, backend_response,
@@ -24,7 +25,8 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::call_table::{Replies, Reply, ReplyKind, keeps_call_open};
+use super::budget::{Budget, reserve_calls};
+use super::call_table::{OpenError, Replies, Reply, ReplyKind, keeps_call_open};
 use super::hub::Hub;
 use super::registry::Transport;
 use super::stream::BackendStream;
@@ -56,6 +58,7 @@ impl BackendPeers for Hub {
         let (replies, received) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let calls = Arc::new(Calls {
             stream: Arc::clone(stream),
+            memory: Arc::clone(self.cluster.memory()),
             open: Mutex::default(),
         });
         tracing::debug!(
@@ -72,13 +75,14 @@ impl BackendPeers for Hub {
 /// The calls of one node to one backend, keyed by that node's call IDs.
 struct Calls {
     stream: Arc<BackendStream>,
+    memory: Arc<Memory>,
     open: Mutex<HashMap<u64, Option<u64>>>,
 }
 
 impl Calls {
     /// Converts a reply for the calling node, and forgets the call if it has ended.
     fn response(&self, reply: Reply) -> BackendResponse {
-        let Reply { call, what } = reply;
+        let Reply { call, what, .. } = reply;
         if !matches!(&what, ReplyKind::Message(responses) if keeps_call_open(responses)) {
             self.open.lock().remove(&call);
         }
@@ -112,12 +116,20 @@ impl Calls {
                     self.stream.close(number);
                 }
             }
-            Err(error) => {
-                let what = error.into();
-                if replies.send(Reply { call, what }).await.is_err() {
-                    tracing::trace!(call, "no caller is waiting for a call that failed to open");
-                }
-            }
+            Err(error) => reject(call, error, replies).await,
+        }
+    }
+
+    /// Opens a call inline if possible, because tasks could reorder events between backends.
+    async fn start(self: &Arc<Self>, message: to_backend::Message, call: u64, replies: Replies) {
+        self.open.lock().insert(call, None);
+        let bytes = message.encoded_len();
+        let mut opening = Box::pin(Arc::clone(self).open(message, call, replies.clone()));
+        if poll_fn(|cx| Poll::Ready(opening.as_mut().poll(cx).is_pending())).await {
+            match reserve_calls(&self.memory.requests, bytes) {
+                Ok(memory) => tokio::spawn(opening.map(move |()| drop(memory))),
+                Err(error) => tokio::spawn(reject(call, error, replies)),
+            };
         }
     }
 
@@ -137,6 +149,13 @@ impl Calls {
         for number in open {
             self.stream.close(number);
         }
+    }
+}
+
+async fn reject(call: u64, error: OpenError, replies: Replies) {
+    let reply = Reply::new(call, error.into(), None);
+    if replies.send(reply).await.is_err() {
+        tracing::trace!(call, "no caller is waiting for a call that failed to open");
     }
 }
 
@@ -168,21 +187,13 @@ async fn take(
                 match message {
                     Some(message) if call == 0 => {
                         if let to_backend::Message::Route(opened) = &message {
-                            stream.routes.insert(opened.id, replies.clone());
+                            let budget = Budget::new(&calls.memory);
+                            stream.routes.insert(opened.id, replies.clone(), budget);
                             route = Some(*opened);
                         }
                         stream.notify(message).await;
                     }
-                    Some(message) => {
-                        calls.open.lock().insert(call, None);
-                        // Open the call inline if possible. Tasks could reorder events between
-                        // backends.
-                        let opening = Arc::clone(&calls).open(message, call, replies.clone());
-                        let mut opening = Box::pin(opening);
-                        if poll_fn(|cx| Poll::Ready(opening.as_mut().poll(cx).is_pending())).await {
-                            tokio::spawn(opening);
-                        }
-                    }
+                    Some(message) => calls.start(message, call, replies.clone()).await,
                     None => break,
                 }
             }
@@ -195,5 +206,34 @@ async fn take(
         stream
             .notify(to_backend::Message::Route(Route { up: false, ..route }))
             .await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_proto::api::SocketEvent;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_calls_of_other_nodes_are_rejected_beyond_their_share() {
+        let memory = Memory::new(64 << 20, true);
+        let pool = Arc::clone(&memory.requests);
+        let (stream, _sent) = BackendStream::new(&memory);
+        let calls = Arc::new(Calls {
+            stream,
+            memory,
+            open: Mutex::default(),
+        });
+        let (replies, mut received) = mpsc::channel(2);
+        let event = to_backend::Message::Event(SocketEvent {
+            socket: "x".repeat(pool.capacity() / 2),
+            ..SocketEvent::default()
+        });
+        calls.start(event.clone(), 1, replies.clone()).await;
+        calls.start(event.clone(), 2, replies).await;
+        assert_eq!(pool.used(), event.encoded_len());
+        let reply = received.recv().await.unwrap();
+        assert!(reply.call == 2 && matches!(reply.what, ReplyKind::Overloaded));
     }
 }

@@ -4,11 +4,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use roomcast_platform::metrics;
 use roomcast_proto::api::{Packets, from_backend};
 use roomcast_types::limits;
+use tokio::task::unconstrained;
+use tokio::time::timeout;
 
+use super::budget::Budget;
 use super::call_table::{Replies, Reply, ReplyKind};
 
 /// The other nodes' tunnels to one backend, by route ID.
@@ -18,17 +22,19 @@ pub(super) struct Routes(Mutex<HashMap<u32, Arc<Route>>>);
 #[derive(Debug)]
 struct Route {
     replies: Replies,
+    budget: Budget,
     /// Set while the node does not read, so that it delays the other nodes' packets only once.
     is_stalled: AtomicBool,
 }
 
 impl Routes {
-    pub(super) fn insert(&self, id: u32, replies: Replies) {
+    pub(super) fn insert(&self, id: u32, replies: Replies, budget: Budget) {
         let is_stalled = AtomicBool::new(false);
         self.0.lock().insert(
             id,
             Arc::new(Route {
                 replies,
+                budget,
                 is_stalled,
             }),
         );
@@ -48,15 +54,15 @@ impl Routes {
         let Some(route) = self.0.lock().get(&packets.route).cloned() else {
             return;
         };
-        let what = ReplyKind::Message(from_backend::Message::Packets(packets));
-        let reply = Reply { call: 0, what };
+        let message = from_backend::Message::Packets(packets);
+        let queued = async {
+            let held = route.budget.take(message.encoded_len()).await;
+            let reply = Reply::new(0, ReplyKind::Message(message), held);
+            route.replies.send(reply).await.is_ok()
+        };
         let is_dropped = match route.is_stalled.load(Ordering::Relaxed) {
-            true => route.replies.try_send(reply).is_err(),
-            false => route
-                .replies
-                .send_timeout(reply, limits::CHANNEL_ROUTE_DEADLINE)
-                .await
-                .is_err(),
+            true => unconstrained(queued).now_or_never() != Some(true),
+            false => timeout(limits::CHANNEL_ROUTE_DEADLINE, queued).await != Ok(true),
         };
         route.is_stalled.store(is_dropped, Ordering::Relaxed);
         if is_dropped {

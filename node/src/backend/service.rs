@@ -71,7 +71,7 @@ impl BackendService for Service {
     ) -> Result<Response<Sent>, Status> {
         let hub = self.0.hub().filter(|hub| !hub.is_draining());
         let hub = hub.ok_or_else(|| Status::unavailable("this node is starting or draining"))?;
-        let (stream, sent) = BackendStream::new();
+        let (stream, sent) = BackendStream::new(hub.cluster.memory());
         edge::spawn(run(Arc::clone(hub), stream, request.into_inner()));
         Ok(Response::new(sent))
     }

@@ -4,6 +4,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::stream::{BoxStream, StreamExt};
+use prost::Message as _;
+use roomcast_platform::memory::Memory;
 use roomcast_proto::api::{ToBackend, from_backend, to_backend};
 use roomcast_types::limits;
 use tokio::sync::{Semaphore, mpsc};
@@ -12,6 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use super::budget::{Budget, Held};
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
 use super::routes::Routes;
 
@@ -21,7 +24,10 @@ pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;
 /// The sending side of a local backend's stream.
 #[derive(Debug)]
 pub(super) struct BackendStream {
-    out: mpsc::Sender<Result<ToBackend, Status>>,
+    out: mpsc::Sender<(Result<ToBackend, Status>, Held)>,
+    outgoing: Budget,
+    /// For the replies that wait for their callers.
+    incoming: Budget,
     calls: Arc<CallTable>,
     pub(super) routes: Routes,
     /// One permit per open call. Closed when no new calls are accepted.
@@ -32,17 +38,20 @@ pub(super) struct BackendStream {
 
 impl BackendStream {
     /// Creates a stream with an empty window, and returns it with its outgoing messages.
-    pub(super) fn new() -> (Arc<Self>, Sent) {
+    pub(super) fn new(memory: &Memory) -> (Arc<Self>, Sent) {
         let (out, sent) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let stream = Arc::new(Self {
             out,
+            outgoing: Budget::new(memory),
+            incoming: Budget::new(memory),
             routes: Routes::default(),
             calls: Arc::new(CallTable::default()),
             window: Arc::new(Semaphore::new(0)),
             ended: CancellationToken::new(),
         });
         let calls = Arc::clone(&stream.calls);
-        let sent = ReceiverStream::new(sent).filter(move |sent| {
+        let sent = ReceiverStream::new(sent).map(|(sent, _held)| sent);
+        let sent = sent.filter(move |sent| {
             let waited_for = match sent {
                 Ok(ToBackend { call, message }) if *call > 0 => {
                     calls.written(*call) || message.as_ref().is_none_or(must_always_send)
@@ -74,6 +83,13 @@ impl BackendStream {
             Ok(Err(_)) => return Err(OpenError::Gone),
             Err(_) => return Err(OpenError::Overloaded),
         };
+        let taken = self.outgoing.take_for_call(&message);
+        let taken = timeout(limits::BACKEND_WINDOW_DEADLINE, taken);
+        let (held, _turn) = tokio::select! {
+            biased;
+            taken = taken => taken.map_err(|_| OpenError::Overloaded)?,
+            () = self.ended.cancelled() => return Err(OpenError::Gone),
+        };
         let room = tokio::select! {
             biased;
             () = self.ended.cancelled() => return Err(OpenError::Gone),
@@ -81,10 +97,11 @@ impl BackendStream {
         };
         let number = self.calls.open(call, replies, Some(permit));
         let number = number.ok_or(OpenError::Gone)?;
-        room.send(Ok(ToBackend {
+        let message = ToBackend {
             call: number,
             message: Some(message),
-        }));
+        };
+        room.send((Ok(message), held));
         Ok(number)
     }
 
@@ -111,8 +128,9 @@ impl BackendStream {
         let Some((call, replies)) = self.calls.waiting(number, &message) else {
             return Err(message);
         };
+        let held = self.incoming.take(message.encoded_len()).await;
         let what = ReplyKind::Message(message);
-        if replies.send(Reply { call, what }).await.is_err() {
+        if replies.send(Reply::new(call, what, held)).await.is_err() {
             tracing::debug!(call, "a backend's reply arrived after its call ended");
         }
         Ok(())
@@ -153,10 +171,71 @@ impl BackendStream {
 
     /// Waits for room in the queue and sends. Returns `false` if the stream has ended.
     pub(super) async fn send(&self, message: Result<ToBackend, Status>) -> bool {
+        let bytes = message.as_ref().map_or(0, ToBackend::encoded_len);
+        let held = tokio::select! {
+            biased;
+            held = self.outgoing.take(bytes) => held,
+            () = self.ended.cancelled() => return false,
+        };
         tokio::select! {
             biased;
             () = self.ended.cancelled() => false,
-            sent = self.out.send(message) => sent.is_ok(),
+            sent = self.out.send((message, held)) => sent.is_ok(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::poll;
+    use roomcast_proto::api::{BackendEvent, Operation};
+
+    use super::*;
+
+    /// The budgets of [`stream`] hold one such message.
+    const LARGE: usize = 600_000;
+
+    fn stream() -> (Arc<BackendStream>, Sent) {
+        let (stream, sent) = BackendStream::new(&Memory::new(512 << 20, true));
+        stream.open_window(limits::BACKEND_WINDOW);
+        (stream, sent)
+    }
+
+    fn event(bytes: usize) -> to_backend::Message {
+        to_backend::Message::BackendEvent(BackendEvent {
+            from: "x".repeat(bytes),
+            ..BackendEvent::default()
+        })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_calls_wait_in_order_for_a_backend_that_does_not_read() {
+        let ((stream, mut sent), (replies, _received)) = (stream(), mpsc::channel(1));
+        let open = |bytes| stream.open(event(bytes), 0, replies.clone());
+        assert_eq!(open(LARGE).await, Ok(1));
+        assert_eq!(open(LARGE).await, Err(OpenError::Overloaded));
+        let mut large = pin!(open(LARGE));
+        assert!(poll!(&mut large).is_pending());
+        assert!(sent.next().await.is_some());
+        let mut small = pin!(open(1));
+        assert!(poll!(&mut small).is_pending());
+        assert_eq!((large.await, small.await), (Ok(2), Ok(3)));
+    }
+
+    #[tokio::test]
+    async fn a_backend_is_not_read_while_its_large_replies_wait() {
+        let ((stream, _sent), (replies, mut received)) = (stream(), mpsc::channel(16));
+        let call = stream.open(event(1), 0, replies).await.unwrap();
+        let reply = from_backend::Message::Operation(Operation {
+            namespace: "x".repeat(LARGE),
+            ..Operation::default()
+        });
+        assert!(stream.deliver(call, reply.clone()).await.is_ok());
+        let mut second = pin!(stream.deliver(call, reply));
+        assert!(poll!(&mut second).is_pending());
+        drop(received.recv().await);
+        assert!(second.await.is_ok());
     }
 }

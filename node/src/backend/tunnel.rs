@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::budget::{Budget, Held};
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
 use super::channels::Channels;
 use super::hub::Hub;
@@ -32,16 +33,18 @@ struct Step {
     call: u64,
     /// Send the request even if its caller has given up.
     always_send: bool,
+    _held: Held,
 }
 
 impl Step {
     /// A request that opens no call.
-    fn without_call(what: backend_request::Step) -> Self {
+    fn without_call(what: backend_request::Step, held: Held) -> Self {
         let (call, always_send) = (0, true);
         Self {
             what,
             call,
             always_send,
+            _held: held,
         }
     }
 }
@@ -59,6 +62,7 @@ pub(super) struct Tunnel {
 #[derive(Debug)]
 pub(super) struct OpenTunnel {
     steps: mpsc::Sender<Step>,
+    outgoing: Budget,
     calls: Arc<CallTable>,
 }
 
@@ -110,8 +114,18 @@ impl OpenTunnel {
             call: 0,
             message: Some(message),
         };
+        let held = tokio::select! {
+            biased;
+            held = self.outgoing.take(message.encoded_len()) => held,
+            () = self.steps.closed() => None,
+        };
         let step = backend_request::Step::Message(message.encode_to_vec().into());
-        if self.steps.send(Step::without_call(step)).await.is_err() {
+        if self
+            .steps
+            .send(Step::without_call(step, held))
+            .await
+            .is_err()
+        {
             tracing::debug!("dropping a message: the backend has disconnected");
         }
     }
@@ -145,9 +159,14 @@ impl OpenTunnel {
             taken,
         );
         let answers = answers.await?;
-        let tunnel = Arc::new(Self { steps, calls });
+        let tunnel = Arc::new(Self {
+            steps,
+            outgoing: Budget::new(hub.cluster.memory()),
+            calls,
+        });
         edge::spawn(read(
             answers,
+            Budget::new(hub.cluster.memory()),
             Arc::clone(&tunnel.calls),
             backend.channels.clone(),
         ));
@@ -163,6 +182,7 @@ impl OpenTunnel {
         call: u64,
         replies: Replies,
     ) -> Result<u64, OpenError> {
+        let (held, _turn) = self.outgoing.take_for_call(&message).await;
         let room = self.steps.reserve().await.map_err(|_| OpenError::Gone)?;
         let number = self.calls.open(call, replies, None);
         let number = number.ok_or(OpenError::Gone)?;
@@ -175,6 +195,7 @@ impl OpenTunnel {
             what: backend_request::Step::Message(message.encode_to_vec().into()),
             call: number,
             always_send,
+            _held: held,
         });
         Ok(number)
     }
@@ -188,7 +209,7 @@ impl OpenTunnel {
         let steps = self.steps.clone();
         edge::spawn(async move {
             let closed = backend_request::Step::Closed(number);
-            if steps.send(Step::without_call(closed)).await.is_err() {
+            if steps.send(Step::without_call(closed, None)).await.is_err() {
                 tracing::trace!("the tunnel ended before a call was closed");
             }
         });
@@ -198,12 +219,13 @@ impl OpenTunnel {
 /// Passes replies to their callers until the stream ends. Calls that are still open are then lost.
 async fn read(
     mut answers: Streaming<BackendResponse>,
+    incoming: Budget,
     calls: Arc<CallTable>,
     channels: Option<Arc<Channels>>,
 ) {
     loop {
-        let step = match answers.message().await {
-            Ok(Some(response)) => response.step,
+        let (bytes, step) = match answers.message().await {
+            Ok(Some(response)) => (response.encoded_len(), response.step),
             Ok(None) => break,
             Err(status) => {
                 tracing::debug!(%status, "the tunnel to a backend failed");
@@ -223,9 +245,11 @@ async fn read(
             ReplyKind::Message(message) => calls.waiting(number, message),
             ReplyKind::Overloaded | ReplyKind::Lost { .. } => calls.close(number),
         };
-        if let Some((call, replies)) = waiting
-            && replies.send(Reply { call, what }).await.is_err()
-        {
+        let Some((call, replies)) = waiting else {
+            continue;
+        };
+        let held = incoming.take(bytes).await;
+        if replies.send(Reply::new(call, what, held)).await.is_err() {
             tracing::debug!(call, "a backend's reply arrived after its call ended");
         }
     }
