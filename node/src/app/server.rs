@@ -10,6 +10,7 @@ use http::{Extensions, HeaderMap};
 use roomcast_cluster::{Cluster, SettingsMemory};
 use roomcast_engine::{Forbidden, Handshake};
 use roomcast_platform::edge::{Signal, TcpListener};
+use roomcast_platform::memory::Memory;
 use roomcast_platform::process::{self, EndSignals};
 use roomcast_platform::shutdown::Tasks;
 use roomcast_types::ids::Entropy;
@@ -225,7 +226,7 @@ impl ServerBuilder {
 
         // In development without application namespaces, the built-in handler serves them all.
         let opens_all = opened.is_none() && config.mode == Mode::Development;
-        let opened = open_webhooks(&config, &tasks, opened.unwrap_or_else(Namespaces::closed))?;
+        let opened = open_webhooks(&config, &node.memory, &tasks, opened)?;
         let client_side = ClientSide::start(
             &config,
             &node,
@@ -354,12 +355,14 @@ fn open_to(backends: &Backends, opened: Namespaces, opens_all: bool) -> Namespac
 
 fn open_webhooks(
     config: &NodeConfig,
+    memory: &Memory,
     tasks: &Tasks,
-    opened: Namespaces,
+    opened: Option<Namespaces>,
 ) -> Result<Namespaces, ServeError> {
+    let opened = opened.unwrap_or_else(Namespaces::closed);
     let signing = secrets::of_webhooks(config, tasks)?;
     let ca_file = config.tls.outgoing_ca_file.as_deref();
-    let opened = webhook::open_signed(&config.webhooks, signing, ca_file, opened);
+    let opened = webhook::open_signed(&config.webhooks, signing, ca_file, memory, opened);
     opened.map_err(ServeError::Webhooks)
 }
 

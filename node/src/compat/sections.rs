@@ -1,6 +1,7 @@
 //! The released functions that take one section of the configuration.
 
 use roomcast_engine::IntakeLimits;
+use roomcast_platform::memory::Memory;
 use tokio::sync::watch;
 
 use crate::backend::webhook::open_signed;
@@ -58,7 +59,7 @@ pub fn open_webhooks(
 ) -> std::io::Result<Namespaces> {
     let secrets = watch::channel(config.secrets.clone()).1;
     let section = config.over(NodeConfig::defaults().webhooks);
-    open_signed(&section, secrets, None, namespaces)
+    open_signed(&section, secrets, None, &Memory::of_machine(), namespaces)
 }
 
 /// Runs a development cluster on loopback until SIGINT or SIGTERM.

@@ -6,11 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
+use hyper::body::Body;
 use rand::Rng;
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::https::{self, Proxies, retry_after};
 use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::{Semaphore, watch};
@@ -22,6 +24,8 @@ use crate::config::{WebhookSecret, WebhooksSection};
 /// The first delay between attempts. Each later delay doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A response of up to this size never waits for memory.
+const RESPONSE_ALLOWANCE_BYTES: usize = 16 * 1024;
 
 static FAILED: LogThrottle = LogThrottle::new();
 
@@ -53,6 +57,8 @@ pub(super) struct Client {
     timeout: Duration,
     /// One permit per request in flight. The semaphore is never closed.
     running: Arc<Semaphore>,
+    /// Large responses. They cannot wait for the node's pool, because their events hold it.
+    bodies: Arc<Pool>,
 }
 
 impl Client {
@@ -62,6 +68,7 @@ impl Client {
         config: &WebhooksSection,
         secrets: watch::Receiver<Vec<WebhookSecret>>,
         ca_file: Option<&Path>,
+        memory: &Memory,
     ) -> std::io::Result<Self> {
         let needs_tls = config.hooks.iter().any(|hook| https::uses_tls(&hook.url));
         let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), config.timeout)?;
@@ -70,6 +77,7 @@ impl Client {
             secrets,
             timeout: config.timeout,
             running: Arc::new(Semaphore::new(limits::WEBHOOKS_RUNNING_MAX)),
+            bodies: Pool::new(memory.requests.name(), memory.requests.capacity() / 2),
         })
     }
 
@@ -154,18 +162,69 @@ impl Client {
         let response = self.http.send(request).await?;
         let status = response.status();
         let retry_after = retry_after(response.headers(), SystemTime::now());
-        let body = Limited::new(response.into_body(), limits::WEBHOOK_ANSWER_BYTES_MAX);
-        let body = body.collect().await.map_err(|error| error.to_string())?;
+        let body = read_body(&self.bodies, url, response.into_body()).await?;
         Ok(Response {
             status,
             retry_after,
-            body: body.to_bytes(),
+            body,
         })
     }
+}
+
+/// Reads a response. A large one reserves its whole size at once, so responses cannot deadlock.
+async fn read_body<B>(pool: &Arc<Pool>, url: &Uri, mut body: B) -> Result<Bytes, String>
+where
+    B: Body<Data = Bytes> + Unpin,
+    B::Error: ToString,
+{
+    const BYTES_MAX: usize = limits::WEBHOOK_ANSWER_BYTES_MAX;
+    let announced = body.size_hint().upper().unwrap_or(u64::MAX);
+    let expected = announced.min(BYTES_MAX as u64) as usize;
+    let (mut read, mut memory) = (Vec::new(), None);
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| error.to_string())?;
+        let data = frame.into_data().unwrap_or_default();
+        let bytes = read.len() + data.len();
+        if bytes > BYTES_MAX {
+            return Err(format!("the response exceeds {BYTES_MAX} bytes"));
+        }
+        if bytes > RESPONSE_ALLOWANCE_BYTES && memory.is_none() {
+            memory = Some(pool.reserve(&https::redacted(url), expected).await);
+        }
+        read.extend_from_slice(&data);
+    }
+    Ok(match memory {
+        Some(memory) => memory.attach(read.into()),
+        None => read.into(),
+    })
 }
 
 /// Whether a retry would get the same status. Overload, timeouts and server errors are temporary.
 fn is_final(status: StatusCode) -> bool {
     let passing = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
     !status.is_server_error() && !passing.contains(&status)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use http_body_util::Full;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_large_webhook_responses_wait_for_memory() {
+        let pool = Pool::new("requests", 100_000);
+        let url = Uri::from_static("http://127.0.0.1/");
+        let read = |bytes: usize| {
+            let body = Full::new(Bytes::from(vec![0_u8; bytes]));
+            read_body(&pool, &url, body).now_or_never()
+        };
+        let first = read(100_000).unwrap().unwrap();
+        assert!(read(100_000).is_none());
+        assert!(read(100).unwrap().is_ok());
+        assert!(read(limits::WEBHOOK_ANSWER_BYTES_MAX + 1).unwrap().is_err());
+        drop(first);
+        assert_eq!(read(100_000).unwrap().unwrap().len(), 100_000);
+    }
 }

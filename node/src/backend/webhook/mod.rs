@@ -28,6 +28,7 @@ use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, So
 use response::{Contents, ResponseBody};
 use roomcast_platform::https::redacted;
 use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
 use roomcast_platform::shares::Shares;
 use roomcast_types::limits;
@@ -51,13 +52,14 @@ pub(crate) fn open_signed(
     config: &WebhooksSection,
     secrets: watch::Receiver<Vec<WebhookSecret>>,
     ca_file: Option<&Path>,
+    memory: &Memory,
     mut namespaces: Namespaces,
 ) -> std::io::Result<Namespaces> {
     if config.hooks.is_empty() {
         return Ok(namespaces);
     }
     let notice_shares = Shares::new("notices_per_user", limits::WEBHOOK_NOTICES_PER_USER_MAX);
-    let client = Arc::new(Client::new(config, secrets, ca_file)?);
+    let client = Arc::new(Client::new(config, secrets, ca_file, memory)?);
     let notices = Arc::new(AtomicUsize::new(0));
     for Hook {
         namespaces: pattern,
