@@ -14,6 +14,8 @@ use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, sleep_until};
 
+use super::waiting::Waiter;
+
 /// The state of an HTTP connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -27,12 +29,24 @@ enum Phase {
 
 /// The request head timer of one HTTP connection. Only the connection's task uses it.
 #[derive(Debug, Clone)]
-pub(super) struct HeadTimer(Arc<Mutex<Phase>>);
+pub(super) struct HeadTimer(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    phase: Mutex<Phase>,
+    waiter: Waiter,
+}
 
 impl HeadTimer {
     /// Creates the timer for a new connection. It starts immediately for the first request.
-    pub(super) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Phase::due())))
+    pub(super) fn new(waiter: Waiter) -> Self {
+        let phase = Mutex::new(Phase::due());
+        Self(Arc::new(Inner { phase, waiter }))
+    }
+
+    /// Whether a request head is incomplete, or the first one has not begun.
+    pub(super) fn is_running(&self) -> bool {
+        matches!(*self.0.phase.lock(), Phase::Head(_))
     }
 
     /// Wraps the stream, so that the first byte of each request starts the timer.
@@ -43,9 +57,11 @@ impl HeadTimer {
 
     /// Runs a request handler with the timer stopped.
     pub(super) async fn serving<F: Future>(&self, answering: F) -> F::Output {
-        *self.0.lock() = Phase::Serving;
+        *self.0.phase.lock() = Phase::Serving;
+        self.0.waiter.leave();
         let response = answering.await;
-        *self.0.lock() = Phase::Idle;
+        self.0.waiter.wait();
+        *self.0.phase.lock() = Phase::Idle;
         response
     }
 
@@ -54,7 +70,7 @@ impl HeadTimer {
     pub(super) async fn overdue(&self) {
         let mut timer = pin!(sleep_until(Instant::now()));
         poll_fn(|cx| {
-            let Phase::Head(due) = *self.0.lock() else {
+            let Phase::Head(due) = *self.0.phase.lock() else {
                 return Poll::Pending;
             };
             if timer.deadline() != due {
@@ -65,10 +81,13 @@ impl HeadTimer {
         .await;
     }
 
-    fn read(&self) {
-        let mut phase = self.0.lock();
+    fn read(&self, bytes: usize) {
+        let mut phase = self.0.phase.lock();
         if *phase == Phase::Idle {
             *phase = Phase::due();
+        }
+        if *phase != Phase::Serving {
+            self.0.waiter.read(bytes);
         }
     }
 }
@@ -102,7 +121,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimedStream<S> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if buffer.filled().len() > before {
-            self.head_timer.read();
+            self.head_timer.read(buffer.filled().len() - before);
         }
         read
     }

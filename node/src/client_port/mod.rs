@@ -10,6 +10,7 @@
 //! - `remote`: the client's address behind trusted proxies.
 //! - `addresses`: per-IP limits.
 //! - `head_timer`: the timeout for request headers.
+//! - `waiting`: the memory of connections that wait for a request.
 //! - `handshake`: requests to the Engine.IO path, and WebSocket upgrades.
 //! - `polling`: polling GETs and POSTs.
 //! - `unknown_sids`: clients that keep polling an unknown session.
@@ -31,6 +32,7 @@ mod remote;
 
 mod addresses;
 mod head_timer;
+mod waiting;
 
 mod handshake;
 

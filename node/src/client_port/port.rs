@@ -41,6 +41,7 @@ use super::settings::HttpSettings;
 pub use super::shared::Readiness;
 use super::shared::Shared;
 use super::unknown_sids::UnknownSids;
+use super::waiting::{Waiter, Waiting};
 use crate::config::CLIENT_BUNDLE_FILES;
 
 /// Bytes of request headers that a response may repeat. nginx marks a node as failed if a
@@ -82,6 +83,7 @@ impl ClientPort {
         let local = listener.local_addr()?;
         let limit = ConnectionLimit::new(parts.http_connections_max);
         let shared = Arc::new(Shared {
+            waiting: Waiting::new(&parts.engine.memory().connections),
             engine: parts.engine,
             tasks,
             readiness: parts.readiness,
@@ -163,14 +165,20 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
         debug!(%remote, "too many connections from this address");
         return Box::pin(reject_connection(&shared, stream, remote)).await;
     };
+    let waiter = shared.waiting.enter();
     let negotiated = tokio::select! {
         biased;
         () = shared.tasks.stopping() => return,
         negotiated = preamble::negotiate(&shared.http, stream, remote) => negotiated,
+        () = waiter.evicted.cancelled() => return,
     };
     match negotiated {
-        Ok((MaybeTlsStream::Plain(stream), remote)) => serve_http(shared, stream, remote).await,
-        Ok((MaybeTlsStream::Tls(stream), remote)) => serve_http(shared, stream, remote).await,
+        Ok((MaybeTlsStream::Plain(stream), remote)) => {
+            serve_http(shared, stream, remote, waiter).await
+        }
+        Ok((MaybeTlsStream::Tls(stream), remote)) => {
+            serve_http(shared, stream, remote, waiter).await
+        }
         Err(error) => debug!(%remote, %error, "connection ended before its first request"),
     }
 }
@@ -189,13 +197,14 @@ async fn reject_connection(shared: &Shared, stream: TcpStream, remote: SocketAdd
     }
 }
 
-async fn serve_http<S>(shared: Arc<Shared>, stream: S, remote: SocketAddr)
+async fn serve_http<S>(shared: Arc<Shared>, stream: S, remote: SocketAddr, waiter: Waiter)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let tasks = shared.tasks.clone();
     let inactive_max = shared.http.idle_timeout + limits::HEADER_READ_TIMEOUT;
-    let head_timer = HeadTimer::new();
+    let evicted = waiter.evicted.clone();
+    let head_timer = HeadTimer::new(waiter);
     let stream = TokioIo::new(head_timer.watch(WriteTimeout::new(stream, inactive_max)));
     let serving = head_timer.clone();
     let service = service_fn(move |request: Request<Incoming>| {
@@ -225,12 +234,14 @@ where
         let mut connection = Pin::new(&mut connection);
         tokio::select! {
             biased;
-            ended = connection.as_mut() => ended,
-            () = tasks.stopping() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
+            ended = connection.as_mut() => return ended,
+            () = tasks.stopping() => {}
+            () = evicted.cancelled() => if head_timer.is_running() {
+                return Ok(());
+            },
         }
+        connection.as_mut().graceful_shutdown();
+        connection.await
     };
     tokio::select! {
         biased;
@@ -249,6 +260,7 @@ where
     tokio::select! {
         biased;
         () = tasks.stopping() => {}
+        () = evicted.cancelled() => {}
         _ = timeout(limits::CLOSE_LINGER_DEADLINE, linger(stream)) => {}
     }
 }

@@ -19,6 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::respond;
 use super::settings::HttpSettings;
 use super::unknown_sids::UnknownSids;
+use super::waiting::Waiting;
 
 /// Whether the node should get new clients; for `/readyz`.
 pub trait Readiness: Send + Sync {
@@ -46,6 +47,7 @@ pub(super) struct Shared {
     /// Once set, the port rejects new sessions and reports that it is not ready.
     pub(super) draining: AtomicBool,
     pub(super) unknown_sids: UnknownSids,
+    pub(super) waiting: Arc<Waiting>,
 }
 
 /// A session's share of the node's memory and session limit, and of its client's per-IP limit.

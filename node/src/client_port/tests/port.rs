@@ -1,5 +1,7 @@
 //! Tests sessions, rejections, probes and graceful shutdown of a client port.
 
+use roomcast_platform::memory::Memory;
+
 use super::*;
 
 #[tokio::test]
@@ -302,4 +304,33 @@ async fn a_node_without_memory_for_a_connection_rejects_its_handshake() {
     assert_eq!(ask(&port, "GET /healthz", "Host: a\r\n").await.0, "200");
     drop(others);
     open(&port).await;
+}
+
+/// A port whose pool `connections` has 512 KiB.
+fn small_port(http: HttpSettings) -> ClientPort {
+    let upper = Arc::new(Upper::default());
+    let acceptor: Arc<dyn Acceptor> = upper.clone();
+    let engine = Engine::new(5, EngineConfig::standard(), Entropy::from_seed(9), acceptor);
+    let engine = Arc::new(engine.with_memory(Memory::new(4 << 20, true)));
+    port_speaking(http, engine, upper, (100, 100), None)
+}
+
+#[tokio::test]
+async fn the_oldest_waiting_connections_give_way_to_a_probe() {
+    const PROBE: &str = "GET /healthz HTTP/1.1\r\nHost: a\r\n";
+    let port = small_port(HttpSettings::standard());
+    let mut half_sent = connect(&port, "GET /healthz HTTP/1.1").await;
+    let mut idle = Vec::new();
+    for _ in 0..20 {
+        let mut stream = connect(&port, PROBE).await;
+        assert!(head(&mut stream).await.starts_with("HTTP/1.1 200 "));
+        idle.push(stream);
+    }
+    let mut rest = Vec::new();
+    soon(idle[0].read_to_end(&mut rest)).await.unwrap();
+    half_sent.write_all(b"Host: a\r\n\r\n").await.ok();
+    assert!(soon(half_sent.read_u8()).await.is_err());
+    let again = format!("{PROBE}\r\n");
+    idle[19].write_all(again.as_bytes()).await.unwrap();
+    assert!(head(&mut idle[19]).await.contains("HTTP/1.1 200 "));
 }
