@@ -14,6 +14,9 @@ use crate::config::{CountedAddresses, RatesSection};
 
 static REACHED: LogThrottle = LogThrottle::new();
 
+/// A counted address, and one of its slots.
+pub(super) type AddressSlot = (IpAddr, Place);
+
 /// The client port's per-IP limits. Clones share their counts. The default has no limits.
 #[derive(Debug, Clone, Default)]
 pub struct Addresses {
@@ -60,7 +63,7 @@ impl Addresses {
     ///
     /// # Errors
     /// The address is at its session limit or exceeds its handshake rate.
-    pub(super) fn session(&self, remote: IpAddr) -> Result<Option<Place>, Refused> {
+    pub(super) fn session(&self, remote: IpAddr) -> Result<Option<AddressSlot>, Refused> {
         let Some(address) = self.limit_key(remote) else {
             return Ok(None);
         };
@@ -73,7 +76,7 @@ impl Addresses {
         let Some(sessions) = &self.sessions else {
             return Ok(None);
         };
-        let slot = sessions.take(address).map(Some);
+        let slot = sessions.take(address).map(|place| Some((address, place)));
         slot.ok_or_else(|| {
             count(SESSIONS, remote);
             rejection("too many sessions from this address")

@@ -16,6 +16,7 @@ use roomcast_platform::shutdown::Tasks;
 use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::addresses::AddressSlot;
 use super::respond;
 use super::settings::HttpSettings;
 use super::unknown_sids::UnknownSids;
@@ -89,8 +90,9 @@ impl Shared {
         self.engine.acceptor().admit()
     }
 
-    /// Acquires a node-wide session permit and combines it with the per-IP one.
-    pub(super) fn session_permit(&self, address: Option<Place>) -> Option<SessionPermit> {
+    /// Acquires a node-wide session permit and combines it with the per-IP one. An address that
+    /// the per-IP limits exempt may be a proxy's, so it can use the whole pool.
+    pub(super) fn session_permit(&self, slot: Option<AddressSlot>) -> Option<SessionPermit> {
         let permit = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
         let pool = &self.engine.memory().connections;
         // The rest is for further sockets of the connected clients.
@@ -99,7 +101,12 @@ impl Shared {
             return None;
         }
         let tls = usize::from(self.http.tls.is_some()) * limits::TLS_CONNECTION_BYTES;
-        let memory = pool.charge("client connections", limits::CONNECTION_BYTES + tls);
+        let bytes = limits::CONNECTION_BYTES + tls;
+        let (owner, address) = slot.unzip();
+        let memory = match owner {
+            Some(owner) => pool.try_reserve(&owner.to_string(), bytes)?,
+            None => pool.charge("client connections", bytes),
+        };
         Some(SessionPermit {
             permit,
             address,

@@ -3,6 +3,8 @@
 use roomcast_platform::memory::Memory;
 
 use super::*;
+use crate::client_port::Addresses;
+use crate::config::{CountedAddresses, NodeConfig, RatesSection};
 
 #[tokio::test]
 async fn a_session_opens_echoes_and_ends_over_tcp() {
@@ -333,4 +335,26 @@ async fn the_oldest_waiting_connections_give_way_to_a_probe() {
     let again = format!("{PROBE}\r\n");
     idle[19].write_all(again.as_bytes()).await.unwrap();
     assert!(head(&mut idle[19]).await.contains("HTTP/1.1 200 "));
+}
+
+#[tokio::test]
+async fn only_a_counted_address_is_limited_to_a_share_of_the_connections() {
+    let cases = [
+        (CountedAddresses::All, "503"),
+        (CountedAddresses::Public, "101"),
+    ];
+    for (counted_addresses, expected) in cases {
+        let port = small_port(HttpSettings {
+            addresses: Addresses::from(&RatesSection {
+                counted_addresses,
+                sessions_per_address: Some(100),
+                ..NodeConfig::defaults().rates
+            }),
+            ..HttpSettings::standard()
+        });
+        let pool = &port.engine().memory().connections;
+        let _sessions = pool.charge("127.0.0.1", pool.capacity() / 5 * 4);
+        let (status, ..) = ask(&port, "GET /socket.io/?EIO=4&transport=websocket", UPGRADE).await;
+        assert_eq!(status, expected);
+    }
 }
