@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, is_planted};
+use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_proto::peer::QueryRequest;
 use roomcast_raft::peers::Class;
@@ -157,6 +158,17 @@ impl Queries {
 
     /// Responds to a thin gateway's query.
     pub(crate) async fn respond(self: Arc<Self>, request: QueryRequest) -> Result<Bytes, Status> {
+        // A backup's state would block the pool for its whole transfer.
+        if queries::is_slow(&request.query) {
+            return self.run_for_peer(request).await;
+        }
+        let pool = Arc::clone(&self.history.consensus.peers().memory.reads);
+        let gateway = request.header.as_ref().map_or(0, |header| header.from);
+        let run = move || Arc::clone(&self).run_for_peer(request.clone());
+        reserved(&pool, gateway, run).await
+    }
+
+    async fn run_for_peer(self: Arc<Self>, request: QueryRequest) -> Result<Bytes, Status> {
         self.history.reaches_for_peer(request.index_min).await?;
         let is_unpaged = queries::is_unpaged(&request.query);
         let turn = match is_unpaged && !queries::is_slow(&request.query) {
@@ -182,5 +194,50 @@ impl Queries {
         // The gateway may next read the entries that the result names.
         self.history.reaches_for_peer(index).await?;
         Ok(response)
+    }
+}
+
+/// Runs a query, and reserves a large result until it is sent. Only the result tells its size. If
+/// it does not fit, it is dropped, and the query runs once more after the memory is granted.
+async fn reserved<F: Future<Output = Result<Bytes, Status>>>(
+    pool: &Arc<Pool>,
+    gateway: NodeId,
+    run: impl Fn() -> F,
+) -> Result<Bytes, Status> {
+    let result = run().await?;
+    let bytes = result.len();
+    if bytes <= limits::UPLOAD_ALLOWANCE_BYTES {
+        return Ok(result);
+    }
+    let owner = format!("queries of node {gateway}");
+    if let Some(memory) = pool.try_reserve(&owner, bytes) {
+        return Ok(memory.attach(result));
+    }
+    drop(result);
+    let mut memory = pool.reserve(&owner, bytes).await;
+    let result = run().await?;
+    memory.resize(result.len());
+    Ok(memory.attach(result))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_large_query_results_wait_for_memory() {
+        let pool = Pool::new("reads", 100_000);
+        let query = |bytes: usize| reserved(&pool, 1, move || ready(Ok(vec![0_u8; bytes].into())));
+        let first = query(100_000).await.unwrap();
+        let mut second = Box::pin(query(50_000));
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(query(100).now_or_never().is_some());
+        drop(first);
+        let second = second.await.unwrap();
+        assert_eq!((second.len(), pool.used()), (50_000, 50_000));
     }
 }
