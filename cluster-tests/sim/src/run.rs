@@ -1,6 +1,7 @@
 //! Runs one plan: starts the cluster and its clients, performs the steps, and checks the result.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
 use std::sync::mpsc::SyncSender;
@@ -33,6 +34,8 @@ pub(crate) struct Run {
     pub(crate) is_calm: Cell<bool>,
     /// Whether a run with scarce resources has had nothing but load so far.
     pub(crate) has_only_load: Cell<bool>,
+    /// The members that have fallen behind a majority with faster disks, by name.
+    pub(crate) outpaced: RefCell<BTreeSet<String>>,
     /// The start and the end of the last pause of all disks.
     pub(crate) disk_pause: Cell<(Duration, Duration)>,
     pub(crate) steps_begun: Cell<u32>,
@@ -77,6 +80,7 @@ fn simulate(plan: &'static Plan) {
         operator: Operator::default(),
         is_calm: Cell::new(false),
         has_only_load: Cell::new(false),
+        outpaced: RefCell::default(),
         disk_pause: Cell::default(),
         steps_begun: Cell::new(0),
         steps_under_way: Cell::new(0),

@@ -35,9 +35,16 @@ pub(crate) fn check_memory(process: &Process) {
     }
 }
 
-/// Reports something that a fault may cause, but load must not.
+/// Reports something that a fault may cause, but load must not. Any node may be involved.
 pub(crate) fn needs_fault(run: &Run, subject: &str, detail: impl Into<String>) {
-    if run.has_only_load.get() {
+    if run.has_only_load.get() && run.outpaced.borrow().is_empty() {
+        fail(&format!("P13 ({subject})"), detail);
+    }
+}
+
+/// The same for one node, which must not suffer from another node's slow disk.
+fn needs_fault_at(run: &Run, node: &Node, subject: &str, detail: impl Into<String>) {
+    if run.has_only_load.get() && !run.outpaced.borrow().contains(&node.name) {
         fail(&format!("P13 ({subject})"), detail);
     }
 }
@@ -72,8 +79,9 @@ pub(crate) async fn start(run: &'static Run) {
         spawn_local(watch_readiness(run, Rc::clone(&node)));
         spawn_local(async move {
             if let Err(error) = async { stand_by(run, &node, socket?).await }.await {
-                needs_fault(
+                needs_fault_at(
                     run,
+                    &node,
                     "bystander",
                     format!("{namespace} at {}: {error}", node.name),
                 );
@@ -81,6 +89,7 @@ pub(crate) async fn start(run: &'static Run) {
         });
     }
     spawn_local(watch_leaders(run, before));
+    spawn_local(watch_slower_disks(run));
 }
 
 pub(super) fn finish(run: &Run) {
@@ -115,10 +124,9 @@ async fn terms_and_moves(run: &Run) -> (u64, u64) {
     let disk_speed = |it: &Rc<Process>| it.disk.as_ref().map(|_| it.machine.disk_bytes_per_second);
     let fastest = process::all().iter().filter_map(disk_speed).max();
     let moves = |it: &Rc<Process>| {
-        let moved = |why| it.counter(&format!("roomcast_leaders_moved_total{{reason=\"{why}\"}}"));
-        moved("spread")
+        moved(it, "spread")
             + if disk_speed(it) < fastest {
-                moved("disk")
+                moved(it, "disk")
             } else {
                 0
             }
@@ -132,17 +140,53 @@ async fn terms_and_moves(run: &Run) -> (u64, u64) {
 async fn watch_leaders(run: &Run, (first_terms, first_moves): (u64, u64)) {
     while run.has_only_load.get() {
         let (terms, moves) = terms_and_moves(run).await;
-        if terms + first_moves > first_terms + moves {
-            needs_fault(run, "leaders", "a group has held an election");
+        if terms + first_moves > first_terms + moves && run.has_only_load.get() {
+            fail("P13 (leaders)", "a group has held an election");
         }
         sleep(2 * INTERVAL).await;
     }
 }
 
+/// Notes each member whose disk is slower than a majority's, once it lags or has given up a group.
+/// The leaders do not wait for it, so it cannot keep its clients.
+async fn watch_slower_disks(run: &Run) {
+    let members = run.cluster.members();
+    let speed = |node: &Rc<Node>| node.process().map(|it| it.machine.disk_bytes_per_second);
+    let is_slower = |node: &Rc<Node>| {
+        2 * members.iter().filter(|it| speed(it) > speed(node)).count() > members.len()
+    };
+    let mut earlier = Vec::new();
+    while run.has_only_load.get() && members.iter().any(is_slower) {
+        let statuses = join_all(members.iter().map(|it| api::status(it))).await;
+        let groups = statuses.iter().flatten().flat_map(|it| &it.groups);
+        let applied: Vec<_> = groups.map(|it| (it.group, it.applied)).collect();
+        let due = std::mem::replace(&mut earlier, applied);
+        for (node, status) in members.iter().zip(&statuses) {
+            let mut groups = status.iter().flat_map(|it| &it.groups);
+            let lags =
+                groups.any(|own| due.iter().any(|it| it.0 == own.group && it.1 > own.applied));
+            let has_yielded = || node.process().is_some_and(|it| moved(&it, "disk") > 0);
+            if is_slower(node)
+                && (lags || has_yielded())
+                && run.outpaced.borrow_mut().insert(node.name.clone())
+            {
+                note(format!("the disk of {} does not keep up", node.name));
+                reached("slower disk outpaced by a load");
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// The number of groups that a process has transferred for one reason.
+fn moved(process: &Process, why: &str) -> u64 {
+    process.counter(&format!("roomcast_leaders_moved_total{{reason=\"{why}\"}}"))
+}
+
 async fn watch_readiness(run: &Run, node: Rc<Node>) {
     while run.has_only_load.get() {
         if let Err(reason) = api::ready(&node).await {
-            needs_fault(run, "readiness", reason);
+            needs_fault_at(run, &node, "readiness", reason);
         }
         sleep(INTERVAL).await;
     }
