@@ -11,6 +11,9 @@ use crate::api::Failure;
 use crate::clients::SILENCE_MAX;
 use crate::clients::link::{Link, Transport};
 use crate::run::Run;
+use crate::world::random_ms;
+
+const HANDSHAKE_RETRIES: usize = 5;
 
 pub(crate) struct Socket {
     pub(crate) namespace: String,
@@ -19,12 +22,28 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Connects to `host`, or through the load balancer.
+    /// Connects to `host`, or through the load balancer. Repeats a handshake that gets 503.
     pub(crate) async fn connect(
         run: &'static Run,
         host: Option<IpAddr>,
         namespace: &str,
         auth: Value,
+    ) -> Result<Self, Failure> {
+        for _ in 0..HANDSHAKE_RETRIES {
+            match Self::connect_once(run, host, namespace, &auth).await {
+                Err(error) if error.to_string().starts_with("HTTP error: 503") => {}
+                result => return result,
+            }
+            sleep(random_ms(500..1_500)).await;
+        }
+        Self::connect_once(run, host, namespace, &auth).await
+    }
+
+    async fn connect_once(
+        run: &'static Run,
+        host: Option<IpAddr>,
+        namespace: &str,
+        auth: &Value,
     ) -> Result<Self, Failure> {
         let mut socket = Self {
             namespace: namespace.to_owned(),
