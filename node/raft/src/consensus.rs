@@ -571,6 +571,15 @@ impl Consensus {
         }
     }
 
+    /// Like [`Self::disk_queue_room`], but the wait is shorter for fewer bytes.
+    #[doc(hidden)]
+    pub async fn disk_queue_room_for(&self, bytes: usize) {
+        if let Some(state) = self.member_state() {
+            let bytes_max = self.peers().memory.log_queue_bytes();
+            state.wal.room_for(bytes, bytes_max).await;
+        }
+    }
+
     /// The age of the oldest write that this node's disk has not finished.
     #[doc(hidden)]
     #[must_use]

@@ -147,6 +147,7 @@ impl Leadership {
         request: &GrantRequest,
     ) -> Result<GrantResponse, ProposeError> {
         self.accepting_term()?;
+        self.while_leading(self.consensus.disk_queue_room()).await?;
         let grant = self.while_leading(self.admission.grant(request)).await;
         self.release();
         grant
@@ -163,8 +164,10 @@ impl Leadership {
         let Some(batch) = batch else {
             return self.propose(command).await;
         };
-        // The followers can commit without this node's disk.
-        self.while_leading(self.consensus.disk_queue_room()).await?;
+        // The followers can commit without this node's disk. A grant has already waited for it.
+        let bytes = if permit.is_some() { 0 } else { command.len() };
+        self.while_leading(self.consensus.disk_queue_room_for(bytes))
+            .await?;
         loop {
             let ordered = self.order.lock().await;
             let term = self.accepting_term()?;

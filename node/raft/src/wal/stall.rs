@@ -6,6 +6,9 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use roomcast_types::limits::slow_transfer_time;
+use tokio::time::timeout;
+
 use super::log::Wal;
 
 /// How long the queue still counts as full after a caller has waited for it.
@@ -19,6 +22,19 @@ impl Wal {
         if self.waiting_bytes() >= bytes_max {
             taken.await;
             self.shared.tail.lock().full_at = Some(Instant::now());
+        }
+    }
+
+    /// Like [`Self::room`], but `bytes` still enter a full queue at the speed of a very slow disk,
+    /// until it has twice its size. A small entry thus does not wait for a long write.
+    pub(crate) async fn room_for(&self, bytes: usize, bytes_max: usize) {
+        if self.waiting_bytes() < bytes_max {
+            return;
+        }
+        self.shared.tail.lock().full_at = Some(Instant::now());
+        let room = timeout(slow_transfer_time(bytes), self.room(bytes_max));
+        if room.await.is_err() {
+            self.room(2 * bytes_max).await;
         }
     }
 

@@ -100,3 +100,26 @@ fn a_full_queue_makes_callers_wait_until_the_disk_takes_it() {
     assert!(room.now_or_never().is_some());
     assert!(wal.lag().is_zero());
 }
+
+#[test]
+fn only_small_entries_pass_a_full_queue_and_only_until_it_has_doubled() {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    wal.sync().unwrap();
+    let stall = disk.stall();
+    let append = |indexes| wal.group(0).append(records(0, 1, indexes), Box::new(drop));
+    append(0..1).unwrap();
+    until_blocking("the writer is stuck", || disk.waiting() == 1);
+    append(1..100).unwrap();
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().start_paused(true).build().unwrap();
+    let passes = |bytes: usize, bytes_max: usize| {
+        let (room, time) = (wal.room_for(bytes, bytes_max), Duration::from_millis(100));
+        runtime.block_on(async { tokio::time::timeout(time, room).await.is_ok() })
+    };
+    let queued = wal.waiting_bytes();
+    assert!(passes(1 << 20, 2 * queued) && passes(1000, queued));
+    assert!(!passes(1 << 20, queued) && !passes(1000, queued / 2));
+    drop(stall);
+    wal.close();
+}
