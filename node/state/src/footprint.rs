@@ -12,7 +12,7 @@ use crate::namespace::{EventMeta, Namespace};
 use crate::room::Room;
 use crate::session::Session;
 
-const NAMESPACE: u64 = 14_000;
+pub(crate) const NAMESPACE: u64 = 14_000;
 const USER: u64 = 64;
 const ROOM: u64 = 300;
 /// A room's list of events.

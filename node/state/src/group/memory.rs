@@ -24,6 +24,10 @@ const RIVALS: u64 = 3;
 const RESERVE_DIVISOR: u64 = 16;
 /// A light owner holds at most this fraction of the capacity. Part of the format.
 const LIGHT_DIVISOR: u64 = 256;
+/// Growth must leave this many times its size of the reserve. Part of the format.
+const HEADROOM_FACTOR: u64 = 16;
+/// What a new namespace must leave in addition. Part of the format.
+const NAMESPACE_HEADROOM: u64 = 8 * footprint::NAMESPACE;
 /// The subscribers of a room whose lag a publish examines. Part of the format.
 const SAMPLED_SUBSCRIBERS: usize = 8;
 /// The most tombstones that one step discards. Part of the format.
@@ -197,7 +201,9 @@ impl GroupState {
         let of_user = identity.and_then(|identity| usage?.of_user(identity));
         // An identity is stopped long before its namespace, so that the other users can continue.
         let is_user_within = of_user.is_none_or(|of_user| held.min(of_user) + bytes <= free);
-        let is_light = held + bytes <= capacity / LIGHT_DIVISOR;
+        // Many light owners together can use up the reserve, so the smallest growth stops last.
+        let headroom = HEADROOM_FACTOR * bytes + usage.map_or(NAMESPACE_HEADROOM, |_| 0);
+        let is_light = held + bytes <= capacity / LIGHT_DIVISOR && headroom <= free;
         let respects_reserve = is_light || free >= capacity / RESERVE_DIVISOR;
         match is_user_within && respects_reserve && is_within_share(held + bytes, free) {
             true => Ok(()),

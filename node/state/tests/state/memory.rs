@@ -138,6 +138,19 @@ fn floods_leave_memory_for_a_quiet_namespace_and_for_new_clients() {
 }
 
 #[test]
+fn a_flood_of_new_namespaces_leaves_memory_for_a_quiet_one() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let quiet = ["publish server /quiet to=a"];
+    group.ops(&quiet);
+    for first in (0..4000).step_by(200) {
+        limit(&mut group, CAPACITY / 2);
+        repeat(&mut group, first..first + 200, "publish server /{n} to=a");
+        assert_eq!(group.ops(&quiet), [OpResult::Done], "after {first}");
+    }
+    assert!(group.state.memory_bytes() > CAPACITY / 2 * 9 / 10);
+}
+
+#[test]
 fn the_heaviest_user_is_rejected_before_the_others() {
     for growth in ["rooms={rooms}", ";publish s1#1 / to={rooms}"] {
         let mut group = Group::configured(FEATURE_LEVEL, "");
