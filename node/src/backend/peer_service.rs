@@ -167,6 +167,7 @@ async fn take(
     mut steps: BoxStream<'static, Result<BackendRequest, Status>>,
 ) {
     let stream = Arc::clone(&calls.stream);
+    let stalled = stream.add_tunnel(&replies, Budget::new(&calls.memory));
     let mut route = None;
     let mut over = pin!(async {
         stream.ended().await;
@@ -176,6 +177,7 @@ async fn take(
         let step = tokio::select! {
             biased;
             () = &mut over => break,
+            () = stalled.cancelled() => break,
             step = steps.next() => step,
         };
         let Some(Ok(step)) = step else { break };

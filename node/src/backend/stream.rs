@@ -4,6 +4,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures_util::stream::{BoxStream, StreamExt};
+use parking_lot::Mutex;
 use prost::Message as _;
 use roomcast_platform::memory::Memory;
 use roomcast_proto::api::{ToBackend, from_backend, to_backend};
@@ -26,14 +27,39 @@ pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;
 pub(super) struct BackendStream {
     out: mpsc::Sender<(Result<ToBackend, Status>, Held)>,
     outgoing: Budget,
-    /// For the replies that wait for their callers.
+    /// For the replies that wait for callers on this node.
     incoming: Budget,
+    remote_callers: Mutex<Vec<Arc<RemoteCaller>>>,
     calls: Arc<CallTable>,
     pub(super) routes: Routes,
     /// One permit per open call. Closed when no new calls are accepted.
     window: Arc<Semaphore>,
     /// Cancelled when the stream ends.
     ended: CancellationToken,
+}
+
+/// Another node's tunnel to the backend.
+#[derive(Debug)]
+struct RemoteCaller {
+    replies: mpsc::WeakSender<Reply>,
+    budget: Budget,
+    stalled: CancellationToken,
+}
+
+impl RemoteCaller {
+    /// Waits a limited time for room. After one failure, no later reply may pass.
+    async fn reserve<'a>(
+        &self,
+        replies: &'a Replies,
+        bytes: usize,
+    ) -> Option<(Held, mpsc::Permit<'a, Reply>)> {
+        if self.stalled.is_cancelled() {
+            return None;
+        }
+        let room = async { Some((self.budget.take(bytes).await, replies.reserve().await.ok()?)) };
+        let room = timeout(limits::BACKEND_REACH_DEADLINE, room).await;
+        room.inspect_err(|_| self.stalled.cancel()).ok().flatten()
+    }
 }
 
 impl BackendStream {
@@ -44,6 +70,7 @@ impl BackendStream {
             out,
             outgoing: Budget::new(memory),
             incoming: Budget::new(memory),
+            remote_callers: Mutex::default(),
             routes: Routes::default(),
             calls: Arc::new(CallTable::default()),
             window: Arc::new(Semaphore::new(0)),
@@ -62,6 +89,28 @@ impl BackendStream {
         });
         let sent = sent.take_until(stream.ended.clone().cancelled_owned());
         (stream, sent.boxed())
+    }
+
+    /// Gives a tunnel's replies their own budget. The tunnel must end when the token is cancelled.
+    pub(super) fn add_tunnel(&self, replies: &Replies, budget: Budget) -> CancellationToken {
+        let stalled = CancellationToken::new();
+        let mut callers = self.remote_callers.lock();
+        callers.retain(|caller| caller.replies.strong_count() > 0);
+        callers.push(Arc::new(RemoteCaller {
+            replies: replies.downgrade(),
+            budget,
+            stalled: stalled.clone(),
+        }));
+        stalled
+    }
+
+    fn remote_caller(&self, replies: &Replies) -> Option<Arc<RemoteCaller>> {
+        let is_same = |other: Replies| other.same_channel(replies);
+        let callers = self.remote_callers.lock();
+        callers
+            .iter()
+            .find(|caller| caller.replies.upgrade().is_some_and(is_same))
+            .cloned()
     }
 
     /// Allows up to `window` concurrent calls.
@@ -128,6 +177,13 @@ impl BackendStream {
         let Some((call, replies)) = self.calls.waiting(number, &message) else {
             return Err(message);
         };
+        if let Some(caller) = self.remote_caller(&replies) {
+            let Some((held, room)) = caller.reserve(&replies, message.encoded_len()).await else {
+                return Err(message);
+            };
+            room.send(Reply::new(call, ReplyKind::Message(message), held));
+            return Ok(());
+        }
         let held = self.incoming.take(message.encoded_len()).await;
         let what = ReplyKind::Message(message);
         if replies.send(Reply::new(call, what, held)).await.is_err() {
@@ -237,5 +293,25 @@ mod tests {
         assert!(poll!(&mut second).is_pending());
         drop(received.recv().await);
         assert!(second.await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frozen_node_loses_its_tunnel_and_blocks_no_other_caller() {
+        let (stream, _sent) = stream();
+        let ((remote, _frozen), (local, _received)) = (mpsc::channel(16), mpsc::channel(16));
+        let stalled = stream.add_tunnel(&remote, Budget::new(&Memory::new(512 << 20, true)));
+        let remote = stream.open(event(1), 0, remote).await.unwrap();
+        let local = stream.open(event(1), 0, local).await.unwrap();
+        let reply = from_backend::Message::Operation(Operation {
+            namespace: "x".repeat(LARGE),
+            ..Operation::default()
+        });
+        for call in [remote, local] {
+            let delivered = pin!(stream.deliver(call, reply.clone()));
+            assert!(poll!(delivered).is_ready());
+        }
+        assert!(!stalled.is_cancelled());
+        assert!(stream.deliver(remote, reply).await.is_err());
+        assert!(stalled.is_cancelled());
     }
 }
