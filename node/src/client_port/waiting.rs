@@ -1,18 +1,24 @@
-//! Bounds the memory of HTTP connections that wait for a request. The oldest give way, so a new
-//! connection, such as a probe's, is never rejected for it.
+//! Bounds the memory of HTTP connections that wait for a request. Idle and old ones give way, so a
+//! new connection, such as a probe's, is never rejected for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_types::limits;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The task and the buffers of an HTTP connection whose request heads have a permitted size.
 const CONNECTION_BYTES: usize = 32 * 1024;
+/// How long a new connection may use extra memory for its TLS handshake and first request head.
+const GRACE: Duration = Duration::from_secs(1);
+/// Set in the ticket of a new connection, which therefore sorts after all idle ones.
+const NEW: u64 = 1 << 63;
 
 /// The connections of a port that are idle, or whose request head is incomplete.
 #[derive(Debug)]
@@ -24,7 +30,7 @@ pub(super) struct Waiting {
 #[derive(Debug, Default)]
 struct Queue {
     last_ticket: u64,
-    by_ticket: BTreeMap<u64, (usize, CancellationToken)>,
+    by_ticket: BTreeMap<u64, (usize, Instant, CancellationToken)>,
     bytes: usize,
 }
 
@@ -57,8 +63,20 @@ impl Waiting {
             head_bytes: AtomicUsize::new(0),
             evicted: CancellationToken::new(),
         };
-        waiter.wait();
+        waiter.join(NEW);
         waiter
+    }
+
+    /// Whether the first connection of the queue must close.
+    fn must_evict(&self, queue: &Queue) -> bool {
+        if self.has_space_for(queue.bytes) {
+            return false;
+        }
+        let first = queue.by_ticket.first_key_value();
+        let has_grace =
+            first.is_some_and(|(ticket, (_, since, _))| *ticket >= NEW && since.elapsed() < GRACE);
+        let extra = self.connections.capacity() / 4;
+        !has_grace || !self.has_space_for(queue.bytes.saturating_sub(extra))
     }
 
     /// Polling sessions have already paid for their connections.
@@ -70,14 +88,19 @@ impl Waiting {
 }
 
 impl Waiter {
-    /// Joins the end of the queue, and evicts the connections that no longer fit.
+    /// Joins the queue as an idle connection.
     pub(super) fn wait(&self) {
+        self.join(0);
+    }
+
+    /// Joins the queue, and evicts the connections that no longer fit.
+    fn join(&self, class: u64) {
         let mut queue = self.waiting.queue.lock();
-        let (ticket, bytes) = (queue.last_ticket + 1, self.bytes.load(Relaxed));
-        queue.last_ticket = ticket;
+        queue.last_ticket += 1;
+        let (ticket, bytes) = (queue.last_ticket | class, self.bytes.load(Relaxed));
         queue.bytes += bytes;
-        while !self.waiting.has_space_for(queue.bytes)
-            && let Some((_, (freed, evicted))) = queue.by_ticket.pop_first()
+        while self.waiting.must_evict(&queue)
+            && let Some((_, (freed, _, evicted))) = queue.by_ticket.pop_first()
         {
             queue.bytes -= freed;
             evicted.cancel();
@@ -85,7 +108,7 @@ impl Waiter {
         }
         queue
             .by_ticket
-            .insert(ticket, (bytes, self.evicted.clone()));
+            .insert(ticket, (bytes, Instant::now(), self.evicted.clone()));
         self.ticket.store(ticket, Relaxed);
         self.head_bytes.store(0, Relaxed);
     }
@@ -94,7 +117,7 @@ impl Waiter {
     pub(super) fn leave(&self) -> bool {
         let mut queue = self.waiting.queue.lock();
         let left = queue.by_ticket.remove(&self.ticket.load(Relaxed));
-        queue.bytes -= left.as_ref().map_or(0, |(bytes, _)| *bytes);
+        queue.bytes -= left.as_ref().map_or(0, |(bytes, ..)| *bytes);
         left.is_some()
     }
 
@@ -113,5 +136,27 @@ impl Waiter {
 impl Drop for Waiter {
     fn drop(&mut self) {
         self.leave();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_connections_close_first_and_new_ones_get_a_bounded_grace() {
+        let waiting = Waiting::new(&Pool::new("connections", 16 * CONNECTION_BYTES));
+        let evicted = |all: &[Waiter]| all.iter().filter(|it| it.evicted.is_cancelled()).count();
+        let (mut new, idle) = (vec![waiting.enter()], waiting.enter());
+        idle.leave();
+        idle.wait();
+        new.extend((1..20).map(|_| waiting.enter()));
+        assert!(idle.evicted.is_cancelled());
+        assert_eq!(evicted(&new), 0);
+        new.push(waiting.enter());
+        assert_eq!(evicted(&new), 1);
+        tokio::time::advance(GRACE).await;
+        new.push(waiting.enter());
+        assert_eq!(evicted(&new), 6);
     }
 }

@@ -331,7 +331,7 @@ async fn the_oldest_waiting_connections_give_way_to_a_probe() {
     let mut rest = Vec::new();
     soon(idle[0].read_to_end(&mut rest)).await.unwrap();
     half_sent.write_all(b"Host: a\r\n\r\n").await.ok();
-    assert!(soon(half_sent.read_u8()).await.is_err());
+    assert!(head(&mut half_sent).await.starts_with("HTTP/1.1 200 "));
     let again = format!("{PROBE}\r\n");
     idle[19].write_all(again.as_bytes()).await.unwrap();
     assert!(head(&mut idle[19]).await.contains("HTTP/1.1 200 "));
