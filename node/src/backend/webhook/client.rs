@@ -16,7 +16,7 @@ use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::signature::Signer;
 use crate::config::{WebhookSecret, WebhooksSection};
@@ -26,6 +26,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A response of up to this size never waits for memory.
 const RESPONSE_ALLOWANCE_BYTES: usize = 16 * 1024;
+const TIMED_OUT: &str = "no response in time";
 
 static FAILED: LogThrottle = LogThrottle::new();
 
@@ -111,10 +112,9 @@ impl Client {
         loop {
             // Hold the permit for one attempt only, so that a failing application cannot starve the
             // others.
-            let permit = tokio::time::timeout_at(deadline, self.running.acquire()).await;
+            let permit = timeout_at(deadline, self.running.acquire()).await;
             let permit = permit.map_err(|_| DeliveryError::Overloaded)?;
-            let until = deadline.min(Instant::now() + self.timeout);
-            let attempt = tokio::time::timeout_at(until, self.attempt(url, &id, body)).await;
+            let attempt = timeout_at(deadline, self.attempt(url, &id, body)).await;
             drop(permit);
             let (why, delay) = match attempt {
                 Ok(Ok(response)) if response.status.is_success() => return Ok(response.body),
@@ -126,7 +126,7 @@ impl Client {
                 }
                 Ok(Ok(response)) => (format!("status {}", response.status), response.retry_after),
                 Ok(Err(error)) => (error, None),
-                Err(_) => ("no response in time".to_owned(), None),
+                Err(_) => (TIMED_OUT.to_owned(), None),
             };
             metrics::webhook_retries().increment(1);
             self.log_failure(url, &why);
@@ -159,10 +159,12 @@ impl Client {
         let now_s = unix_time().as_secs();
         let signed = Signer::new(&self.secrets.borrow()).headers(id, now_s, body);
         request.headers_mut().extend(signed);
-        let response = self.http.send(request).await?;
+        let until = Instant::now() + self.timeout;
+        let response = timeout_at(until, self.http.send(request)).await;
+        let response = response.map_err(|_| TIMED_OUT)??;
         let status = response.status();
         let retry_after = retry_after(response.headers(), SystemTime::now());
-        let body = read_body(&self.bodies, url, response.into_body()).await?;
+        let body = read_body(&self.bodies, url, response.into_body(), until).await?;
         Ok(Response {
             status,
             retry_after,
@@ -172,7 +174,13 @@ impl Client {
 }
 
 /// Reads a response. A large one reserves its whole size at once, so responses cannot deadlock.
-async fn read_body<B>(pool: &Arc<Pool>, url: &Uri, mut body: B) -> Result<Bytes, String>
+/// The wait for memory extends `until`, because the application has already responded.
+async fn read_body<B>(
+    pool: &Arc<Pool>,
+    url: &Uri,
+    mut body: B,
+    mut until: Instant,
+) -> Result<Bytes, String>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: ToString,
@@ -181,7 +189,10 @@ where
     let announced = body.size_hint().upper().unwrap_or(u64::MAX);
     let expected = announced.min(BYTES_MAX as u64) as usize;
     let (mut read, mut memory) = (Vec::new(), None);
-    while let Some(frame) = body.frame().await {
+    while let Some(frame) = timeout_at(until, body.frame())
+        .await
+        .map_err(|_| TIMED_OUT)?
+    {
         let frame = frame.map_err(|error| error.to_string())?;
         let data = frame.into_data().unwrap_or_default();
         let bytes = read.len() + data.len();
@@ -189,12 +200,18 @@ where
             return Err(format!("the response exceeds {BYTES_MAX} bytes"));
         }
         if bytes > RESPONSE_ALLOWANCE_BYTES && memory.is_none() {
+            let started = Instant::now();
             memory = Some(pool.reserve(&https::redacted(url), expected).await);
+            until += started.elapsed();
         }
         read.extend_from_slice(&data);
     }
     Ok(match memory {
-        Some(memory) => memory.attach(read.into()),
+        Some(mut memory) => {
+            read.shrink_to_fit();
+            memory.resize(read.len());
+            memory.attach(read.into())
+        }
         None => read.into(),
     })
 }
@@ -207,8 +224,10 @@ fn is_final(status: StatusCode) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-    use http_body_util::Full;
+    use futures_util::{FutureExt, StreamExt, stream};
+    use http_body_util::{Full, StreamBody};
+    use hyper::body::Frame;
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -218,7 +237,7 @@ mod tests {
         let url = Uri::from_static("http://127.0.0.1/");
         let read = |bytes: usize| {
             let body = Full::new(Bytes::from(vec![0_u8; bytes]));
-            read_body(&pool, &url, body).now_or_never()
+            read_body(&pool, &url, body, Instant::now() + PAUSE_MAX).now_or_never()
         };
         let first = read(100_000).unwrap().unwrap();
         assert!(read(100_000).is_none());
@@ -226,5 +245,22 @@ mod tests {
         assert!(read(limits::WEBHOOK_ANSWER_BYTES_MAX + 1).unwrap().is_err());
         drop(first);
         assert_eq!(read(100_000).unwrap().unwrap().len(), 100_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_chunked_response_outlasts_its_wait_for_memory_and_keeps_only_its_size() {
+        let pool = Pool::new("requests", 100_000);
+        let url = Uri::from_static("http://127.0.0.1/");
+        let full = pool.charge("other", 100_000);
+        tokio::spawn(sleep(PAUSE_MAX * 2).map(move |()| drop(full)));
+        let chunks = stream::iter(0..2).then(|_| async {
+            sleep(PAUSE_MIN).await;
+            Ok::<_, String>(Frame::data(Bytes::from(vec![0_u8; 20_000])))
+        });
+        let body = StreamBody::new(Box::pin(chunks));
+        let read = read_body(&pool, &url, body, Instant::now() + PAUSE_MAX)
+            .await
+            .unwrap();
+        assert_eq!((read.len(), pool.used()), (40_000, 40_000));
     }
 }
