@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_proto::api::{done, from_backend, to_backend};
 use roomcast_types::limits;
@@ -65,7 +66,7 @@ pub(super) async fn call_backend(
     message: to_backend::Message,
     executor: &Executor,
 ) -> Result<from_backend::Message, CallError> {
-    let result = call_deferrable(hub, backend, message, executor).await;
+    let result = call_reserved(hub, backend, message, executor, None).await;
     result.map(|(reply, _)| reply)
 }
 
@@ -76,12 +77,30 @@ pub(super) async fn call_deferrable(
     message: to_backend::Message,
     executor: &Executor,
 ) -> Result<(from_backend::Message, DeferredAck), CallError> {
+    call_reserved(hub, backend, message, executor, None).await
+}
+
+/// Like [`call_deferrable`]. Releases `memory` as soon as the call is queued.
+pub(super) async fn call_reserved(
+    hub: &Hub,
+    backend: &Arc<Backend>,
+    message: to_backend::Message,
+    executor: &Executor,
+    memory: Option<Reservation>,
+) -> Result<(from_backend::Message, DeferredAck), CallError> {
     let kind = kind(&message);
     let started = Instant::now();
     let counted = OpenCallGauge::new(Arc::clone(backend));
     let mut opened = false;
     // Boxed, so that it does not enlarge the futures of events that reach no backend.
-    let exchanged = Box::pin(exchange(hub, backend, message, executor, &mut opened));
+    let exchanged = Box::pin(exchange(
+        hub,
+        backend,
+        message,
+        executor,
+        memory,
+        &mut opened,
+    ));
     let answered = timeout(hub.config.call_timeout, exchanged).await;
     drop(counted);
     let answered = answered.unwrap_or(Err(match opened {
@@ -104,6 +123,7 @@ async fn exchange(
     backend: &Backend,
     message: to_backend::Message,
     executor: &Executor,
+    memory: Option<Reservation>,
     opened: &mut bool,
 ) -> Result<(from_backend::Message, DeferredAck), CallError> {
     let permit = timeout(limits::BACKEND_WINDOW_DEADLINE, backend.window.acquire());
@@ -122,6 +142,7 @@ async fn exchange(
     let (replies, mut received) = mpsc::channel(limits::BACKEND_CALL_QUEUE_MAX);
     let open = call_stream.open(message, replies).await?;
     *opened = true;
+    drop(memory);
     while let Some(reply) = received.recv().await {
         match reply.what {
             ReplyKind::Message(from_backend::Message::Operation(operation)) => {

@@ -88,7 +88,7 @@ impl Executor {
             return report(&self.backend, number, rejection).await;
         }
         let started = match operation.what {
-            Some(what) => self.begin(what),
+            Some(what) => self.begin(what).await,
             None => Err(Refusal::invalid(
                 "the operation is empty: the field `what` is missing",
             )),
@@ -165,7 +165,7 @@ impl Executor {
         });
     }
 
-    fn begin(&self, what: What) -> Result<Started, Refusal> {
+    async fn begin(&self, what: What) -> Result<Started, Refusal> {
         let for_socket = || match &self.origin {
             Origin::Socket(socket) => Ok(socket),
             Origin::Server(_) => Err(Refusal::invalid(
@@ -185,8 +185,8 @@ impl Executor {
             What::Ask(request) => return self.emit_with_ack(request),
             What::Tell(request) => {
                 let io = self.io(String::new())?;
-                let acks = backend_events::send(&self.hub, &io, &self.backend, request)?;
-                return Ok(Started::AwaitingAcks(acks));
+                let acks = backend_events::send(&self.hub, &io, &self.backend, request);
+                return Ok(Started::AwaitingAcks(Box::pin(acks).await?));
             }
             What::SocketsJoin(join) => {
                 let sockets = self.at(join.namespace, join.target)?;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roomcast_cluster::Cluster;
+use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_proto::api::Route;
@@ -58,6 +59,8 @@ pub(super) struct Hub {
     pub(super) presence: Presence,
     /// The tasks that serve other nodes' calls to local backends.
     pub(super) tunnels: Tasks,
+    /// Events between backends. They cannot wait for the node's pool, because their calls hold it.
+    pub(super) event_copies: Arc<Pool>,
     pub(super) draining: AtomicBool,
 }
 
@@ -73,6 +76,8 @@ impl Hub {
         settings: HubSettings,
         is_listed: Listed,
     ) -> Arc<Self> {
+        let requests = &cluster.memory().requests;
+        let event_copies = Pool::new(requests.name(), requests.capacity() / 2);
         Arc::new(Self {
             route: Route {
                 id: cluster.entropy().bits64() as u32,
@@ -92,6 +97,7 @@ impl Hub {
             sockets: SocketTable::default(),
             presence: Presence::default(),
             tunnels: Tasks::new(),
+            event_copies,
             draining: AtomicBool::new(false),
         })
     }

@@ -124,10 +124,13 @@ impl Calls {
     async fn start(self: &Arc<Self>, message: to_backend::Message, call: u64, replies: Replies) {
         self.open.lock().insert(call, None);
         let bytes = message.encoded_len();
+        let is_ordered = matches!(message, to_backend::Message::BackendEvent(_));
         let mut opening = Box::pin(Arc::clone(self).open(message, call, replies.clone()));
         if poll_fn(|cx| Poll::Ready(opening.as_mut().poll(cx).is_pending())).await {
             match reserve_calls(&self.memory.requests, bytes) {
                 Ok(memory) => tokio::spawn(opening.map(move |()| drop(memory))),
+                // Pause the tunnel, because later events would overtake a retry.
+                Err(_) if is_ordered => return opening.await,
                 Err(error) => tokio::spawn(reject(call, error, replies)),
             };
         }
