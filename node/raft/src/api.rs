@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use roomcast_types::ids::{Entropy, GroupId, NodeId};
 use roomcast_types::limits::REGIONAL_ROUND_TRIP;
 
@@ -22,6 +23,15 @@ pub trait StateMachine: Send + Sync + 'static {
     fn freeze(&self) -> Box<dyn FrozenState>;
     /// Replaces the state with a snapshot. No effects are reported for its contents.
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError>;
+    /// Like [`Self::restore`], but loads the snapshot only when it is needed.
+    #[doc(hidden)]
+    async fn restore_from(
+        &self,
+        load: BoxFuture<'static, Result<Bytes, RestoreError>>,
+    ) -> Result<(), RestoreError> {
+        let snapshot = load.await?;
+        self.restore(snapshot).await
+    }
     /// Strips from an applied command the parts that a gateway does not need to reach the same
     /// state. Returns `None` if the gateway needs the whole command.
     fn for_gateway(&self, gateway: NodeId, command: &Bytes) -> Option<Bytes> {

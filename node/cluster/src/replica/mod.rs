@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::{edge, probe};
@@ -375,7 +376,16 @@ impl StateMachine for Replica {
     }
 
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {
+        self.restore_from(Box::pin(async move { Ok(snapshot) }))
+            .await
+    }
+
+    async fn restore_from(
+        &self,
+        load: BoxFuture<'static, Result<Bytes, RestoreError>>,
+    ) -> Result<(), RestoreError> {
         let turn = Arc::clone(&self.restore_turn).lock_owned().await;
+        let snapshot = load.await?;
         // Decoding a large state is slow, so keep it off the async workers.
         let decoded = edge::spawn_blocking(move || {
             GroupState::decode(&snapshot).map_err(|error| RestoreError(error.to_string()))
@@ -530,6 +540,8 @@ mod tests {
         let (turn, snapshot) = (Arc::new(Mutex::new(())), GroupState::new().encode());
         let replica = Replica::new(0, mpsc::channel(1).0).restoring_in(&turn);
         let other_group = turn.lock().await;
+        let unloaded = replica.restore_from(Box::pin(async { panic!("loaded too early") }));
+        assert!(futures_util::FutureExt::now_or_never(unloaded).is_none());
         let mut restore = replica.restore(snapshot.clone());
         let early = tokio::time::timeout(Duration::from_secs(60), &mut restore).await;
         assert!(early.is_err());

@@ -197,12 +197,14 @@ impl RaftStateMachine<TypeConfig> for Machine {
         file: SnapshotFile,
     ) -> io::Result<()> {
         let snapshots = self.snapshots.clone();
-        let kept = self.writes.run(move || {
-            snapshots.keep(&file)?;
-            file.state()
+        let (writes, kept) = (self.writes.clone(), file.clone());
+        writes.run(move || snapshots.keep(&kept)).await?;
+        let load = Box::pin(async move {
+            let state = writes.run(move || file.state()).await;
+            state.map_err(|error| crate::api::RestoreError(error.to_string()))
         });
-        let state = kept.await?;
-        self.state.restore(state).await.map_err(io::Error::other)?;
+        let restored = self.state.restore_from(load).await;
+        restored.map_err(io::Error::other)?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let index = meta.last_log_id.map_or(0, |id| id.index);
