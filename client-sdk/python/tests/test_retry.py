@@ -58,9 +58,12 @@ async def test_a_publisher_waits_for_the_retry_time_within_its_timeout(pauses: l
     assert (pauses, pickle.loads(pickle.dumps(raised.value)).retry_after) == ([1250], 6000)
 
 
-async def test_a_client_waits_for_the_retry_times_of_handshakes_and_requests(pauses: list[float]) -> None:
+@pytest.mark.parametrize("status", [429, 503])
+async def test_a_client_waits_for_the_retry_times_of_handshakes_and_requests(
+    pauses: list[float], status: int
+) -> None:
     server = socketio.AsyncServer(async_mode="aiohttp", always_connect=True)
-    rejections = [web.Response(status=503, headers={"retry-after": "2000"})]
+    rejections = [web.Response(status=status, headers={"retry-after": "2000"})]
     errors = [{"code": "overloaded", "retry_after_ms": ms} for ms in (1_000_000, 6_000_000)]
 
     async def handle(request: web.Request) -> Any:

@@ -209,7 +209,7 @@ async fn retry_after_applies_to_each_endpoint_separately() {
     for (server, seconds) in [(&first, 1), (&second, 3600)] {
         let mut stream = server.accept_tcp().await;
         assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
-        let head = format!("HTTP/1.1 503 X\r\nretry-after: {seconds}\r\ncontent-length: 0\r\n\r\n");
+        let head = format!("HTTP/1.1 429 X\r\nretry-after: {seconds}\r\ncontent-length: 0\r\n\r\n");
         stream.write_all(head.as_bytes()).await.unwrap();
     }
     first.accept_connect("40", REPLY).await;
