@@ -137,7 +137,7 @@ groups:
           severity: warning
         annotations:
           summary: "the resource `{{ $labels.resource }}` is scarce: work waits or is rejected as overloaded"
-          description: "slow down the namespace that `roomcast status` names, or give the nodes more memory or faster disks; see docs/guides/overload.md"
+          description: "slow down the namespace that `roomcast status` names, or give the nodes more memory, more CPU time or faster disks; see docs/guides/overload.md"
       - alert: RoomcastSessionsNearLimit
         expr: "roomcast_sessions / roomcast_sessions_max > 0.9"
         for: 5m

@@ -21,6 +21,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("snapshot installed on a node with sockets", Call),
     ("snapshot installed during a replay", Call),
     ("socket fenced during its replay", Call),
+    ("request waited at a gate", Call),
     ("backlog continued by a tick", Call),
     ("publish answered as a duplicate", Call),
     ("session recovered after a restore", Call),

@@ -7,14 +7,18 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_platform::admission::Work;
 use roomcast_platform::memory::{Memory, Pace, Reservation};
 use roomcast_types::limits;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::frames::Frames;
 
 /// The owner of a session's memory until its client is admitted to a namespace.
 const NO_NAMESPACE: &str = "new connections";
+
+/// The bytes of a message that cost as much CPU time as a small event.
+const UNIT_BYTES: usize = 4096;
 
 /// A part of an upload.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +33,7 @@ pub enum Part {
 #[derive(Debug)]
 pub struct Account {
     memory: Arc<Memory>,
+    opened: Instant,
     state: Mutex<State>,
 }
 
@@ -39,6 +44,8 @@ struct State {
     is_waiting: bool,
     /// Whether an upload has waited for memory since the heartbeat last asked.
     has_waited: bool,
+    /// The units that have counted as the work of a new client.
+    first_units: u16,
 }
 
 #[derive(Debug, Default)]
@@ -65,8 +72,12 @@ enum Need {
 
 impl Account {
     pub(crate) fn new(memory: Arc<Memory>) -> Self {
-        let state = Mutex::default();
-        Self { memory, state }
+        let (opened, state) = (Instant::now(), Mutex::default());
+        Self {
+            memory,
+            opened,
+            state,
+        }
     }
 
     /// The node's pools.
@@ -83,6 +94,22 @@ impl Account {
     pub fn owner(&self) -> Arc<str> {
         let namespace = self.state.lock().namespace.clone();
         namespace.unwrap_or_else(|| NO_NAMESPACE.into())
+    }
+
+    /// Counts a connect, a join or a replay against further handshakes, if it is among the first.
+    pub fn first_work(&self, units: usize) -> Option<Work> {
+        let mut state = self.state.lock();
+        let units = units.min((limits::NEW_CLIENT_UNITS - state.first_units).into());
+        state.first_units += units as u16;
+        drop(state);
+        let is_new = units > 0 && self.opened.elapsed() < limits::NEW_CLIENT_TIME;
+        is_new.then(|| self.memory.admission.handshakes.charge(units))
+    }
+
+    /// Waits until the node has CPU time for more input, after a message of this size.
+    pub async fn take_turn(&self, bytes: usize) {
+        let turns = &self.memory.admission.turns;
+        turns.take(1 + bytes / UNIT_BYTES, || self.owner()).await;
     }
 
     /// Counts frames in `deliveries` until they are dropped, once for all of their recipients.

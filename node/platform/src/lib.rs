@@ -1,5 +1,6 @@
 //! The node's access to its machine, and its telemetry. This crate contains no protocol logic.
 //!
+//! - `admission`: when new work may begin.
 //! - `clock`: the wall clock.
 //! - `denials`: recently rejected clients, for diagnostics.
 //! - `edge`: sockets, threads and signals, which the simulation replaces.
@@ -24,6 +25,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod admission;
 pub mod clock;
 pub mod denials;
 pub mod edge;

@@ -4,14 +4,22 @@ use std::io;
 use std::net::SocketAddr;
 
 use roomcast_types::limits;
+use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
 pub use crate::edge::bind;
 use crate::edge::{TcpListener, TcpStream};
 
+/// The additional part of tokio's task budget that a connection costs. A flood of connections then
+/// lets other tasks run after every 32 of them.
+const ACCEPT_COST: usize = 3;
+
 /// Waits for the next connection, and retries after any error. Cancel safe.
 pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    for _ in 0..ACCEPT_COST {
+        consume_budget().await;
+    }
     let (mut pause, longest_pause) = limits::ACCEPT_BACKOFF;
     loop {
         match listener.accept().await {

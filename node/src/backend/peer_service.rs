@@ -128,11 +128,11 @@ impl Calls {
         let mut opening = Box::pin(Arc::clone(self).open(message, call, replies.clone()));
         if poll_fn(|cx| Poll::Ready(opening.as_mut().poll(cx).is_pending())).await {
             match reserve_calls(&self.memory.requests, bytes) {
-                Ok(memory) => tokio::spawn(opening.map(move |()| drop(memory))),
+                Ok(memory) => drop(tokio::spawn(opening.map(move |()| drop(memory)))),
                 // Pause the tunnel, because later events would overtake a retry.
-                Err(_) if is_ordered => return opening.await,
-                Err(error) => tokio::spawn(reject(call, error, replies)),
-            };
+                Err(_) if is_ordered => opening.await,
+                Err(error) => drop(tokio::spawn(reject(call, error, replies))),
+            }
         }
     }
 

@@ -81,6 +81,14 @@ pub(super) async fn handle(
             debug!(%remote, reason = %rejection.reason, "rejected a handshake temporarily");
             respond::retry_later(StatusCode::SERVICE_UNAVAILABLE, &rejection)
         }
+        Err(RequestRejection::Overloaded) => {
+            counters.handshake_rejected();
+            let rejection = Refused {
+                retry_after_s: limits::RETRY_AFTER_S,
+                reason: "overloaded".to_owned(),
+            };
+            respond::retry_later(StatusCode::TOO_MANY_REQUESTS, &rejection)
+        }
         Err(RequestRejection::ClientLimit(rejection)) => {
             counters.handshake_rejected();
             debug!(%remote, reason = %rejection.reason,
@@ -219,6 +227,11 @@ async fn admit(
 ) -> Result<(SessionPermit, HeaderMap), RequestRejection> {
     let mut permit = admit_session(shared, handshake.remote)?;
     permit.add_handshake(handshake);
+    // The client's work is counted when it begins.
+    let turn = shared.engine.memory().admission.handshakes.enter(0).await;
+    drop(turn.ok_or(RequestRejection::Overloaded)?);
+    // The node may have begun to drain meanwhile.
+    shared.admit().map_err(RequestRejection::Temporary)?;
     match shared.engine.acceptor().allow(handshake).await {
         Ok(headers) => Ok((permit, headers)),
         Err(Denied::Forbidden(forbidden)) => {

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use roomcast_platform::edge::{TcpListener, TcpStream};
 use roomcast_platform::listener::accept;
 pub use roomcast_platform::listener::bind;
@@ -17,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::debug;
 
 use super::respond;
+use super::waiting::{Waiter, Waiting};
 
 /// Limits the number of concurrent connections.
 #[derive(Debug, Clone)]
@@ -54,6 +56,7 @@ pub(super) struct Accepted {
     pub(super) remote: SocketAddr,
     /// Held while the connection counts against the limit.
     pub(super) permit: OwnedSemaphorePermit,
+    pub(super) waiter: Waiter,
 }
 
 /// Accepts connections until shutdown and spawns `serve` for each. A connection over the limit
@@ -61,6 +64,7 @@ pub(super) struct Accepted {
 pub(super) async fn accept_loop<S, F>(
     listener: TcpListener,
     limit: ConnectionLimit,
+    waiting: Arc<Waiting>,
     tasks: Tasks,
     serve: S,
     on_reject: impl Fn(),
@@ -72,7 +76,7 @@ pub(super) async fn accept_loop<S, F>(
         let (stream, remote) = tokio::select! {
             biased;
             () = tasks.stopping() => return,
-            accepted = accept(&listener) => accepted,
+            accepted = waiting.room().then(|()| accept(&listener)) => accepted,
         };
         match limit.try_acquire(&stream) {
             Some(permit) => {
@@ -80,6 +84,7 @@ pub(super) async fn accept_loop<S, F>(
                     stream,
                     remote,
                     permit,
+                    waiter: waiting.enter(),
                 }));
             }
             None => {

@@ -83,7 +83,6 @@ impl ClientPort {
         let local = listener.local_addr()?;
         let limit = ConnectionLimit::new(parts.http_connections_max);
         let shared = Arc::new(Shared {
-            waiting: Waiting::new(&parts.engine.memory().connections),
             engine: parts.engine,
             tasks,
             readiness: parts.readiness,
@@ -102,6 +101,7 @@ impl ClientPort {
         let accepting = accept_loop(
             listener,
             limit,
+            Waiting::new(&shared.engine.memory().connections),
             shared.tasks.clone(),
             move |accepted| serve_connection(Arc::clone(&owner), accepted),
             move || counters.connection_rejected(),
@@ -153,6 +153,7 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
         stream,
         remote,
         permit: _permit,
+        waiter,
     } = accepted;
     // Clients behind a trusted proxy are limited by sessions only, not by connections.
     let is_proxy = shared.http.trusted_proxies.contains(remote.ip());
@@ -165,11 +166,10 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
         debug!(%remote, "too many connections from this address");
         return Box::pin(reject_connection(&shared, stream, remote)).await;
     };
-    let waiter = shared.waiting.enter();
     let negotiated = tokio::select! {
         biased;
         () = shared.tasks.stopping() => return,
-        negotiated = preamble::negotiate(&shared.http, stream, remote) => negotiated,
+        negotiated = preamble::negotiate(&shared, stream, remote) => negotiated,
         () = waiter.evicted.cancelled() => return,
     };
     match negotiated {
@@ -189,7 +189,7 @@ async fn reject_connection(shared: &Shared, stream: TcpStream, remote: SocketAdd
         return;
     };
     let sending = async {
-        let (stream, _) = preamble::negotiate(&shared.http, stream, remote).await?;
+        let (stream, _) = preamble::negotiate(shared, stream, remote).await?;
         close_with(stream, respond::OVER_ADDRESS_LIMIT).await
     };
     if let Ok(Err(error)) = timeout(limits::CLOSE_LINGER_DEADLINE, sending).await {

@@ -10,17 +10,21 @@ use roomcast_types::limits;
 use tokio::time::timeout;
 
 use super::proxy_header::{self, Sender};
-use super::settings::HttpSettings;
+use super::shared::Shared;
+
+/// A TLS handshake costs as much CPU time as this many small events.
+const TLS_UNITS: usize = 32;
 
 /// Prepares a connection for HTTP and returns it with the client's address.
 ///
 /// # Errors
 /// The PROXY header or the TLS handshake is invalid or times out.
 pub(super) async fn negotiate(
-    http: &HttpSettings,
+    shared: &Shared,
     mut stream: TcpStream,
     mut remote: SocketAddr,
 ) -> io::Result<(MaybeTlsStream, SocketAddr)> {
+    let http = &shared.http;
     if !http.trusted_proxies.is_empty() {
         let sender = match http.trusted_proxies.contains(remote.ip()) {
             true => Sender::Trusted,
@@ -32,8 +36,12 @@ pub(super) async fn negotiate(
     }
     let link = match &http.tls {
         None => MaybeTlsStream::Plain(stream),
-        // Boxed, because the handshake future is large and plain connections would pay for it too.
-        Some(tls) => MaybeTlsStream::Tls(Box::new(Box::pin(tls.accept(stream)).await?.into())),
+        Some(tls) => {
+            let turns = &shared.engine.memory().admission.turns;
+            turns.take(TLS_UNITS, || "TLS handshakes".into()).await;
+            // Boxed, because the future is large and plain connections would pay for it too.
+            MaybeTlsStream::Tls(Box::new(Box::pin(tls.accept(stream)).await?.into()))
+        }
     };
     Ok((link, remote))
 }

@@ -23,6 +23,9 @@ pub(super) enum RequestRejection {
     Temporary(Refused),
     /// A temporary failure that one client can cause: 429, so that no proxy blames the node.
     ClientLimit(Refused),
+    /// Too many clients are connecting: 429 too. After a 503, a proxy would try every node, mark
+    /// them all as failed, and so end the connected polling sessions.
+    Overloaded,
 }
 
 impl From<HandshakeError> for RequestRejection {

@@ -20,7 +20,6 @@ use super::addresses::AddressSlot;
 use super::respond;
 use super::settings::HttpSettings;
 use super::unknown_sids::UnknownSids;
-use super::waiting::Waiting;
 
 /// Whether the node should get new clients; for `/readyz`.
 pub trait Readiness: Send + Sync {
@@ -48,7 +47,6 @@ pub(super) struct Shared {
     /// Once set, the port rejects new sessions and reports that it is not ready.
     pub(super) draining: AtomicBool,
     pub(super) unknown_sids: UnknownSids,
-    pub(super) waiting: Arc<Waiting>,
 }
 
 /// A session's share of the node's memory and session limit, and of its client's per-IP limit.

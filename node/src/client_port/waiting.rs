@@ -10,13 +10,15 @@ use parking_lot::Mutex;
 use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_types::limits;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// The task and the buffers of an HTTP connection whose request heads have a permitted size.
 const CONNECTION_BYTES: usize = 32 * 1024;
 /// How long a new connection may use extra memory for its TLS handshake and first request head.
 const GRACE: Duration = Duration::from_secs(1);
+/// How often a port without memory for a new connection checks again.
+const RECHECK_AFTER: Duration = Duration::from_millis(2);
 /// Set in the ticket of a new connection, which therefore sorts after all idle ones.
 const NEW: u64 = 1 << 63;
 
@@ -67,16 +69,25 @@ impl Waiting {
         waiter
     }
 
-    /// Whether the first connection of the queue must close.
-    fn must_evict(&self, queue: &Queue) -> bool {
-        if self.has_space_for(queue.bytes) {
-            return false;
+    /// Waits while new connections hold all the memory. Further ones stay in the kernel's backlog.
+    pub(super) async fn room(&self) {
+        while !self.evict(&mut self.queue.lock()) {
+            sleep(RECHECK_AFTER).await;
         }
-        let first = queue.by_ticket.first_key_value();
-        let has_grace =
-            first.is_some_and(|(ticket, (_, since, _))| *ticket >= NEW && since.elapsed() < GRACE);
-        let extra = self.connections.capacity() / 4;
-        !has_grace || !self.has_space_for(queue.bytes.saturating_sub(extra))
+    }
+
+    /// Closes the connections that do not fit, except new ones. Returns whether the rest fits.
+    fn evict(&self, queue: &mut Queue) -> bool {
+        while !self.has_space_for(queue.bytes)
+            && let Some(first) = queue.by_ticket.first_entry()
+            && (*first.key() < NEW || first.get().1.elapsed() >= GRACE)
+        {
+            let (freed, _, evicted) = first.remove();
+            queue.bytes -= freed;
+            evicted.cancel();
+            metrics::overloads(self.connections.name()).increment(1);
+        }
+        self.has_space_for(queue.bytes.saturating_sub(self.connections.capacity() / 4))
     }
 
     /// Polling sessions have already paid for their connections.
@@ -99,13 +110,7 @@ impl Waiter {
         queue.last_ticket += 1;
         let (ticket, bytes) = (queue.last_ticket | class, self.bytes.load(Relaxed));
         queue.bytes += bytes;
-        while self.waiting.must_evict(&queue)
-            && let Some((_, (freed, _, evicted))) = queue.by_ticket.pop_first()
-        {
-            queue.bytes -= freed;
-            evicted.cancel();
-            metrics::overloads(self.waiting.connections.name()).increment(1);
-        }
+        self.waiting.evict(&mut queue);
         queue
             .by_ticket
             .insert(ticket, (bytes, Instant::now(), self.evicted.clone()));
@@ -144,7 +149,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn idle_connections_close_first_and_new_ones_get_a_bounded_grace() {
+    async fn idle_connections_close_first_and_new_ones_pause_the_port() {
         let waiting = Waiting::new(&Pool::new("connections", 16 * CONNECTION_BYTES));
         let evicted = |all: &[Waiter]| all.iter().filter(|it| it.evicted.is_cancelled()).count();
         let (mut new, idle) = (vec![waiting.enter()], waiting.enter());
@@ -154,9 +159,8 @@ mod tests {
         assert!(idle.evicted.is_cancelled());
         assert_eq!(evicted(&new), 0);
         new.push(waiting.enter());
-        assert_eq!(evicted(&new), 1);
-        tokio::time::advance(GRACE).await;
-        new.push(waiting.enter());
-        assert_eq!(evicted(&new), 6);
+        let start = Instant::now();
+        waiting.room().await;
+        assert_eq!((start.elapsed(), evicted(&new)), (GRACE, 5));
     }
 }

@@ -1,6 +1,7 @@
 //! Names the users of a scarce resource, for the rule `Overloaded`.
 
 use roomcast_cluster::Cluster;
+use roomcast_platform::admission::Turns;
 use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_types::units::show_mebibytes;
@@ -35,7 +36,18 @@ pub(super) fn details(cluster: &Cluster, problem: &str) -> Vec<String> {
     // Operations wait for the log in the pool `writes`.
     let named = pools.filter(|pool| is_named(pool.name()));
     let named = named.chain(is_named("log").then_some(&memory.writes));
-    named.filter_map(|pool| of_pool(pool)).collect()
+    let mut details = Vec::from_iter(named.filter_map(|pool| of_pool(pool)));
+    let admission = &memory.admission;
+    for gates in [&admission.batches, &admission.history] {
+        let namespace = gates.last_rejected().filter(|_| is_named(gates.name()));
+        details.extend(namespace.map(|it| format!("on this node, {it:?} was rejected last")));
+    }
+    let owner = admission
+        .turns
+        .last_delayed()
+        .filter(|_| is_named(Turns::NAME));
+    details.extend(owner.map(|it| format!("on this node, the input of {it:?} was delayed last")));
+    details
 }
 
 fn of_pool(pool: &Pool) -> Option<String> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_cluster::{Cluster, Group};
+use roomcast_platform::admission::Admission;
 use roomcast_proto::command::SetData;
 use roomcast_proto::command::op::Kind;
 use roomcast_types::ids::SocketId;
@@ -38,6 +39,16 @@ pub struct Io {
 impl Io {
     pub(crate) fn new(cluster: Arc<Cluster>, namespace: Arc<str>) -> Self {
         Self { cluster, namespace }
+    }
+
+    /// Waits until the namespace may use the CPU for as long as `units` small events take.
+    pub(crate) async fn take_turn(&self, units: usize) {
+        let owner = || Arc::clone(&self.namespace);
+        self.admission().turns.take(units, owner).await;
+    }
+
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.cluster.memory().admission
     }
 
     /// Returns the handle for another namespace. Its leading slash is optional.

@@ -22,7 +22,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Connects to `host`, or through the load balancer. Repeats a handshake that gets 503.
+    /// Connects to `host`, or through the load balancer. Repeats a handshake that gets 429.
     pub(crate) async fn connect(
         run: &'static Run,
         host: Option<IpAddr>,
@@ -31,7 +31,7 @@ impl Socket {
     ) -> Result<Self, Failure> {
         for _ in 0..HANDSHAKE_RETRIES {
             match Self::connect_once(run, host, namespace, &auth).await {
-                Err(error) if error.to_string().starts_with("HTTP error: 503") => {}
+                Err(error) if error.to_string().starts_with("HTTP error: 429") => {}
                 result => return result,
             }
             sleep(random_ms(500..1_500)).await;

@@ -261,6 +261,11 @@ impl CatchUp {
 
     /// Reads one page of events, and removes their positions from `due`.
     async fn read(&self, due: &mut &[Position]) -> Result<Vec<Event>, Interrupted> {
+        let _work = self
+            .socket
+            .session
+            .account()
+            .first_work(due.len().div_ceil(2));
         let page = self
             .history
             .page(&self.socket.namespace, due, Wait::Unlimited);

@@ -1,7 +1,10 @@
 //! Measures the time from applying an entry until its events are in all outboxes.
 
+use std::sync::Arc;
 use std::time::Instant;
 
+use roomcast_platform::admission::Gate;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::traces;
 use roomcast_proto::offset::Offset;
 use roomcast_state::Event;
@@ -9,6 +12,8 @@ use roomcast_state::Event;
 /// Records the fan-out latency in a histogram and in traces.
 pub(crate) struct FanoutLatency {
     taken: metrics::Histogram,
+    /// New clients wait while the fan-out lags.
+    handshakes: Arc<Gate>,
     /// When the current entry was applied.
     applied: Instant,
     /// Whether the current entry has events.
@@ -16,8 +21,9 @@ pub(crate) struct FanoutLatency {
 }
 
 impl FanoutLatency {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(memory: &Memory) -> Self {
         Self {
+            handshakes: Arc::clone(&memory.admission.handshakes),
             taken: roomcast_platform::metrics::fanout_seconds(),
             applied: Instant::now(),
             has_events: false,
@@ -26,6 +32,7 @@ impl FanoutLatency {
 
     /// Starts timing the next entry.
     pub(super) fn entry(&mut self, applied: Instant) {
+        self.handshakes.report_lag(applied.elapsed());
         self.applied = applied;
         self.has_events = false;
     }

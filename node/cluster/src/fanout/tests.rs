@@ -63,7 +63,7 @@ fn fanout() -> Fanout<Noted> {
         arriving: Vec::new(),
         deliveries: roomcast_platform::metrics::deliveries(),
         live: roomcast_platform::metrics::sockets(),
-        latency: FanoutLatency::new(),
+        latency: FanoutLatency::new(&roomcast_platform::memory::Memory::unlimited()),
     }
 }
 

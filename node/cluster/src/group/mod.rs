@@ -178,7 +178,7 @@ impl Group {
             arriving: Vec::new(),
             deliveries: roomcast_platform::metrics::deliveries(),
             live: roomcast_platform::metrics::sockets(),
-            latency: FanoutLatency::new(),
+            latency: FanoutLatency::new(&setup.consensus.peers().memory),
         };
         edge::spawn(fanout.run(applied, inbox_receiver));
         replica.listen();

@@ -169,7 +169,15 @@ impl Submissions {
         if submission.bytes > limits::OPERATION_BYTES_MAX {
             return completion.fail(OperationError::TooLarge);
         }
-        submission.completion = completion;
+        submission.completion = match (socket, &submission.kind) {
+            (Some(socket), Kind::Join(join)) => completion.holding(
+                socket
+                    .session
+                    .account()
+                    .first_work(1 + join.rooms.len() / 2),
+            ),
+            _ => completion,
+        };
         submission.is_ordered = is_ordered;
         submission.deadline = Some(Instant::now() + limits::OPERATION_DEADLINE);
         self.reserve_and_send(submission);

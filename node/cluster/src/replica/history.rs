@@ -192,11 +192,11 @@ impl History {
         let (mut bytes, mut is_exact) = (size.unwrap_or(guess), size.is_some());
         loop {
             let _reserved = self.reserve(&read.namespace, read, bytes).await?;
-            let mut found = Found::new();
             // These futures are boxed, so that a read is small while it waits for the pool.
-            if size.is_some() {
-                self.read_local(read, &mut found).boxed().await;
-            }
+            let mut found = match size {
+                Some(_) => self.read_local(read).boxed().await,
+                None => Found::new(),
+            };
             let bytes_max = if is_exact { usize::MAX } else { bytes };
             if found.len() < read.positions.len()
                 && let Some(needed) = self.fetch(read, bytes_max, &mut found).boxed().await?
@@ -225,9 +225,10 @@ impl History {
         read.wait.for_turn(READ_WAIT_DEADLINE, reserved).await
     }
 
-    /// Adds the events that are in this node's memory or on its disk.
-    async fn read_local(&self, read: &Read, found: &mut Found) {
-        let (group, positions) = (self.group, missing(&read.positions, found));
+    /// Returns the events that are in this node's memory or on its disk.
+    async fn read_local(&self, read: &Read) -> Found {
+        let mut found = Found::new();
+        let (group, positions) = (self.group, missing(&read.positions, &found));
         let entries = Vec::from_iter(positions.chunk_by(|a, b| a.index == b.index));
         for (count, of_entry) in (1..).zip(entries) {
             let command = self.consensus.read_cached(group, of_entry[0].index);
@@ -243,7 +244,7 @@ impl History {
             }
         }
         if found.len() == positions.len() || self.consensus.is_gateway() {
-            return;
+            return found;
         }
         let source = |indexes: Vec<u64>| {
             let consensus = self.consensus.clone();
@@ -257,13 +258,14 @@ impl History {
             };
             load.boxed()
         };
-        let rest = missing(&positions, found);
+        let rest = missing(&positions, &found);
         let load_max = match self.consensus.replicas_to_read(group).is_empty() {
             true => Duration::MAX,
             false => DISK_READ_MAX,
         };
         let loaded = self.disk.load(read, &rest, usize::MAX, load_max, &source);
         found.extend(loaded.await);
+        found
     }
 
     /// The planted fault: every read loads whole entries for itself, outside the pool.

@@ -12,6 +12,8 @@ pub use pool::{Pool, Reservation};
 use roomcast_types::limits;
 pub use transfer::{Pace, download};
 
+use crate::admission::Admission;
+
 /// The memory of one node.
 #[derive(Debug)]
 pub struct Memory {
@@ -27,31 +29,39 @@ pub struct Memory {
     pub deliveries: Arc<Pool>,
     /// The fixed costs of client connections.
     pub connections: Arc<Pool>,
+    /// Decides when new work may begin to use the pools.
+    pub admission: Admission,
 }
 
 impl Memory {
     /// Divides `limit` bytes. A thin gateway gives the state's part to its connections.
     #[must_use]
     pub fn new(limit: u64, holds_state: bool) -> Arc<Self> {
+        Self::with_state_parts(limit, if holds_state { 12 } else { 0 })
+    }
+
+    /// Divides `limit` bytes for a member without clients, which has more for the state. The state
+    /// must fit twice while a snapshot replaces it.
+    #[must_use]
+    pub fn of_core(limit: u64) -> Arc<Self> {
+        Self::with_state_parts(limit, 15)
+    }
+
+    fn with_state_parts(limit: u64, state_parts: usize) -> Arc<Self> {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let pool = |name, parts| Pool::new(name, part_of(limit) * parts);
+        let requests = pool("requests", 2);
+        let connections = pool("connections", if state_parts > 0 { 8 } else { 20 });
         Arc::new(Self {
             limit,
-            state_parts: if holds_state { 12 } else { 0 },
-            requests: pool("requests", 2),
+            state_parts,
+            admission: Admission::new(&requests, &connections),
+            requests,
             writes: pool("writes", 2),
             reads: pool("reads", 1),
             deliveries: pool("deliveries", 3),
-            connections: pool("connections", if holds_state { 8 } else { 20 }),
+            connections,
         })
-    }
-
-    /// Divides `limit` bytes for a member without clients, which has more for the state.
-    #[must_use]
-    pub fn of_core(limit: u64) -> Arc<Self> {
-        let mut memory = Self::new(limit, true);
-        Arc::get_mut(&mut memory).expect("it is new").state_parts = 15;
-        memory
     }
 
     /// The memory of a member whose limit is that of its container or machine.

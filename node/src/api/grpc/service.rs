@@ -54,8 +54,14 @@ impl Api for Service {
         &self,
         request: Request<PublishBatchRequest>,
     ) -> GrpcResult<PublishBatchResponse> {
-        let publishes = request.into_inner().publishes.into_iter().map(Ok);
-        let published = self.operations.publish_batch(publishes.collect());
+        let (operations, publishes) = (&self.operations, request.into_inner().publishes);
+        let published = async {
+            let namespace = publishes.first().map(|first| first.namespace.clone());
+            let work = operations.admit_batch(namespace, publishes.len()).await?;
+            operations
+                .publish_batch(publishes.into_iter().map(Ok).collect(), work)
+                .await
+        };
         respond("PublishBatch", published.await)
     }
 

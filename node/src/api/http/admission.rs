@@ -11,17 +11,22 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{Version, header};
+use axum::middleware::Next;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use roomcast_platform::memory::{Pace, Pool, Reservation, download};
+use roomcast_platform::admission::Admission;
+use roomcast_platform::memory::{Memory, Pace, Pool, Reservation, download};
 use roomcast_types::limits;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::json::batch;
+use super::scopes::Rule;
 use crate::config::Scope;
-use crate::socketio::{Code, Refusal};
+use crate::socketio::{Code, OperationError, Refusal};
+use crate::spelling;
 
 /// The content type of gRPC requests. A codec suffix may follow it.
 const GRPC_TYPE: &str = "application/grpc";
@@ -33,8 +38,13 @@ const BODY_BYTES_MAX: usize = limits::API_REQUEST_BYTES_MAX + GRPC_PREFIX_BYTES;
 const LARGE_REQUESTS: &str = "large API requests";
 /// A body exists as bytes, in parsed form and as operations.
 const COPIES: usize = 3;
+/// A rejection costs as much CPU time as this many small events.
+const REJECTION_UNITS: usize = 4;
 /// How long a body waits for memory. A longer wait would be no better than a retry.
 const WAIT_MAX: Duration = Duration::from_secs(limits::RETRY_AFTER_S as u64);
+
+/// Decides from the start of a large body whether its gate would reject the request.
+type Rejects<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
 pub(super) fn is_grpc(request: &Request) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE);
@@ -62,16 +72,44 @@ pub(super) fn admit(pool: &Arc<Pool>, request: &Request) -> Result<Reservation, 
 }
 
 /// Runs a request that is not a stream.
-pub(super) async fn run<F: Future<Output = Response>>(
+pub(super) async fn serve(
+    memory: &Memory,
+    rule: Rule,
+    request: Request,
+    next: Next,
+) -> Result<Response, Refusal> {
+    let Admission { batches, turns, .. } = &memory.admission;
+    let rejects = |start: &[u8]| {
+        rule.path == batch::PATH
+            && batch::first_namespace(start)
+                .is_some_and(|it| batches.rejects(&spelling::namespace(it)))
+    };
+    let response = run(&memory.requests, rule.scope, request, &rejects, |it| {
+        next.run(it)
+    })
+    .await;
+    let is_success =
+        |it: &Response| it.status().is_success() && !it.headers().contains_key("grpc-status");
+    if !response.as_ref().is_ok_and(is_success) {
+        // Callers that retry at once must not occupy the CPU.
+        turns
+            .take(REJECTION_UNITS, || "rejected API requests".into())
+            .await;
+    }
+    response
+}
+
+async fn run<F: Future<Output = Response>>(
     pool: &Arc<Pool>,
     scope: Scope,
     mut request: Request,
+    rejects: Rejects<'_>,
     handler: impl FnOnce(Request) -> F,
 ) -> Result<Response, Refusal> {
     let mut memory = admit(pool, &request)?;
     match request.body().size_hint().exact().map(usize::try_from) {
         Some(Ok(bytes @ ..=limits::UPLOAD_ALLOWANCE_BYTES)) => memory.resize(cost(bytes)),
-        _ => Box::pin(receive(pool, &mut memory, &mut request)).await?,
+        _ => Box::pin(receive(pool, &mut memory, &mut request, rejects)).await?,
     }
     let response = handler(request).await;
     drop(memory);
@@ -92,6 +130,7 @@ async fn receive(
     pool: &Arc<Pool>,
     memory: &mut Reservation,
     request: &mut Request,
+    rejects: Rejects<'_>,
 ) -> Result<(), Refusal> {
     let mut body = std::mem::take(request.body_mut());
     let (length, mut received) = (body.size_hint().exact(), Vec::new());
@@ -110,6 +149,11 @@ async fn receive(
         });
         // A waiting request must hold nothing.
         memory.resize(0);
+        if rejects(&received) {
+            drop(received);
+            discard(&mut body).await;
+            return Err(OperationError::Overloaded.into());
+        }
         *memory = reserve(pool, request.version(), expected, &mut body).await?;
         received.reserve_exact(expected.saturating_sub(received.len()));
         let mut pace = Pace::starting_at(received.len());
@@ -162,10 +206,14 @@ async fn reserve(
     if let Ok(memory) = timeout(WAIT_MAX, pool.reserve(owner, cost(bytes))).await {
         return Ok(memory);
     }
-    // Many callers overlook a response that arrives while they are still sending.
+    discard(body).await;
+    Err(overloaded())
+}
+
+/// Many callers overlook a response that arrives while they are still sending.
+async fn discard(body: &mut Body) {
     let discard = async { while let Some(Ok(_)) = body.frame().await {} };
     timeout(limits::STALL_DEADLINE, discard).await.ok();
-    Err(overloaded())
 }
 
 /// Counts a large response until the caller has read it.
@@ -211,7 +259,7 @@ mod tests {
             sleep(Duration::from_secs(10)).await;
             Response::new(request.into_body())
         };
-        let response = run(&pool, Scope::Read, request, handler).await;
+        let response = run(&pool, Scope::Read, request, &|_| false, handler).await;
         let body = response.map_err(|refusal| refusal.code)?.into_body();
         Ok(to_bytes(body, usize::MAX).await.unwrap().len())
     }

@@ -11,12 +11,13 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use roomcast_platform::logging::LogThrottle;
-use roomcast_platform::memory::{Memory, Pool};
+use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
 use tokio::sync::watch;
 
 use super::admission::{self, is_grpc};
 use super::error::HttpError;
+use super::json::follow;
 use super::scopes::{Rule, rule};
 use super::until::until;
 use crate::api::messages;
@@ -50,8 +51,7 @@ pub enum Access {
 pub(crate) struct ApiAuth {
     mode: AccessMode,
     open: ApiOpen,
-    /// The memory of running application requests.
-    requests: Arc<Pool>,
+    memory: Arc<Memory>,
 }
 
 /// Like [`Access`], but the tokens can be reloaded.
@@ -85,14 +85,14 @@ impl ApiAuth {
         Self {
             mode,
             open,
-            requests: Arc::clone(&Memory::of_machine().requests),
+            memory: Memory::of_machine(),
         }
     }
 
     /// Makes requests draw on a node's memory.
-    pub(crate) fn with_memory(self, memory: &Memory) -> Self {
-        let requests = Arc::clone(&memory.requests);
-        Self { requests, ..self }
+    pub(crate) fn with_memory(self, memory: &Arc<Memory>) -> Self {
+        let memory = Arc::clone(memory);
+        Self { memory, ..self }
     }
 
     /// Whether `token` currently grants `scope`.
@@ -162,9 +162,9 @@ impl ApiAuth {
         let known = self.authorize(request.headers(), rule.scope)?;
         log_request(known.as_ref(), &request, rule.scope);
         if !rule.is_stream {
-            return admission::run(&self.requests, rule.scope, request, |it| next.run(it)).await;
+            return admission::serve(&self.memory, rule, request, next).await;
         }
-        let _memory = admission::admit(&self.requests, &request)?;
+        let _memory = admission::admit(&self.memory.requests, &request)?;
         let (AccessMode::Tokens(tokens), Some((principal, token))) = (&self.mode, known) else {
             return Ok(next.run(request).await);
         };
@@ -312,12 +312,16 @@ pub(super) async fn http_requests(
     request: Request,
     next: Next,
 ) -> Response {
-    auth.run_request(request, next)
-        .await
-        .unwrap_or_else(|refusal| {
-            refusal.count();
-            HttpError::from(refusal).into_response()
-        })
+    let is_follow = request.uri().path() == follow::PATH;
+    let response = auth.run_request(request, next).await;
+    let response = response.unwrap_or_else(|refusal| {
+        refusal.count();
+        HttpError::from(refusal).into_response()
+    });
+    match is_follow {
+        true => follow::retry_when_unavailable(response),
+        false => response,
+    }
 }
 
 /// Middleware for gRPC. It rejects other content types, which a browser could send cross-site.

@@ -12,12 +12,15 @@ use roomcast_platform::edge::{TcpListener, TcpStream};
 use roomcast_platform::listener::accept;
 use roomcast_platform::process;
 use roomcast_platform::tls::TlsPort;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The connection limit of the API port. It exceeds what stream consumers and backends can hold, so
 /// that operators can always connect.
 pub const CONNECTIONS_MAX: usize = 1024;
+
+/// hyper doubles a connection's buffer whenever a read fills it. This keeps the buffer at 32 KiB.
+const READ_BYTES_MAX: u64 = 32 * 1024 - 1;
 
 /// A TCP listener with a connection limit.
 #[derive(Debug)]
@@ -106,7 +109,7 @@ impl AsyncRead for Permitted {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        Pin::new(&mut (&mut self.stream).take(READ_BYTES_MAX)).poll_read(cx, buf)
     }
 }
 

@@ -12,11 +12,11 @@ use roomcast_platform::metrics::{self, Metrics};
 
 use super::admin::{self, AdminSource};
 use super::auth::{self, Access, ApiAuth};
+use super::console;
 use super::error::{HttpError, unknown_path, unsupported_method};
 use super::forward::{self, Forwarding};
 use super::route_list::all;
 use super::status::{self, StatusSource};
-use super::{console, json};
 use crate::diagnostics::Diagnostics;
 
 /// The size limit of an admin command's body.
@@ -88,10 +88,7 @@ impl Services {
                 .route_layer(open)
                 .merge(admin_routes.route_layer(admin_commands))
                 .merge(streams)
-                .merge(
-                    with_route_layer(operation_routes, http_requests)
-                        .layer(middleware::from_fn(json::retry_when_unavailable)),
-                )
+                .merge(with_route_layer(operation_routes, http_requests))
                 .merge(console::router()),
         )
         .merge(with_route_layer(grpc, grpc_calls).layer(middleware::from_fn(count_grpc)))

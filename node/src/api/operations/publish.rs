@@ -1,19 +1,27 @@
 //! Publishes events to rooms, singly or as an ordered batch.
 
+use std::mem::take;
+
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, future};
+use roomcast_platform::admission::Work;
+use roomcast_platform::edge;
 use roomcast_proto::api::{
     PublishBatchResponse, PublishRequest, PublishResponse,
     publish_batch_response::{Outcome, outcome},
 };
 use roomcast_types::limits;
+use tokio::task::unconstrained;
 
 use super::{Operations, check_names, to_refusal};
 use crate::api::messages;
-use crate::socketio::{Class, Io, OperationResult, Refusal};
+use crate::socketio::{Class, Io, OperationError, OperationResult, Refusal};
 
 /// The reason why the state machine rejects a publish that passed validation here.
 const INVALID: &str = "the cluster has reached its limit of namespaces";
+
+/// A request costs as much CPU time as this many events from a socket.
+const REQUEST_UNITS: usize = 4;
 
 /// A publish that has been submitted.
 type Issued = BoxFuture<'static, Result<PublishResponse, Refusal>>;
@@ -22,9 +30,33 @@ impl Operations {
     /// Publishes one event.
     pub(crate) async fn publish(
         &self,
-        request: PublishRequest,
+        mut request: PublishRequest,
     ) -> Result<PublishResponse, Refusal> {
-        self.issue(request)?.await
+        let io = self.io(take(&mut request.namespace))?;
+        io.take_turn(REQUEST_UNITS).await;
+        Self::issue(io, request)?.await
+    }
+
+    /// Waits until a batch of about `count` publishes may run. `namespace` is that of the first.
+    /// Returns `None` while this node waits for its cluster.
+    ///
+    /// # Errors
+    /// `overloaded` if the namespace's earlier batches take too long.
+    pub(crate) async fn admit_batch(
+        &self,
+        namespace: Option<String>,
+        count: usize,
+    ) -> Result<Option<Work>, Refusal> {
+        let Some(io) = self.io.get() else {
+            return Ok(None);
+        };
+        let namespace = namespace.and_then(|name| messages::namespace(name).ok());
+        let io = io.of(namespace.as_deref().unwrap_or("/"));
+        let units = count.clamp(1, limits::BATCH_OPS_MAX);
+        let work = io.admission().batches.enter(io.namespace(), units).await;
+        let work = work.ok_or(OperationError::Overloaded)?;
+        io.take_turn(REQUEST_UNITS + units / 4).await;
+        Ok(Some(work))
     }
 
     /// Publishes events in order, without waiting between them. An entry that could not be parsed
@@ -35,6 +67,7 @@ impl Operations {
     pub(crate) async fn publish_batch(
         &self,
         requests: Vec<Result<PublishRequest, Refusal>>,
+        work: Option<Work>,
     ) -> Result<PublishBatchResponse, Refusal> {
         if requests.len() > limits::PUBLISH_BATCH_MAX {
             let max = limits::PUBLISH_BATCH_MAX;
@@ -42,12 +75,21 @@ impl Operations {
             return Err(Refusal::invalid(message));
         }
         let issued = requests.into_iter().map(|request| {
-            let issued = request.and_then(|request| self.issue(request));
+            let issued =
+                request.and_then(|mut it| Self::issue(self.io(take(&mut it.namespace))?, it));
             issued.unwrap_or_else(|refusal| future::err(refusal).boxed())
         });
         // Submit all entries in order before awaiting the first.
         let issued: Vec<Issued> = issued.collect();
-        let outcomes = future::join_all(issued).await;
+        // The publishes continue if the caller leaves, so a task keeps their place at the gate.
+        let outcomes = edge::spawn(async move {
+            let (_work, mut outcomes) = (work, Vec::with_capacity(issued.len()));
+            for publish in issued {
+                outcomes.push(unconstrained(publish).await);
+            }
+            outcomes
+        });
+        let outcomes = outcomes.await.or(Err(OperationError::UnknownOutcome))?;
         let outcomes = outcomes.into_iter().map(|outcome| Outcome {
             outcome: Some(match outcome {
                 Ok(published) => outcome::Outcome::Published(published),
@@ -59,8 +101,7 @@ impl Operations {
         })
     }
 
-    fn issue(&self, request: PublishRequest) -> Result<Issued, Refusal> {
-        let io = self.io(request.namespace)?;
+    fn issue(io: Io, request: PublishRequest) -> Result<Issued, Refusal> {
         let target = messages::target(request.target)?;
         check_names(&io, &target)?;
         let class = messages::class(request.class)?;

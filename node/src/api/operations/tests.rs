@@ -1,10 +1,14 @@
-//! Tests the moderation operations on a node.
+//! Tests the moderation operations and admission control on a node.
 
 use std::sync::Arc;
 
+use axum::body::Body;
+use http::Request;
 use roomcast_proto::api::{DeleteEventRequest, RevocationsRequest};
+use tower::ServiceExt;
 
 use super::*;
+use crate::api::http::json;
 use crate::socketio::testing::Node;
 use crate::socketio::{FollowOptions, HistoryFrom, Namespaces, Revocation, What};
 
@@ -54,5 +58,29 @@ async fn a_deleted_event_is_in_no_history_and_no_replay() {
     let mut follow = io.follow(options).unwrap();
     assert!(matches!(follow.next().await.unwrap().what, What::Mark));
     assert_eq!(follow.next().await.unwrap().offset, last);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_full_gate_rejects_only_the_batches_and_the_history_of_its_namespace() {
+    let (node, io, operations) = start().await;
+    let router = json::router(Arc::new(operations));
+    let batches = io.admission().batches.enter("/busy", 1 << 30).await;
+    let history = io.admission().history.enter("/busy", 1 << 30).await;
+    let statuses = async |name: &str| {
+        let body = format!(r#"{{"publishes":[{{"namespace":"{name}","rooms":"r","event":"e"}}]}}"#);
+        let post = Request::post("/v1/publish-batch").header("content-type", "application/json");
+        let get = Request::get(format!("/v1/history?namespace={name}&room=r"));
+        let send = |request: Result<Request<Body>, _>| router.clone().oneshot(request.unwrap());
+        let responses = tokio::join!(send(post.body(body.into())), send(get.body(Body::empty())));
+        [responses.0, responses.1].map(|it| it.unwrap().status())
+    };
+    assert_eq!(
+        statuses("busy").await,
+        [messages::http_status(Code::Overloaded); 2]
+    );
+    assert_eq!(statuses("/quiet").await, [200; 2]);
+    drop((batches, history));
+    assert_eq!(statuses("/busy").await, [200; 2]);
     node.end().await;
 }

@@ -308,6 +308,20 @@ async fn a_node_without_memory_for_a_connection_rejects_its_handshake() {
     open(&port).await;
 }
 
+#[tokio::test]
+async fn a_node_with_a_backlog_of_new_clients_rejects_further_ones_without_503() {
+    let port = small_port(HttpSettings::standard());
+    let gate = &port.engine().memory().admission.handshakes;
+    let backlog = gate.charge(1 << 30);
+    let handshake = || ask(&port, "GET /socket.io/?EIO=4&transport=websocket", UPGRADE);
+    crate::testing::steady_clock();
+    let earlier = futures_util::future::join_all((0..20).map(|_| gate.enter(0)));
+    let (_, (status, _, head)) = tokio::join!(earlier, handshake());
+    assert!(status == "429" && head.contains("retry-after: 1"), "{head}");
+    drop(backlog);
+    assert_eq!(handshake().await.0, "101");
+}
+
 /// A port whose pool `connections` has 512 KiB.
 fn small_port(http: HttpSettings) -> ClientPort {
     let upper = Arc::new(Upper::default());

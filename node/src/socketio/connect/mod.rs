@@ -293,6 +293,10 @@ impl Connecting {
             false => Ok(Vec::new()),
         };
         let _queued = self.connect_queue.begin();
+        let _work = self
+            .session
+            .account()
+            .first_work(1 + params.rooms.len() / 2);
         match before {
             Ok(rooms) => (self.attach(params, previous, new_id, deadline).await, rooms),
             Err(failure) => (Err(failure.into()), Vec::new()),

@@ -205,6 +205,7 @@ pub(crate) struct Client {
 #[async_trait]
 impl Handler for Client {
     async fn on_message(&mut self, message: Message) -> Result<(), CloseReason> {
+        let message_bytes = message.len();
         let was_pending = self.decoder.is_pending();
         let assembled = match message {
             Message::Text(text) if self.session.sid().is_eio3() => {
@@ -255,7 +256,10 @@ impl Handler for Client {
         if was_pending {
             self.session.account().release(Part::Packet);
         }
-        handled
+        handled?;
+        // A message that waited before it was handled would be lost if the transport closed.
+        self.session.account().take_turn(message_bytes).await;
+        Ok(())
     }
 
     fn take_exemption(&mut self) -> bool {

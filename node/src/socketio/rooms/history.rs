@@ -171,7 +171,7 @@ impl Io {
     ///
     /// # Errors
     /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
-    /// peer can read the events. `Overloaded` if the read waits too long for memory.
+    /// peer can read the events. `Overloaded` if the read would wait too long.
     pub async fn history(
         &self,
         room: &str,
@@ -209,6 +209,10 @@ impl Io {
         {
             return Err(OperationError::Unavailable);
         }
+        let (gates, units) = (&self.admission().history, query.limit.clamp(8, 128) / 2);
+        let work = gates.enter(&self.namespace, units).await;
+        let _work = work.ok_or(OperationError::Overloaded)?;
+        self.take_turn(units / 4).await;
         let located = query.locate(self, room).await?;
         let is_backward = query.before.is_some();
         let mut positions = located.positions;

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+mod admission;
 mod backup;
 mod batches;
 mod buffers;
@@ -15,6 +16,7 @@ mod members;
 mod memory;
 mod restarts;
 mod users;
+pub use admission::*;
 pub use backup::*;
 pub use batches::*;
 pub use buffers::*;

@@ -28,7 +28,7 @@ pub(crate) struct Reconnects {
     pub(crate) away: AtomicUsize,
     /// Reconnects that got a new session.
     pub(crate) unrecovered: AtomicUsize,
-    /// Attempts that got a 503.
+    /// Attempts that got a 429 or a 503.
     pub(crate) told_to_wait: AtomicUsize,
     /// Attempts that failed otherwise.
     pub(crate) failed: AtomicUsize,
@@ -113,7 +113,9 @@ impl Client {
                     return socket;
                 }
                 Err(error) => {
-                    let is_told = error.to_string().starts_with("HTTP/1.1 503");
+                    let is_told = ["HTTP/1.1 429", "HTTP/1.1 503"]
+                        .iter()
+                        .any(|it| error.to_string().starts_with(it));
                     let count = match is_told {
                         true => &self.returns.told_to_wait,
                         false => &self.returns.failed,

@@ -165,9 +165,7 @@ impl History {
                     .await
                     .map_err(overloaded)?,
             });
-            let mut found = Found::new();
-            self.read_local(&read, &mut found).boxed().await;
-            page.events = read.prefix(found);
+            page.events = read.prefix(self.read_local(&read).boxed().await);
             reserved.resize(read.memory(page.encoded_len()));
             if page.events.len() < read.positions.len() {
                 return Err(Status::not_found("this node's log lacks an event"));

@@ -5,9 +5,8 @@
 
 use std::convert::Infallible;
 
-use axum::extract::{MatchedPath, Request, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::sse::{Event, KeepAlive};
 use axum::response::{IntoResponse, Response, Sse};
 use futures_util::stream::{self, Stream};
@@ -27,7 +26,7 @@ use crate::api::messages;
 use crate::socketio::Follow;
 
 /// The path of the follow route.
-pub(super) const PATH: &str = "/v1/follow";
+pub(in crate::api::http) const PATH: &str = "/v1/follow";
 /// The header that a browser sends when it reconnects.
 const LAST_EVENT_ID: &str = "last-event-id";
 /// Headers that stop proxies from buffering the stream. nginx holds a response until its buffer is
@@ -83,14 +82,8 @@ pub(super) async fn follow(
 
 /// Turns a 503 on the follow route into an empty stream with a retry delay. A browser's
 /// `EventSource` never reconnects after a status other than 200.
-pub(in crate::api::http) async fn retry_when_unavailable(
-    path: Option<MatchedPath>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let response = next.run(request).await;
-    let is_follow = path.is_some_and(|path| path.as_str() == PATH);
-    if !is_follow || response.status() != StatusCode::SERVICE_UNAVAILABLE {
+pub(in crate::api::http) fn retry_when_unavailable(response: Response) -> Response {
+    if response.status() != StatusCode::SERVICE_UNAVAILABLE {
         return response;
     }
     let retry_ms = limits::RETRY_AFTER_S * 1000;

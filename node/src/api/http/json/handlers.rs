@@ -1,13 +1,20 @@
 //! One handler per route. Each parses the request, runs the operation and returns JSON.
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::rejection::{BytesRejection, JsonRejection};
+use axum::extract::{FromRequest, Request, State};
+use axum::http::request::Parts;
+use bytes::Bytes;
 
+use super::batch::first_namespace;
 use super::object::Object;
 use super::{Shared, query, requests, responses};
 use crate::api::http::error::HttpError;
 use crate::api::http::parameters::RawQuery;
 use crate::socketio::Refusal;
+
+/// The typical size of a publish, for counting those of a batch before it is parsed.
+const PUBLISH_BYTES: usize = 256;
 
 type Body<T> = Result<Object<T>, HttpError>;
 type JsonResult<T> = Result<Json<T>, HttpError>;
@@ -33,11 +40,16 @@ pub(super) async fn publish(
 
 pub(super) async fn publish_batch(
     State(operations): State<Shared>,
-    body: Body<requests::PublishBatch>,
+    head: Parts,
+    body: Result<Bytes, BytesRejection>,
 ) -> JsonResult<responses::Outcomes> {
-    let Object(batch) = body?;
+    let body = body.map_err(JsonRejection::from)?;
+    let admitted = operations.admit_batch(first_namespace(&body), body.len() / PUBLISH_BYTES);
+    let work = admitted.await.inspect_err(Refusal::count)?;
+    let request = Request::from_parts(head, body.into());
+    let Object::<requests::PublishBatch>(batch) = Object::from_request(request, &()).await?;
     let publishes = batch.publishes.into_iter().map(TryInto::try_into);
-    respond(operations.publish_batch(publishes.collect()).await)
+    respond(operations.publish_batch(publishes.collect(), work).await)
 }
 
 pub(super) async fn emit_with_ack(

@@ -1,5 +1,6 @@
 //! The application operations under `/v1/`, as HTTP with JSON.
 //!
+//! - `batch`: finds the namespace of a batch before it is parsed.
 //! - `handlers`: one handler per route.
 //! - `object`: extracts a request body that must be a JSON object.
 //! - `query`: the query parameters of each operation.
@@ -12,6 +13,7 @@
 //! Event arguments keep the caller's exact JSON text. Binary attachments are sent as base64, and
 //! the arguments contain their placeholders.
 
+pub(super) mod batch;
 mod handlers;
 
 mod object;
@@ -21,14 +23,13 @@ mod requests;
 mod responses;
 mod text;
 
-mod follow;
+pub(super) mod follow;
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{MethodRouter, get, post};
-pub(super) use follow::retry_when_unavailable;
 pub(super) use responses::Done;
 use roomcast_types::limits;
 
@@ -43,7 +44,7 @@ type Shared = Arc<Operations>;
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
         ("/v1/publish", post(handlers::publish)),
-        ("/v1/publish-batch", post(handlers::publish_batch)),
+        (batch::PATH, post(handlers::publish_batch)),
         ("/v1/emit-with-ack", post(handlers::emit_with_ack)),
         ("/v1/server-side-emit", post(handlers::server_side_emit)),
         ("/v1/sockets-join", post(handlers::sockets_join)),

@@ -1,0 +1,118 @@
+//! Decides when new work may begin, so that running work finishes in time
+//! (docs/internals/design.md, "Admission").
+//!
+//! - `gate`: bounds running work by the speed at which it finishes.
+//! - `pacer`: spreads handshakes over time.
+//! - `queue`: the requests that wait at a gate, and when they are rejected.
+//! - `rate`: the recent speed of something.
+//! - `turns`: keeps the scheduler's queue short.
+
+mod gate;
+mod pacer;
+mod queue;
+mod rate;
+mod turns;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+pub use gate::{Gate, Work};
+use parking_lot::Mutex;
+pub use turns::Turns;
+
+use crate::memory::Pool;
+
+/// The admission control of one node.
+#[derive(Debug)]
+pub struct Admission {
+    /// Holds handshakes back until the node has served earlier new clients.
+    pub handshakes: Arc<Gate>,
+    /// Admits API requests with a batch of publishes.
+    pub batches: Gates,
+    /// Admits requests for history.
+    pub history: Gates,
+    /// Shares the CPU between incoming messages and all other tasks.
+    pub turns: Arc<Turns>,
+}
+
+impl Admission {
+    /// The pools are those whose memory the waiting requests and handshakes occupy.
+    pub(crate) fn new(requests: &Arc<Pool>, connections: &Arc<Pool>) -> Self {
+        let gates = |name| Gates {
+            name,
+            pool: Arc::clone(requests),
+            state: Mutex::default(),
+        };
+        Self {
+            handshakes: Gate::for_handshakes(connections),
+            batches: gates("batches"),
+            history: gates("history"),
+            turns: Arc::default(),
+        }
+    }
+}
+
+/// A gate for each namespace that has running or waiting work of one kind.
+#[derive(Debug)]
+pub struct Gates {
+    name: &'static str,
+    pool: Arc<Pool>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    gates: BTreeMap<String, Weak<Gate>>,
+    /// The number of entries above which the unused ones are removed.
+    prune_above: usize,
+    last_rejected: Option<String>,
+}
+
+impl Gates {
+    /// The label in metrics.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The namespace of the last rejected request.
+    pub fn last_rejected(&self) -> Option<String> {
+        self.state.lock().last_rejected.clone()
+    }
+
+    /// Like [`Gate::enter`], at the namespace's gate.
+    pub async fn enter(&self, namespace: &str, units: usize) -> Option<Work> {
+        let work = self.gate_of(namespace).enter(units).await;
+        if work.is_none() {
+            self.state.lock().last_rejected = Some(namespace.to_owned());
+        }
+        work
+    }
+
+    /// Rejects a request early, if [`Self::enter`] would reject it now.
+    pub fn rejects(&self, namespace: &str) -> bool {
+        let gate = self
+            .state
+            .lock()
+            .gates
+            .get(namespace)
+            .and_then(Weak::upgrade);
+        gate.is_some_and(|gate| gate.rejects())
+    }
+
+    fn gate_of(&self, namespace: &str) -> Arc<Gate> {
+        let state = &mut *self.state.lock();
+        if let Some(gate) = state.gates.get(namespace).and_then(Weak::upgrade) {
+            return gate;
+        }
+        if state.gates.len() > state.prune_above {
+            state.gates.retain(|_, gate| gate.strong_count() > 0);
+            state.prune_above = 2 * state.gates.len();
+        }
+        let gate = Gate::for_requests(self.name, &self.pool);
+        state.gates.insert(namespace.into(), Arc::downgrade(&gate));
+        gate
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,126 @@
+//! Limits the input that a node handles before its other tasks have run again.
+//!
+//! tokio has no priorities. If thousands of connections had input at once, a heartbeat would wait
+//! behind all of them at each of its steps. Such connections wait here instead.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use roomcast_types::limits;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
+
+use crate::{edge, metrics};
+
+/// A round ends after this time, even if a task has not taken its turn.
+const ROUND_TIME_MAX: Duration = Duration::from_millis(50);
+/// A longer wait counts as overload.
+const WAIT_NOTABLE: Duration = Duration::from_millis(500);
+
+/// A round ends after all of these have been dropped.
+type Turn = mpsc::Sender<()>;
+
+/// Hands out turns in rounds. Owners take turns, and an owner is usually a namespace.
+#[derive(Debug)]
+pub struct Turns {
+    /// The units that are left of this round.
+    left: AtomicUsize,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// No queue is empty.
+    waiting: BTreeMap<Arc<str>, VecDeque<(usize, oneshot::Sender<Turn>)>>,
+    /// The keys of `waiting`, in the order in which they are served.
+    order: VecDeque<Arc<str>>,
+    has_task: bool,
+    last_delayed: Option<Arc<str>>,
+}
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self {
+            left: AtomicUsize::new(limits::ROUND_UNITS),
+            state: Mutex::default(),
+        }
+    }
+}
+
+impl Turns {
+    /// The label in metrics.
+    pub const NAME: &str = "cpu";
+
+    /// The last owner that has waited for a long time.
+    pub fn last_delayed(&self) -> Option<Arc<str>> {
+        self.state.lock().last_delayed.clone()
+    }
+
+    /// Waits until input that costs as much as `units` small events may be handled. Cancel safe.
+    pub async fn take(self: &Arc<Self>, units: usize, owner: impl FnOnce() -> Arc<str>) {
+        let spend = |left: usize| (left > 0).then(|| left.saturating_sub(units));
+        if self.left.fetch_update(Relaxed, Relaxed, spend).is_err() {
+            Box::pin(self.wait(units, owner())).await;
+        }
+    }
+
+    async fn wait(self: &Arc<Self>, units: usize, owner: Arc<str>) {
+        let (since, (reply, turn)) = (Instant::now(), oneshot::channel());
+        {
+            let state = &mut *self.state.lock();
+            let queue = state.waiting.entry(Arc::clone(&owner)).or_default();
+            if queue.is_empty() {
+                state.order.push_back(Arc::clone(&owner));
+            }
+            queue.push_back((units, reply));
+            if !std::mem::replace(&mut state.has_task, true) {
+                edge::spawn(Arc::clone(self).run_rounds());
+            }
+        }
+        drop(turn.await);
+        if since.elapsed() > WAIT_NOTABLE {
+            metrics::overloads(Self::NAME).increment(1);
+            self.state.lock().last_delayed = Some(owner);
+        }
+    }
+
+    async fn run_rounds(self: Arc<Self>) {
+        let units = limits::ROUND_UNITS * Handle::current().metrics().num_workers();
+        loop {
+            tokio::task::yield_now().await;
+            let (turn, mut taken) = mpsc::channel(1);
+            if !self.begin_round(units, turn) {
+                return;
+            }
+            timeout(ROUND_TIME_MAX, taken.recv()).await.ok();
+        }
+    }
+
+    /// Returns whether another round is needed.
+    fn begin_round(&self, mut left: usize, turn: Turn) -> bool {
+        let state = &mut *self.state.lock();
+        let mut replies = Vec::new();
+        while left > 0
+            && let Some(owner) = state.order.pop_front()
+            && let Some(queue) = state.waiting.get_mut(&owner)
+            && let Some((units, reply)) = queue.pop_front()
+        {
+            left = left.saturating_sub(units);
+            replies.push(reply);
+            match queue.is_empty() {
+                true => drop(state.waiting.remove(&owner)),
+                false => state.order.push_back(owner),
+            }
+        }
+        self.left.store(left, Relaxed);
+        for reply in replies {
+            reply.send(turn.clone()).ok();
+        }
+        state.has_task = !state.order.is_empty();
+        state.has_task
+    }
+}
