@@ -18,8 +18,9 @@ use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
 use crate::world::{self, clock, fail, note};
 
-pub(crate) const CLIENTS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 200));
-pub(crate) const OPERATOR: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 201));
+/// These addresses are private, like a load balancer's. Otherwise all clients would be one user.
+pub(crate) const CLIENTS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 200));
+pub(crate) const OPERATOR: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 201));
 /// The time after which the supervisor restarts a process that has ended by itself.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 pub(crate) const DISK_RESERVE_BYTES: u64 = 16 << 20;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::payload;
 use serde_json::Value;
@@ -20,6 +21,9 @@ const AFTERMATH: Duration = Duration::from_secs(5);
 
 pub(crate) async fn check(run: &'static Run) {
     run.clients.phase.set(Phase::Finishing);
+    if run.cluster.setup.scarcity.is_some() && has_lagged(run).await {
+        sleep(AFTERMATH).await;
+    }
     sleep((run.cluster.last_fault.get() + AFTERMATH).saturating_sub(clock::now())).await;
     for node in run.cluster.nodes() {
         run.until_ready(&node).await;
@@ -54,6 +58,23 @@ pub(crate) async fn check(run: &'static Run) {
     run.until("equal replicas", async || replicas_agree(run).await)
         .await;
     super::resources::check(run).await;
+}
+
+/// Waits until the members with slower disks have caught up. Returns whether that took long.
+async fn has_lagged(run: &Run) -> bool {
+    let applied = async || {
+        let statuses = join_all(run.cluster.members().iter().map(|it| api::status(it))).await;
+        let groups = statuses.iter().flatten().flat_map(|it| &it.groups);
+        Vec::from_iter(groups.map(|it| (it.group, it.applied)))
+    };
+    let (began, due) = (clock::now(), applied().await);
+    let lags = |own: &(u32, u64)| due.iter().any(|it| it.0 == own.0 && it.1 > own.1);
+    let caught_up = async || match applied().await.iter().any(lags) {
+        true => Err("a member does not catch up".to_owned()),
+        false => Ok(()),
+    };
+    run.until("liveness", caught_up).await;
+    clock::now() - began > Duration::from_secs(1)
 }
 
 fn clients_are_idle(run: &Run) -> Result<(), String> {
