@@ -52,6 +52,9 @@ impl<'a> Nodes<'a> {
             .flag("--retention-count", "35000")
             .flag("--retention-min", "10m")
             .flag("--resume-window", "10m");
+        // A node in a container derives this from its quota. Here the quota is set after the start.
+        let threads = (options.cpu_percent / 100).max(1).to_string();
+        spec.env.push(("TOKIO_WORKER_THREADS".to_owned(), threads));
         let help = Command::new(roomcast_binary()?)
             .args(["serve", "--help"])
             .output()?;

@@ -1,4 +1,4 @@
-//! The requests of the five workloads. Each costs a node much more than it costs the generator.
+//! The requests of the workloads. Each costs a node much more than it costs the generator.
 
 use std::io;
 use std::sync::Arc;
@@ -27,6 +27,8 @@ const EVENT_BYTES: usize = 256;
 const STORED_BATCHES: u64 = 150;
 /// The sessions that resume in turn.
 const SESSIONS: usize = 4_000;
+/// The sockets that are connected before they emit. A failed request closes its socket.
+const EMITTERS: usize = 2_000;
 /// Fits the ephemeral ports of one address.
 const CONNECTIONS_MAX: usize = 14_000;
 /// How long a slow reader does not read.
@@ -39,14 +41,16 @@ const FEED_EVENT_BYTES: usize = 1_000;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Publishes,
+    Emits,
     Connects,
     Resumes,
     History,
     SlowReaders,
 }
 
-pub(super) const WORKLOADS: [(&str, Kind); 5] = [
+pub(super) const WORKLOADS: [(&str, Kind); 6] = [
     ("publishes", Kind::Publishes),
+    ("emits", Kind::Emits),
     ("connects", Kind::Connects),
     ("resumes", Kind::Resumes),
     ("history", Kind::History),
@@ -72,6 +76,7 @@ pub(super) struct Workload {
     rooms: String,
     sessions: Vec<SavedSession>,
     idle: Mutex<Vec<HttpConnection>>,
+    emitters: Mutex<Vec<LeanSocket>>,
     started: AtomicUsize,
 }
 
@@ -88,6 +93,9 @@ impl Workload {
             let joined = SavedSession::join(node.client, &room(number), STORED_BATCHES).await;
             joined.map(|(_, session)| session)
         });
+        let emitters = (0..if kind == Kind::Emits { EMITTERS } else { 0 })
+            .map(|_| LeanSocket::connect(node.client));
+        let emitters = stream::iter(emitters).buffered(64).try_collect().await?;
         let workload = Self {
             kind,
             node,
@@ -96,9 +104,10 @@ impl Workload {
             rooms: json!((0..ROOMS).map(room).collect::<Vec<_>>()).to_string(),
             sessions: stream::iter(sessions).buffered(64).try_collect().await?,
             idle: Mutex::default(),
+            emitters: Mutex::new(emitters),
             started: AtomicUsize::new(0),
         };
-        if matches!(kind, Kind::Publishes | Kind::Resumes | Kind::History) {
+        if !matches!(kind, Kind::Connects | Kind::SlowReaders) {
             for _ in 0..STORED_BATCHES {
                 workload.publish(&mut 0.0).await?;
             }
@@ -147,6 +156,7 @@ impl Workload {
         );
         match self.kind {
             Kind::Publishes => self.publish(part).await,
+            Kind::Emits => self.emit(part).await,
             Kind::Connects => {
                 let mut socket = LeanSocket::connect(addr).await?;
                 socket.join_json(&self.rooms).await?;
@@ -186,6 +196,32 @@ impl Workload {
         (accepted == ROOMS)
             .then_some(())
             .ok_or_else(|| io::Error::other(body))
+    }
+
+    /// Like [`Self::publish`], on an idle socket or on a new one.
+    async fn emit(&self, part: &mut f64) -> io::Result<()> {
+        let idle = self.emitters.lock().pop();
+        let mut socket = match idle {
+            Some(socket) => socket,
+            None => LeanSocket::connect(self.node.client).await?,
+        };
+        let (payload, mut result, mut pending) = ("x".repeat(EVENT_BYTES), Ok(()), ROOMS);
+        for number in 0..ROOMS {
+            let publish = format!(r#"42{number}["publish","r{number}","m","{payload}"]"#);
+            socket.send(publish.as_bytes()).await?;
+        }
+        while pending > 0 {
+            let message = socket.next().await?;
+            if let Some(ack) = String::from_utf8_lossy(&message).strip_prefix("43") {
+                pending -= 1;
+                match ack.contains(r#""ok":true"#) {
+                    true => *part += 1.0 / ROOMS as f64,
+                    false => result = Err(io::Error::other(ack)),
+                }
+            }
+        }
+        self.emitters.lock().push(socket);
+        result
     }
 
     /// Sends an API request on an idle connection, or on a new one.
