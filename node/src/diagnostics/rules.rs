@@ -258,8 +258,8 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         level: Level::Warning,
         what: "the resource `{resource}` is scarce: work waits or is rejected as overloaded",
-        help: "slow down the namespace that `roomcast status` names, or give the nodes more memory, \
-            more CPU time or faster disks",
+        help: "slow down the namespace that `roomcast status` names, or give the nodes more \
+            memory, more CPU time or faster disks",
         see: "guides/overload.md",
         ..rule(
             "Overloaded",
