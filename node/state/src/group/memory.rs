@@ -28,6 +28,10 @@ const LIGHT_DIVISOR: u64 = 256;
 const HEADROOM_FACTOR: u64 = 16;
 /// What a new namespace must leave in addition. Part of the format.
 const NAMESPACE_HEADROOM: u64 = 8 * footprint::NAMESPACE;
+/// Small events may exceed the capacity by this fraction. Part of the format.
+const OVERDRAFT_DIVISOR: u64 = 8;
+/// The largest growth that counts as a small event. Part of the format.
+const SMALL_EVENT_BYTES: u64 = 1024;
 /// The subscribers of a room whose lag a publish examines. Part of the format.
 const SAMPLED_SUBSCRIBERS: usize = 8;
 /// The most tombstones that one step discards. Part of the format.
@@ -207,8 +211,26 @@ impl GroupState {
         let respects_reserve = is_light || free >= capacity / RESERVE_DIVISOR;
         match is_user_within && respects_reserve && is_within_share(held + bytes, free) {
             true => Ok(()),
+            false if usage.is_some() && self.may_overdraw(held, growth) => Ok(()),
             false => Err(Refusal::Overloaded),
         }
+    }
+
+    /// The groups measure each other with a delay, so floods can take all of the capacity. A small
+    /// event of a light namespace may then exceed it. The lightest namespace is stopped last.
+    fn may_overdraw(&self, held: u64, growth: Growth) -> bool {
+        let (Some(limit), Growth::Events(bytes @ ..=SMALL_EVENT_BYTES)) =
+            (self.ledger.limit, growth)
+        else {
+            return false;
+        };
+        let used = self.memory_bytes().saturating_add(limit.other_bytes);
+        let left = limit
+            .capacity
+            .saturating_add(limit.capacity / OVERDRAFT_DIVISOR)
+            .saturating_sub(used);
+        let own = held.saturating_sub(footprint::NAMESPACE) + bytes;
+        own <= (limit.capacity / LIGHT_DIVISOR).min(left / HEADROOM_FACTOR)
     }
 
     /// Estimates what an event will cost after it has left its namespace's retention.

@@ -151,6 +151,22 @@ fn a_flood_of_new_namespaces_leaves_memory_for_a_quiet_one() {
 }
 
 #[test]
+fn only_small_events_of_light_namespaces_exceed_the_capacity() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let (quiet, busy) = (["publish server /quiet to=a"], "publish server /{n} to=a");
+    group.ops(&quiet);
+    repeat(&mut group, 0..200, busy);
+    let capacity = group.state.memory_bytes();
+    limit(&mut group, capacity);
+    for _ in 0..50 {
+        repeat(&mut group, 0..200, busy);
+    }
+    assert_eq!(repeat(&mut group, 199..201, busy), [OVERLOADED; 2]);
+    assert_eq!(group.ops(&quiet), [OpResult::Done]);
+    assert!(group.state.memory_bytes() < capacity + capacity / 8);
+}
+
+#[test]
 fn the_heaviest_user_is_rejected_before_the_others() {
     for growth in ["rooms={rooms}", ";publish s1#1 / to={rooms}"] {
         let mut group = Group::configured(FEATURE_LEVEL, "");
