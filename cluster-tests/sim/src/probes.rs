@@ -42,7 +42,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("replicas compared", Call),
     ("memory checked for leaks", Call),
     ("load without a fault", Call),
-    ("slower disk outpaced by a load", Call),
+    ("slower node outpaced by a load", Call),
     ("load rejected as overloaded", Call),
     ("over half of the memory used", Call),
     ("traffic of resumes checked", Call),

@@ -34,7 +34,7 @@ pub(crate) struct Run {
     pub(crate) is_calm: Cell<bool>,
     /// Whether a run with scarce resources has had nothing but load so far.
     pub(crate) has_only_load: Cell<bool>,
-    /// The members that have fallen behind a majority with faster disks, by name.
+    /// The nodes that have fallen behind because of a slower disk or link, by name.
     pub(crate) outpaced: RefCell<BTreeSet<String>>,
     /// The start and the end of the last pause of all disks.
     pub(crate) disk_pause: Cell<(Duration, Duration)>,

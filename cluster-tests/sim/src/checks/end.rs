@@ -60,17 +60,17 @@ pub(crate) async fn check(run: &'static Run) {
     super::resources::check(run).await;
 }
 
-/// Waits until the members with slower disks have caught up. Returns whether that took long.
+/// Waits until the slower nodes have caught up. Returns whether that took long.
 async fn has_lagged(run: &Run) -> bool {
     let applied = async || {
-        let statuses = join_all(run.cluster.members().iter().map(|it| api::status(it))).await;
+        let statuses = join_all(run.cluster.nodes().iter().map(|it| api::status(it))).await;
         let groups = statuses.iter().flatten().flat_map(|it| &it.groups);
         Vec::from_iter(groups.map(|it| (it.group, it.applied)))
     };
     let (began, due) = (clock::now(), applied().await);
     let lags = |own: &(u32, u64)| due.iter().any(|it| it.0 == own.0 && it.1 > own.1);
     let caught_up = async || match applied().await.iter().any(lags) {
-        true => Err("a member does not catch up".to_owned()),
+        true => Err("a node does not catch up".to_owned()),
         false => Ok(()),
     };
     run.until("liveness", caught_up).await;

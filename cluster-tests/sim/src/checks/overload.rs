@@ -13,7 +13,7 @@ use crate::cluster::Node;
 use crate::load::socket::Socket;
 use crate::run::Run;
 use crate::world::process::{self, Process};
-use crate::world::{clock, fail, note, one_in, reached};
+use crate::world::{bandwidth, clock, fail, note, one_in, reached};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than the pause between the transfers that spread the leaders of a new cluster.
@@ -42,7 +42,7 @@ pub(crate) fn needs_fault(run: &Run, subject: &str, detail: impl Into<String>) {
     }
 }
 
-/// The same for one node, which must not suffer from another node's slow disk.
+/// The same for one node, which must not suffer from another node's slowness.
 fn needs_fault_at(run: &Run, node: &Node, subject: &str, detail: impl Into<String>) {
     if run.has_only_load.get() && !run.outpaced.borrow().contains(&node.name) {
         fail(&format!("P13 ({subject})"), detail);
@@ -89,7 +89,7 @@ pub(crate) async fn start(run: &'static Run) {
         });
     }
     spawn_local(watch_leaders(run, before));
-    spawn_local(watch_slower_disks(run));
+    spawn_local(watch_slower_nodes(run));
 }
 
 pub(super) fn finish(run: &Run) {
@@ -147,31 +147,36 @@ async fn watch_leaders(run: &Run, (first_terms, first_moves): (u64, u64)) {
     }
 }
 
-/// Notes each member whose disk is slower than a majority's, once it lags or has given up a group.
-/// The leaders do not wait for it, so it cannot keep its clients.
-async fn watch_slower_disks(run: &Run) {
-    let members = run.cluster.members();
+/// Notes each node that lags because its disk is slower than a majority's, or because it is a
+/// gateway with a saturated link. The leaders do not wait for it, so it cannot keep its clients.
+async fn watch_slower_nodes(run: &Run) {
+    let (members, nodes) = (run.cluster.members(), run.cluster.nodes());
     let speed = |node: &Rc<Node>| node.process().map(|it| it.machine.disk_bytes_per_second);
     let is_slower = |node: &Rc<Node>| {
         2 * members.iter().filter(|it| speed(it) > speed(node)).count() > members.len()
     };
-    let mut earlier = Vec::new();
-    while run.has_only_load.get() && members.iter().any(is_slower) {
-        let statuses = join_all(members.iter().map(|it| api::status(it))).await;
+    let scarcity = run.cluster.setup.scarcity.as_ref();
+    let link = scarcity.map_or(u64::MAX, |it| it.link_bytes_per_second);
+    let saturated = (0.75 * link as f64 * INTERVAL.as_secs_f64()) as usize;
+    let (mut earlier, mut received) = (Vec::new(), vec![0; nodes.len()]);
+    while run.has_only_load.get() {
+        let statuses = join_all(nodes.iter().map(|it| api::status(it))).await;
         let groups = statuses.iter().flatten().flat_map(|it| &it.groups);
         let applied: Vec<_> = groups.map(|it| (it.group, it.applied)).collect();
         let due = std::mem::replace(&mut earlier, applied);
-        for (node, status) in members.iter().zip(&statuses) {
+        for ((node, status), received) in nodes.iter().zip(&statuses).zip(&mut received) {
             let mut groups = status.iter().flat_map(|it| &it.groups);
             let lags =
                 groups.any(|own| due.iter().any(|it| it.0 == own.group && it.1 > own.applied));
             let has_yielded = || node.process().is_some_and(|it| moved(&it, "disk") > 0);
-            if is_slower(node)
-                && (lags || has_yielded())
-                && run.outpaced.borrow_mut().insert(node.name.clone())
-            {
-                note(format!("the disk of {} does not keep up", node.name));
-                reached("slower disk outpaced by a load");
+            let before = std::mem::replace(received, bandwidth::received_bytes(node.host.get()));
+            let is_outpaced = match node.is_member() {
+                true => is_slower(node) && (lags || has_yielded()),
+                false => lags && received.saturating_sub(before) > saturated,
+            };
+            if is_outpaced && run.outpaced.borrow_mut().insert(node.name.clone()) {
+                note(format!("{} does not keep up", node.name));
+                reached("slower node outpaced by a load");
             }
         }
         sleep(INTERVAL).await;
