@@ -12,7 +12,6 @@ use roomcast_platform::edge;
 use roomcast_platform::files::Watched;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_types::ids::SocketId;
-use roomcast_types::limits;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -242,7 +241,7 @@ impl Authorizer {
                     }
                 };
                 // An operation that is pending for longer has failed.
-                let _late = timeout(limits::OPERATION_DEADLINE, completed).await;
+                let _late = timeout(super::PENDING_MAX, completed).await;
                 authorizer.sync_rooms_once(&socket);
             });
         }

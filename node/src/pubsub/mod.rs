@@ -61,6 +61,9 @@ use crate::socketio::{
 };
 use crate::spelling;
 
+/// How long an operation can be pending: first in the queue, and then in the log.
+const PENDING_MAX: std::time::Duration = limits::OPERATION_DEADLINE.saturating_mul(2);
+
 /// The built-in publish/subscribe handler.
 ///
 /// It serves the events `join`, `leave`, `publish`, `ack`, `members`, `presence` and `history`. In

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use roomcast_platform::metrics;
 use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_state::queries::ExistingRooms;
-use roomcast_types::limits;
 use tokio::time::Instant;
 
 use super::reply::{Code, Refusal};
@@ -84,7 +83,7 @@ impl RoomLimit {
             Some(ChargedRoom {
                 namespace: Arc::clone(&socket.local.namespace),
                 name,
-                pending_until: Instant::now() + limits::OPERATION_DEADLINE,
+                pending_until: Instant::now() + super::PENDING_MAX,
                 _charge: self.shares.try_take(user)?,
             })
         });

@@ -52,6 +52,8 @@ const PROMPT: Duration = Duration::from_millis(50);
 const SPEED_LASTS: Duration = Duration::from_secs(1);
 /// If a leader has renewed the lease within this time, a slow log is overloaded, not unavailable.
 const LEADER_SEEN_WITHIN: Duration = Duration::from_millis(1500);
+/// How often an overdue batch checks that.
+const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
 
 struct InFlight {
     sequence: u64,
@@ -458,8 +460,15 @@ impl<L: Leader> Proposer<L> {
     fn on_timer(&mut self) {
         let now = Instant::now();
         self.coalesce_until.take_if(|until| *until <= now);
+        let has_leader = self.lease.is_fresh(LEADER_SEEN_WITHIN);
         for batch in &mut self.in_flight {
-            if batch.deadline.is_some_and(|deadline| deadline <= now) {
+            if batch.deadline.is_none_or(|deadline| now < deadline) {
+                continue;
+            }
+            // While there is a leader, the time in the queue does not shorten the time to commit.
+            if has_leader && now < batch.first_sent + limits::OPERATION_DEADLINE {
+                batch.deadline = Some(now + LEADER_CHECK_EVERY);
+            } else {
                 let deadlines = batch.deadlines.iter().flatten().copied();
                 batch.deadline = deadlines.filter(|at| *at > now).min();
                 let is_overdue = |op: usize| batch.deadlines[op].is_some_and(|at| at <= now);
@@ -467,8 +476,7 @@ impl<L: Leader> Proposer<L> {
             }
         }
         if self.queue.sweep_at().is_some_and(|at| at <= now) {
-            self.queue
-                .sweep(now, self.lease.is_fresh(LEADER_SEEN_WITHIN));
+            self.queue.sweep(now, has_leader);
         }
         if self.retry_at.is_some_and(|at| at <= now) {
             self.resend(now, usize::MAX);

@@ -478,6 +478,22 @@ async fn each_operation_of_a_batch_keeps_its_own_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_operation_that_has_waited_for_a_busy_leader_gets_the_whole_time_to_commit() {
+    let rig = Rig::registered().await;
+    rig.submit_until("old", Some(Instant::now() + SECOND));
+    for _ in 0..5 {
+        assert_eq!(rig.failed(), []);
+        rig.lease.granted();
+        pass(SECOND).await;
+    }
+    pass(SECOND / 4).await;
+    assert_eq!(
+        rig.failed(),
+        [failed("old", OperationError::UnknownOutcome)]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_detach_ends_the_incarnation_and_the_next_one_starts_at_sequence_one() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
