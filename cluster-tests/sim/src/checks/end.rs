@@ -68,10 +68,16 @@ async fn has_lagged(run: &Run) -> bool {
         Vec::from_iter(groups.map(|it| (it.group, it.applied)))
     };
     let (began, due) = (clock::now(), applied().await);
-    let lags = |own: &(u32, u64)| due.iter().any(|it| it.0 == own.0 && it.1 > own.1);
-    let caught_up = async || match applied().await.iter().any(lags) {
-        true => Err("a node does not catch up".to_owned()),
-        false => Ok(()),
+    let is_behind =
+        |own: &(u32, u64), all: &[(u32, u64)]| all.iter().any(|it| it.0 == own.0 && it.1 > own.1);
+    // After a rollback of all disks, no node may reach a gateway's earlier position.
+    let caught_up = async || {
+        let current = applied().await;
+        let lags = |own| is_behind(own, &due) && is_behind(own, &current);
+        match current.iter().any(lags) {
+            true => Err("a node does not catch up".to_owned()),
+            false => Ok(()),
+        }
     };
     run.until("liveness", caught_up).await;
     clock::now() - began > Duration::from_secs(1)

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use roomcast_platform::edge;
 use tokio::time::sleep;
 
-use super::disks::has_dead_seed;
+use super::disks::{has_dead_seed, until_redundant};
 use super::restore::{command, stop_all};
 use super::stop;
 use crate::cluster::{Hold, Node};
@@ -51,9 +51,9 @@ fn continue_books(run: &Run, last_entries: &[u64], applied: Option<&[u64]>) {
 }
 
 async fn take(run: &Run) -> Option<(Vec<Hold>, Copies)> {
-    let (cluster, members) = (&run.cluster, run.cluster.members());
     // The copy of a sole voter waits for every seed.
-    let can_start = members.len() >= 3 || !has_dead_seed(run);
+    let can_start = !has_dead_seed(run) || until_redundant(run).await.is_some();
+    let (cluster, members) = (&run.cluster, run.cluster.members());
     let has_epochs = cluster.setup.feature_level == NEWEST_FEATURE_LEVEL;
     (can_start && has_epochs && cluster.restored_at.get().is_none()).then_some(())?;
     note("the operator stops all members and copies their disks");
