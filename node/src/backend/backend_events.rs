@@ -2,6 +2,8 @@
 //! sender.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -20,7 +22,7 @@ use super::executor::Executor;
 use super::hub::Hub;
 use super::registry::Backend;
 use crate::api::messages;
-use crate::socketio::{Io, Refusal};
+use crate::socketio::{Io, OperationError, Refusal};
 
 /// Sends an event to the namespace's other backends. The future completes when all have replied or
 /// the timeout expires. Nothing is sent before its first poll.
@@ -50,7 +52,11 @@ pub(super) async fn send(
     let mut others = hub.registry.serving(io.namespace());
     others.retain(|binding| binding.registered().hears && binding.backend.id != sender.id);
     let (bytes, copies) = (event.encoded_len(), others.len());
-    let mut memory = reserve_copies(&hub.event_copies, io.namespace(), bytes, copies).await;
+    let memory = hub
+        .event_copies
+        .reserve(io.namespace(), bytes, copies)
+        .await;
+    let mut memory = memory.ok_or(OperationError::Overloaded)?;
     let replies = others.into_iter().map(|binding| {
         let response = send_to_one(
             Arc::clone(hub),
@@ -89,18 +95,38 @@ pub(super) async fn send(
     .boxed())
 }
 
-/// Waits for the memory of all copies at once. Each copy releases its own part.
-async fn reserve_copies(
-    pool: &Arc<Pool>,
-    owner: &str,
-    bytes: usize,
-    copies: usize,
-) -> Vec<Reservation> {
-    if bytes * copies <= limits::UPLOAD_ALLOWANCE_BYTES {
-        return Vec::new();
+/// The memory of events that wait for their recipients.
+#[derive(Debug)]
+pub(super) struct Copies {
+    pool: Arc<Pool>,
+    /// Whether the last wait was in vain. Further events then do not wait.
+    is_stalled: AtomicBool,
+}
+
+impl Copies {
+    /// The paused stream may carry the replies that would free the memory.
+    const WAIT_MAX: Duration = Duration::from_millis(500);
+
+    pub(super) fn new(pool: Arc<Pool>) -> Self {
+        let is_stalled = AtomicBool::new(false);
+        Self { pool, is_stalled }
     }
-    let _all = pool.reserve(owner, bytes * copies).await;
-    (0..copies).map(|_| pool.charge(owner, bytes)).collect()
+
+    /// Waits for the memory of all copies at once. Each copy releases its own part.
+    async fn reserve(&self, owner: &str, bytes: usize, count: usize) -> Option<Vec<Reservation>> {
+        let (pool, total) = (&self.pool, bytes * count);
+        if total <= limits::UPLOAD_ALLOWANCE_BYTES {
+            return Some(Vec::new());
+        }
+        let all = match self.is_stalled.load(Relaxed) {
+            true => pool.try_reserve(owner, total),
+            false => timeout(Self::WAIT_MAX, pool.reserve(owner, total))
+                .await
+                .ok(),
+        };
+        self.is_stalled.store(all.is_none(), Relaxed);
+        all.map(|_all| (0..count).map(|_| pool.charge(owner, bytes)).collect())
+    }
 }
 
 /// Sends the event to one backend and returns its acknowledgement.
@@ -129,13 +155,17 @@ fn send_to_one(
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn an_event_waits_for_memory_but_not_for_the_slowest_backend() {
-        let pool = Pool::new("requests", 1_500_000);
-        let mut first = reserve_copies(&pool, "/", 100_000, 8).await;
-        let mut second = reserve_copies(&pool, "/", 100_000, 8).boxed();
+    #[tokio::test(start_paused = true)]
+    async fn an_event_waits_briefly_for_memory_but_not_for_the_slowest_backend() {
+        let copies = Copies::new(Pool::new("requests", 1_500_000));
+        let reserve = || copies.reserve("/", 100_000, 8).boxed();
+        let (mut first, mut second) = (reserve().await.unwrap(), reserve());
         assert!(futures_util::poll!(&mut second).is_pending());
         first.truncate(1);
-        assert_eq!(second.now_or_never().unwrap().len(), 8);
+        let second = second.now_or_never().flatten().unwrap();
+        assert!(reserve().await.is_none());
+        assert!(reserve().now_or_never().unwrap().is_none());
+        drop(second);
+        assert_eq!(reserve().await.unwrap().len(), 8);
     }
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::active_namespaces::ActiveNamespaces;
 use super::announce::Announcement;
+use super::backend_events::Copies;
 use super::binding::SocketTable;
 use super::channels;
 use super::description::Description;
@@ -60,7 +61,7 @@ pub(super) struct Hub {
     /// The tasks that serve other nodes' calls to local backends.
     pub(super) tunnels: Tasks,
     /// Events between backends. They cannot wait for the node's pool, because their calls hold it.
-    pub(super) event_copies: Arc<Pool>,
+    pub(super) event_copies: Copies,
     pub(super) draining: AtomicBool,
 }
 
@@ -77,7 +78,7 @@ impl Hub {
         is_listed: Listed,
     ) -> Arc<Self> {
         let requests = &cluster.memory().requests;
-        let event_copies = Pool::new(requests.name(), requests.capacity() / 2);
+        let event_copies = Copies::new(Pool::new(requests.name(), requests.capacity() / 2));
         Arc::new(Self {
             route: Route {
                 id: cluster.entropy().bits64() as u32,

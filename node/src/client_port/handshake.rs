@@ -247,12 +247,7 @@ fn admit_session(shared: &Shared, remote: SocketAddr) -> Result<SessionPermit, R
     let address = shared.http.addresses.session(remote.ip());
     let address = address.map_err(RequestRejection::ClientLimit)?;
     shared.admit().map_err(RequestRejection::Temporary)?;
-    shared.session_permit(address).ok_or_else(|| {
-        RequestRejection::Temporary(Refused {
-            retry_after_s: limits::RETRY_AFTER_S,
-            reason: "too many sessions".to_owned(),
-        })
-    })
+    shared.session_permit(address)
 }
 
 /// The purpose of a WebSocket connection.

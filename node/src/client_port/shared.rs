@@ -17,7 +17,7 @@ use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::addresses::AddressSlot;
-use super::respond;
+use super::respond::{self, RequestRejection};
 use super::settings::HttpSettings;
 use super::unknown_sids::UnknownSids;
 
@@ -90,22 +90,32 @@ impl Shared {
 
     /// Acquires a node-wide session permit and combines it with the per-IP one. An address that
     /// the per-IP limits exempt may be a proxy's, so it can use the whole pool.
-    pub(super) fn session_permit(&self, slot: Option<AddressSlot>) -> Option<SessionPermit> {
-        let permit = Arc::clone(&self.sessions).try_acquire_owned().ok()?;
+    pub(super) fn session_permit(
+        &self,
+        slot: Option<AddressSlot>,
+    ) -> Result<SessionPermit, RequestRejection> {
+        let too_many = || Refused {
+            retry_after_s: limits::RETRY_AFTER_S,
+            reason: "too many sessions".to_owned(),
+        };
+        let permit = Arc::clone(&self.sessions).try_acquire_owned();
+        let permit = permit.map_err(|_| RequestRejection::Temporary(too_many()))?;
         let pool = &self.engine.memory().connections;
         // The rest is for further sockets of the connected clients.
         if pool.free() <= pool.capacity() / 64 {
             metrics::overloads(pool.name()).increment(1);
-            return None;
+            return Err(RequestRejection::Temporary(too_many()));
         }
         let tls = usize::from(self.http.tls.is_some()) * limits::TLS_CONNECTION_BYTES;
         let bytes = limits::CONNECTION_BYTES + tls;
         let (owner, address) = slot.unzip();
         let memory = match owner {
-            Some(owner) => pool.try_reserve(&owner.to_string(), bytes)?,
+            Some(owner) => pool
+                .try_reserve(&owner.to_string(), bytes)
+                .ok_or_else(|| RequestRejection::ClientLimit(too_many()))?,
             None => pool.charge("client connections", bytes),
         };
-        Some(SessionPermit {
+        Ok(SessionPermit {
             permit,
             address,
             memory,

@@ -354,7 +354,7 @@ async fn the_oldest_waiting_connections_give_way_to_a_probe() {
 #[tokio::test]
 async fn only_a_counted_address_is_limited_to_a_share_of_the_connections() {
     let cases = [
-        (CountedAddresses::All, "503"),
+        (CountedAddresses::All, "429"),
         (CountedAddresses::Public, "101"),
     ];
     for (counted_addresses, expected) in cases {
