@@ -532,6 +532,14 @@ impl Consensus {
         voters.map(|(id, _)| id).collect()
     }
 
+    /// Whether a quorum has recently responded to this node as a group's leader. Unlike the status,
+    /// this is already correct directly after a pause of the process.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_quorum(&self, group: GroupId) -> bool {
+        self.group(group).is_some_and(|group| group.has_quorum())
+    }
+
     /// The successors that lag so far behind that the group would have to wait for them.
     #[must_use]
     pub fn behind(&self, group: GroupId) -> Vec<NodeId> {

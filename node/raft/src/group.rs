@@ -33,7 +33,7 @@ use crate::progress;
 use crate::safety::barrier::VoteBarrier;
 use crate::safety::generation::Generations;
 use crate::settings::{ENTRY_BYTES_MAX, raft_config, vote_timeout};
-use crate::status::StatusPublisher;
+use crate::status::{StatusPublisher, lease_end};
 use crate::storage::blocking::blocking;
 use crate::storage::identity::{create_durably, group_dir};
 use crate::storage::log_store::LogStore;
@@ -201,6 +201,12 @@ impl Group {
             (status.leading, status.leader) = (false, None);
         }
         status
+    }
+
+    /// Whether a quorum has recently responded to this node as its leader.
+    pub(crate) fn has_quorum(&self) -> bool {
+        let end = lease_end(&self.raft.metrics().borrow_watched(), self.lease);
+        end.is_none_or(|end| tokio::time::Instant::now() < end)
     }
 
     /// Subscribes to the status. `applied` and `first` may lag.

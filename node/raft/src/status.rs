@@ -34,6 +34,17 @@ pub(crate) struct StatusPublisher {
     pub(crate) on_fatal: FatalHook,
 }
 
+/// Returns when the leader's lease ends, or `None` for a sole voter.
+pub(crate) fn lease_end(metrics: &RaftMetrics<TypeConfig>, lease: Duration) -> Option<Instant> {
+    if metrics.membership_config.voter_ids().count() == 1 {
+        return None;
+    }
+    // A lease that no quorum has acknowledged counts as expired.
+    let acked = metrics.last_quorum_acked.map(|acked| acked.elapsed());
+    let left = acked.map_or(Duration::ZERO, |age| lease.saturating_sub(age));
+    Some(Instant::now() + left)
+}
+
 impl StatusPublisher {
     /// Runs until the group stops.
     pub(crate) async fn run(
@@ -45,7 +56,7 @@ impl StatusPublisher {
         loop {
             let (status, lease_end, own, failure) = {
                 let metrics = metrics.borrow_watched();
-                let lease_end = self.lease_end(&metrics);
+                let lease_end = lease_end(&metrics, self.lease);
                 let status = self.status_of(&metrics, lease_end);
                 let failure = metrics.running_state.clone().err();
                 (status, lease_end, metrics.id, failure)
@@ -77,17 +88,6 @@ impl StatusPublisher {
             }
             return;
         }
-    }
-
-    /// Returns when the leader's lease ends, or `None` for a sole voter.
-    fn lease_end(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<Instant> {
-        if metrics.membership_config.voter_ids().count() == 1 {
-            return None;
-        }
-        // A lease that no quorum has acknowledged counts as expired.
-        let acked = metrics.last_quorum_acked.map(|acked| acked.elapsed());
-        let left = acked.map_or(Duration::ZERO, |age| self.lease.saturating_sub(age));
-        Some(Instant::now() + left)
     }
 
     fn status_of(

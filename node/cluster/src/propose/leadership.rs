@@ -317,7 +317,7 @@ impl Leadership {
         let sequence = self
             .replica
             .read(|state| state.producer_sequence(incarnation));
-        if !status.leading || sequence.is_none() {
+        if !status.leading || !self.consensus.has_quorum(self.group) || sequence.is_none() {
             return false;
         }
         let now = self.clock.lock().sample();
