@@ -17,7 +17,7 @@ use roomcast_proto::api::{
 use roomcast_types::limits;
 use tokio::time::timeout;
 
-use super::call::call_reserved;
+use super::call::call_deferrable;
 use super::executor::Executor;
 use super::hub::Hub;
 use super::registry::Backend;
@@ -141,7 +141,7 @@ fn send_to_one(
         let executor = Executor::for_server(&hub, io, &backend);
         let wants_answer = event.wants_answer;
         let event = to_backend::Message::BackendEvent(event);
-        match call_reserved(&hub, &backend, event, &executor, memory).await {
+        match call_deferrable(&hub, &backend, event, &executor, memory).await {
             Ok((from_backend::Message::Done(done), _)) => match done.outcome {
                 Some(done::Outcome::Answer(response)) => Some(response),
                 _ => (!wants_answer).then(done::Answer::default),

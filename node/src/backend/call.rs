@@ -66,22 +66,13 @@ pub(super) async fn call_backend(
     message: to_backend::Message,
     executor: &Executor,
 ) -> Result<from_backend::Message, CallError> {
-    let result = call_reserved(hub, backend, message, executor, None).await;
+    let result = call_deferrable(hub, backend, message, executor, None).await;
     result.map(|(reply, _)| reply)
 }
 
 /// Like [`call_backend`], but keeps the call open for a deferred acknowledgement.
+/// Releases `memory` as soon as the call is queued.
 pub(super) async fn call_deferrable(
-    hub: &Hub,
-    backend: &Arc<Backend>,
-    message: to_backend::Message,
-    executor: &Executor,
-) -> Result<(from_backend::Message, DeferredAck), CallError> {
-    call_reserved(hub, backend, message, executor, None).await
-}
-
-/// Like [`call_deferrable`]. Releases `memory` as soon as the call is queued.
-pub(super) async fn call_reserved(
     hub: &Hub,
     backend: &Arc<Backend>,
     message: to_backend::Message,

@@ -367,7 +367,7 @@ impl LockedSocket<'_> {
         });
         let executor = Executor::for_socket(self.hub, socket.clone(), &binding.backend);
         let (reply, deferred) =
-            call_deferrable(self.hub, &binding.backend, message, &executor).await?;
+            call_deferrable(self.hub, &binding.backend, message, &executor, None).await?;
         let outcome = match reply {
             from_backend::Message::Done(done) => done.outcome,
             other => {

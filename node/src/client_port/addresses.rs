@@ -7,9 +7,9 @@ use roomcast_engine::Refused;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
 use roomcast_platform::rates::{Buckets, Place, Places};
-use roomcast_types::limits;
 use tokio::time::Instant;
 
+use super::respond::refused;
 use crate::config::{CountedAddresses, RatesSection};
 
 static REACHED: LogThrottle = LogThrottle::new();
@@ -71,7 +71,7 @@ impl Addresses {
             && handshakes.try_take(address, Instant::now()).is_err()
         {
             count("handshakes_per_address", remote);
-            return Err(rejection("too many handshakes from this address"));
+            return Err(refused("too many handshakes from this address"));
         }
         let Some(sessions) = &self.sessions else {
             return Ok(None);
@@ -79,7 +79,7 @@ impl Addresses {
         let slot = sessions.take(address).map(|place| Some((address, place)));
         slot.ok_or_else(|| {
             count(SESSIONS, remote);
-            rejection("too many sessions from this address")
+            refused("too many sessions from this address")
         })
     }
 
@@ -113,13 +113,6 @@ fn count(limit: &'static str, address: IpAddr) {
     REACHED.count(&format!("{limit} {address}"), |limit, count| {
         tracing::warn!(limit, count, "a client address reached its limit");
     });
-}
-
-fn rejection(reason: &str) -> Refused {
-    Refused {
-        retry_after_s: limits::RETRY_AFTER_S,
-        reason: reason.to_owned(),
-    }
 }
 
 /// Whether an address is public or unspecified. Loopback, private and link-local addresses are not

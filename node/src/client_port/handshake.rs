@@ -19,9 +19,7 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::wire::{Deflate, Negotiated};
-use roomcast_engine::{
-    ClientKind, Denied, Handshake, Newcomer, Polling, Refused, Sid, WebSocketConnection,
-};
+use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Sid, WebSocketConnection};
 use roomcast_platform::edge::TcpStream;
 use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_proto::engineio::{
@@ -37,7 +35,7 @@ use tracing::debug;
 use super::compression::Coding;
 use super::head_timer::TimedStream;
 use super::polling::{self, Owner};
-use super::respond::{self, RequestRejection};
+use super::respond::{self, RequestRejection, refused};
 use super::shared::{SessionPermit, Shared};
 use super::unknown_sids;
 
@@ -83,10 +81,7 @@ pub(super) async fn handle(
         }
         Err(RequestRejection::Overloaded) => {
             counters.handshake_rejected();
-            let rejection = Refused {
-                retry_after_s: limits::RETRY_AFTER_S,
-                reason: "overloaded".to_owned(),
-            };
+            let rejection = refused("overloaded");
             respond::retry_later(StatusCode::TOO_MANY_REQUESTS, &rejection)
         }
         Err(RequestRejection::ClientLimit(rejection)) => {

@@ -5,6 +5,7 @@ use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_A
 use http::{Response, StatusCode};
 use roomcast_engine::Refused;
 use roomcast_proto::engineio::HandshakeError;
+use roomcast_types::limits;
 
 /// The response sent to a connection over the limit, before its request is read.
 pub(super) const OVER_LIMIT: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\
@@ -31,6 +32,14 @@ pub(super) enum RequestRejection {
 impl From<HandshakeError> for RequestRejection {
     fn from(error: HandshakeError) -> Self {
         Self::Permanent(error)
+    }
+}
+
+/// A temporary rejection with the usual retry time.
+pub(super) fn refused(reason: &str) -> Refused {
+    Refused {
+        retry_after_s: limits::RETRY_AFTER_S,
+        reason: reason.to_owned(),
     }
 }
 

@@ -17,7 +17,7 @@ use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::addresses::AddressSlot;
-use super::respond::{self, RequestRejection};
+use super::respond::{self, RequestRejection, refused};
 use super::settings::HttpSettings;
 use super::unknown_sids::UnknownSids;
 
@@ -79,11 +79,7 @@ impl Shared {
     /// Checks whether the node accepts new sessions, apart from the session limits.
     pub(super) fn admit(&self) -> Result<(), Refused> {
         if self.draining.load(Relaxed) {
-            let reason = "this node is shutting down".to_owned();
-            return Err(Refused {
-                retry_after_s: limits::RETRY_AFTER_S,
-                reason,
-            });
+            return Err(refused("this node is shutting down"));
         }
         self.engine.acceptor().admit()
     }
@@ -94,10 +90,7 @@ impl Shared {
         &self,
         slot: Option<AddressSlot>,
     ) -> Result<SessionPermit, RequestRejection> {
-        let too_many = || Refused {
-            retry_after_s: limits::RETRY_AFTER_S,
-            reason: "too many sessions".to_owned(),
-        };
+        let too_many = || refused("too many sessions");
         let permit = Arc::clone(&self.sessions).try_acquire_owned();
         let permit = permit.map_err(|_| RequestRejection::Temporary(too_many()))?;
         let pool = &self.engine.memory().connections;

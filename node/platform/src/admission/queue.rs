@@ -34,7 +34,7 @@ pub(super) struct Queue {
     pub(super) waiters: VecDeque<Waiter>,
     /// The admitted requests.
     pub(super) passed: Rate,
-    /// Exists while requests wait.
+    /// Begins again when a request finds the queue empty.
     period: Option<Period>,
     overloaded_until: Option<Instant>,
 }

@@ -36,9 +36,9 @@ pub struct Turns {
 struct State {
     /// No queue is empty.
     waiting: BTreeMap<Arc<str>, VecDeque<(usize, oneshot::Sender<Turn>)>>,
-    /// The keys of `waiting`, in the order in which they are served.
+    /// The keys of `waiting`, in the order in which they are served. A task runs rounds while
+    /// there are any.
     order: VecDeque<Arc<str>>,
-    has_task: bool,
     last_delayed: Option<Arc<str>>,
 }
 
@@ -72,12 +72,13 @@ impl Turns {
         let (since, (reply, turn)) = (Instant::now(), oneshot::channel());
         {
             let state = &mut *self.state.lock();
+            let has_task = !state.order.is_empty();
             let queue = state.waiting.entry(Arc::clone(&owner)).or_default();
             if queue.is_empty() {
                 state.order.push_back(Arc::clone(&owner));
             }
             queue.push_back((units, reply));
-            if !std::mem::replace(&mut state.has_task, true) {
+            if !has_task {
                 edge::spawn(Arc::clone(self).run_rounds());
             }
         }
@@ -120,7 +121,6 @@ impl Turns {
         for reply in replies {
             reply.send(turn.clone()).ok();
         }
-        state.has_task = !state.order.is_empty();
-        state.has_task
+        !state.order.is_empty()
     }
 }

@@ -81,17 +81,28 @@ fn a_hung_disk_is_detected_at_every_step_of_a_write() {
     wal.close();
 }
 
-#[test]
-fn a_full_queue_makes_callers_wait_until_the_disk_takes_it() {
+fn queue_entries(wal: &Wal, indexes: std::ops::Range<u64>) {
+    wal.group(0)
+        .append(records(0, 1, indexes), Box::new(drop))
+        .unwrap();
+}
+
+/// Returns a log whose writer is stuck at entry 0 until the second value is dropped.
+fn with_stuck_writer() -> (Wal, impl Sized) {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     wal.sync().unwrap();
     let stall = disk.stall();
-    let append = |indexes| wal.group(0).append(records(0, 1, indexes), Box::new(drop));
-    append(0..1).unwrap();
+    queue_entries(&wal, 0..1);
     until_blocking("the writer is stuck", || disk.waiting() == 1);
+    (wal, stall)
+}
+
+#[test]
+fn a_full_queue_makes_callers_wait_until_the_disk_takes_it() {
+    let (wal, stall) = with_stuck_writer();
     assert!(wal.room(1000).now_or_never().is_some());
-    append(1..100).unwrap();
+    queue_entries(&wal, 1..100);
     let mut room = std::pin::pin!(wal.room(1000));
     assert!(room.as_mut().now_or_never().is_none());
     assert!(wal.is_full(1000) && !wal.lag().is_zero() && !wal.is_stalled());
@@ -103,14 +114,8 @@ fn a_full_queue_makes_callers_wait_until_the_disk_takes_it() {
 
 #[test]
 fn only_small_entries_pass_a_full_queue_and_only_until_it_has_doubled() {
-    let disk = SimulatedDisk::default();
-    let wal = open(&disk).unwrap();
-    wal.sync().unwrap();
-    let stall = disk.stall();
-    let append = |indexes| wal.group(0).append(records(0, 1, indexes), Box::new(drop));
-    append(0..1).unwrap();
-    until_blocking("the writer is stuck", || disk.waiting() == 1);
-    append(1..100).unwrap();
+    let (wal, stall) = with_stuck_writer();
+    queue_entries(&wal, 1..100);
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().start_paused(true).build().unwrap();
     let passes = |bytes: usize, bytes_max: usize| {
