@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roomcast_cluster::Cluster;
-use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_proto::api::Route;
@@ -77,8 +76,7 @@ impl Hub {
         settings: HubSettings,
         is_listed: Listed,
     ) -> Arc<Self> {
-        let requests = &cluster.memory().requests;
-        let event_copies = Copies::new(Pool::new(requests.name(), requests.capacity() / 2));
+        let event_copies = Copies::new(cluster.memory().requests.sibling(2));
         Arc::new(Self {
             route: Route {
                 id: cluster.entropy().bits64() as u32,

@@ -94,7 +94,7 @@ impl WriteMemory {
     pub(crate) fn new(writes: &Arc<Pool>) -> Self {
         Self {
             writes: Arc::clone(writes),
-            spare: Pool::new(writes.name(), writes.capacity() / 4),
+            spare: writes.sibling(4),
         }
     }
 

@@ -69,6 +69,12 @@ impl Pool {
         })
     }
 
+    /// A new pool with this pool's label and `1 / divisor` of its size. The two share no bytes.
+    #[must_use]
+    pub fn sibling(&self, divisor: usize) -> Arc<Self> {
+        Self::new(self.name, self.capacity / divisor)
+    }
+
     /// The pool's label in metrics.
     pub fn name(&self) -> &'static str {
         self.name

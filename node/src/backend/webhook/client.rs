@@ -78,7 +78,7 @@ impl Client {
             secrets,
             timeout: config.timeout,
             running: Arc::new(Semaphore::new(limits::WEBHOOKS_RUNNING_MAX)),
-            bodies: Pool::new(memory.requests.name(), memory.requests.capacity() / 2),
+            bodies: memory.requests.sibling(2),
         })
     }
 
