@@ -162,13 +162,12 @@ impl Queries {
         if queries::is_slow(&request.query) {
             return self.run_for_peer(request).await;
         }
-        let pool = Arc::clone(&self.history.consensus.peers().memory.reads);
+        let pool = &self.history.consensus.peers().memory.reads;
         let gateway = request.header.as_ref().map_or(0, |header| header.from);
-        let run = move || Arc::clone(&self).run_for_peer(request.clone());
-        reserved(&pool, gateway, run).await
+        reserved(pool, gateway, || self.run_for_peer(request.clone())).await
     }
 
-    async fn run_for_peer(self: Arc<Self>, request: QueryRequest) -> Result<Bytes, Status> {
+    async fn run_for_peer(&self, request: QueryRequest) -> Result<Bytes, Status> {
         self.history.reaches_for_peer(request.index_min).await?;
         let is_unpaged = queries::is_unpaged(&request.query);
         let turn = match is_unpaged && !queries::is_slow(&request.query) {
