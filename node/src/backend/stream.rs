@@ -132,17 +132,17 @@ impl BackendStream {
             Ok(Err(_)) => return Err(OpenError::Gone),
             Err(_) => return Err(OpenError::Overloaded),
         };
-        let taken = self.outgoing.take_for_call(&message);
-        let taken = timeout(limits::BACKEND_WINDOW_DEADLINE, taken);
-        let (held, _turn) = tokio::select! {
-            biased;
-            taken = taken => taken.map_err(|_| OpenError::Overloaded)?,
-            () = self.ended.cancelled() => return Err(OpenError::Gone),
+        let reserved = async {
+            let taken = self.outgoing.take_for_call(&message);
+            let taken = timeout(limits::BACKEND_WINDOW_DEADLINE, taken).await;
+            let (held, turn) = taken.map_err(|_| OpenError::Overloaded)?;
+            let room = self.out.reserve().await.map_err(|_| OpenError::Gone)?;
+            Ok::<_, OpenError>((held, turn, room))
         };
-        let room = tokio::select! {
+        let (held, _turn, room) = tokio::select! {
             biased;
             () = self.ended.cancelled() => return Err(OpenError::Gone),
-            room = self.out.reserve() => room.map_err(|_| OpenError::Gone)?,
+            reserved = reserved => reserved?,
         };
         let number = self.calls.open(call, replies, Some(permit));
         let number = number.ok_or(OpenError::Gone)?;
@@ -228,15 +228,14 @@ impl BackendStream {
     /// Waits for room in the queue and sends. Returns `false` if the stream has ended.
     pub(super) async fn send(&self, message: Result<ToBackend, Status>) -> bool {
         let bytes = message.as_ref().map_or(0, ToBackend::encoded_len);
-        let held = tokio::select! {
-            biased;
-            held = self.outgoing.take(bytes) => held,
-            () = self.ended.cancelled() => return false,
+        let sent = async {
+            let held = self.outgoing.take(bytes).await;
+            self.out.send((message, held)).await.is_ok()
         };
         tokio::select! {
             biased;
             () = self.ended.cancelled() => false,
-            sent = self.out.send((message, held)) => sent.is_ok(),
+            sent = sent => sent,
         }
     }
 }
@@ -278,6 +277,19 @@ mod tests {
         let mut small = pin!(open(1));
         assert!(poll!(&mut small).is_pending());
         assert_eq!((large.await, small.await), (Ok(2), Ok(3)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_a_stream_fails_the_messages_that_wait_for_its_budget() {
+        let ((stream, _sent), (replies, _received)) = (stream(), mpsc::channel(1));
+        assert_eq!(stream.open(event(LARGE), 0, replies.clone()).await, Ok(1));
+        let mut call = pin!(stream.open(event(LARGE), 0, replies));
+        let mut notice = pin!(stream.notify(event(LARGE)));
+        assert!(poll!(&mut call).is_pending());
+        assert!(poll!(&mut notice).is_pending());
+        stream.end();
+        assert!(poll!(notice).is_ready());
+        assert_eq!(call.await, Err(OpenError::Gone));
     }
 
     #[tokio::test]
