@@ -22,6 +22,7 @@ pub(super) struct Routes(Mutex<HashMap<u32, Arc<Route>>>);
 #[derive(Debug)]
 struct Route {
     replies: Replies,
+    /// Separate from the budget for replies, because a reply without room closes the tunnel.
     budget: Budget,
     /// Set while the node does not read, so that it delays the other nodes' packets only once.
     is_stalled: AtomicBool,
