@@ -6,6 +6,8 @@
 
 mod dispatcher;
 pub(crate) mod startup;
+#[cfg(test)]
+mod tests;
 mod user_shares;
 
 use std::ops::Deref;
