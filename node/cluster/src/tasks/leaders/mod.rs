@@ -140,12 +140,6 @@ impl LeaderBalancer {
         (view, !voters.iter().all(is_here))
     }
 
-    /// Whether a majority accepts leadership. If not, a transfer would make no commit faster, and
-    /// its votes would wait for busy disks.
-    fn majority_keeps_up(&self, local: &LocalNode) -> bool {
-        2 * self.view(local).0.eligible.len() > local.consensus.voters(0).len()
-    }
-
     /// Transfers leadership of a group, and waits up to a deadline until another node leads it.
     async fn transfer_group(
         &self,
@@ -272,7 +266,8 @@ pub(crate) async fn run(local: Arc<LocalNode>, leaders: Arc<LeaderBalancer>) {
     loop {
         every.tick().await;
         leaders.note_lost(&local, &mut led);
-        if !consensus.is_disk_queue_full() || !leaders.majority_keeps_up(&local) {
+        let voters = || consensus.voters(0).len();
+        if !consensus.is_disk_queue_full() || !leaders.view(&local).0.majority_keeps_up(voters()) {
             kept_up = Instant::now();
         }
         if led.is_empty() || leaders.is_leaving.load(Relaxed) {

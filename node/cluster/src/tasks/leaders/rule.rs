@@ -55,6 +55,12 @@ impl LeaderView {
         (self.count(from) > self.count(to) + 1).then_some(Transfer { group, from, to })
     }
 
+    /// Whether a majority accepts leadership. If not, a transfer away from a slow disk would make
+    /// no commit faster, and its votes would wait for busy disks.
+    pub(super) fn majority_keeps_up(&self, voters: usize) -> bool {
+        2 * self.eligible.len() > voters
+    }
+
     /// The view after a transfer.
     pub(super) fn after(mut self, transfer: Transfer) -> Self {
         self.leaders[transfer.group as usize] = Some(transfer.to);
@@ -174,6 +180,18 @@ mod tests {
         };
         assert_eq!(view.spread(), Some(expected));
     }
+
+    #[test]
+    fn a_slow_leader_stays_unless_a_majority_keeps_up() {
+        for (voters, majority) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)] {
+            // The last voter is the slow leader, which is never eligible.
+            for fast in 0..voters {
+                let moves = view([voters], fast).majority_keeps_up(voters as usize);
+                assert_eq!(moves, fast >= majority, "{fast} of {voters}");
+            }
+        }
+    }
+
     #[test]
     fn an_unreachable_leader_stays_only_if_its_peers_lack_a_quorum_without_it() {
         for (voters, answering, calling, expected) in [
