@@ -681,12 +681,18 @@ impl Consensus {
     /// Starts the reports for a gateway that has applied the entries up to `has`.
     ///
     /// # Errors
-    /// If this node is a gateway, or does not reach that entry in time.
+    /// If this node is a gateway, or does not reach that entry in time. With `has_fallback`, also
+    /// if its disk lags.
     #[doc(hidden)]
-    pub async fn status_reports(&self, group: GroupId, has: u64) -> Result<StatusReports, Status> {
+    pub async fn status_reports(
+        &self,
+        group: GroupId,
+        has: u64,
+        has_fallback: bool,
+    ) -> Result<StatusReports, Status> {
         let no_log = || Status::unavailable("this node is a gateway: it has no log");
         let state = self.member_state().ok_or_else(no_log)?;
-        StatusReports::begin(state.group(group), &state.local.peers, has).await
+        StatusReports::begin(state.group(group), &state.local.peers, has, has_fallback).await
     }
 
     /// A token that is cancelled when this member stops, or `None` on a gateway.

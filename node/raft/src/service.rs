@@ -263,7 +263,8 @@ impl RaftHandler for LocalNode {
         request: pb::FollowRequest,
     ) -> Result<FollowStream, Status> {
         let group = self.group(request.group)?;
-        let feed = Feed::begin(group, &self.peers, from, request.applied).await?;
+        let (has, has_fallback) = (request.applied, request.has_fallback);
+        let feed = Feed::begin(group, &self.peers, from, has, has_fallback).await?;
         Ok(feed.steps())
     }
 }

@@ -233,7 +233,8 @@ impl PeerHandler for PeerDispatcher {
         rest: BoxStream<'static, Result<FollowEffectsRequest, Status>>,
     ) -> Result<EffectsStream, Status> {
         let cluster = self.cluster()?;
-        feed::begin(group(&cluster, first.group)?, from, first.applied, rest).await
+        let group = group(&cluster, first.group)?;
+        feed::begin(group, from, first.applied, first.has_fallback, rest).await
     }
 
     async fn on_query(&self, request: QueryRequest) -> Result<PieceStream, Status> {

@@ -66,10 +66,13 @@ pub(crate) async fn begin(
     group: &Arc<Group>,
     gateway: NodeId,
     has: u64,
+    has_fallback: bool,
     requests: Requests,
 ) -> Result<EffectsStream, Status> {
     let consensus = &group.history.consensus;
-    let reports = consensus.status_reports(group.id, has).await?;
+    let reports = consensus
+        .status_reports(group.id, has, has_fallback)
+        .await?;
     if group.with_state(LocalState::feature_level) < LEVEL_OF_THIN_GATEWAYS {
         return Err(Status::failed_precondition(
             "the feature level is too low for thin gateways",

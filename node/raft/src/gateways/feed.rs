@@ -48,8 +48,9 @@ impl Feed {
         peers: &Arc<Peers>,
         gateway: NodeId,
         has: u64,
+        has_fallback: bool,
     ) -> Result<Self, Status> {
-        let reports = StatusReports::begin(group, peers, has).await?;
+        let reports = StatusReports::begin(group, peers, has, has_fallback).await?;
         let mut feed = Self {
             gateway,
             group: Arc::clone(group),

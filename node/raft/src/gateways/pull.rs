@@ -42,10 +42,16 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
         gap: Gap::None,
         epoch: 0,
     };
+    // The working replica that the gateway has just left, and the one that it now returns to.
+    let (mut left, mut back): (Option<NodeId>, Option<NodeId>) = (None, None);
     loop {
         let leader = pull.followed.status().leader;
         let nodes = pull.followed.replicas(&pull.peers);
-        let Some(node) = sources.next(nodes.into_keys(), leader) else {
+        let next = back
+            .take()
+            .or_else(|| sources.next(nodes.into_keys(), leader));
+        let fallback = left.take().filter(|left| Some(*left) != next);
+        let Some(node) = next else {
             match pull.gap {
                 Gap::Reported => pull.gap = Gap::Confirmed,
                 Gap::None | Gap::Confirmed => sleep(PAUSE).await,
@@ -53,13 +59,16 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
             continue;
         };
         let began = Instant::now();
-        let ended = pull.follow(node, &sources).await;
+        let ended = pull.follow(node, &sources, fallback.is_some()).await;
         if began.elapsed() > RESET_AFTER {
             sources.reset();
         }
         let group = pull.followed.id;
         match ended {
-            Ok(()) => tracing::debug!(group, node, "switching to a better stream"),
+            Ok(()) => {
+                tracing::debug!(group, node, "switching to a better stream");
+                left = Some(node);
+            }
             Err(status) => {
                 tracing::debug!(group, node, %status, "switching to another replica");
                 roomcast_platform::metrics::follow_changes().increment(1);
@@ -69,6 +78,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
                     sources.reset();
                 }
                 sources.failed(node);
+                back = fallback.filter(|_| status.code() == Code::ResourceExhausted);
             }
         }
     }
@@ -97,8 +107,13 @@ enum Gap {
 
 impl Pull {
     /// Follows a replica until it fails (`Err`) or a better one is available (`Ok`).
-    async fn follow(&mut self, node: NodeId, sources: &Sources) -> Result<(), Status> {
-        let mut stream = self.begin(node).await?;
+    async fn follow(
+        &mut self,
+        node: NodeId,
+        sources: &Sources,
+        has_fallback: bool,
+    ) -> Result<(), Status> {
+        let mut stream = self.begin(node, has_fallback).await?;
         let (began, followed) = (Instant::now(), Arc::clone(&self.followed));
         followed.set_source(node);
         let mut buffer = SnapshotBuffer::default();
@@ -156,7 +171,7 @@ impl Pull {
     }
 
     /// Requests effects if the gateway can use them and the replica serves them, otherwise entries.
-    async fn begin(&mut self, node: NodeId) -> Result<Subscription, Status> {
+    async fn begin(&mut self, node: NodeId, has_fallback: bool) -> Result<Subscription, Status> {
         let (following, of) = (self.followed.following(), (node, self.followed.id));
         if self.heard.elapsed() > FORGET_AFTER {
             self.gap = Gap::Confirmed;
@@ -166,7 +181,7 @@ impl Pull {
             false => self.followed.status().applied,
         };
         if following != Following::Entries {
-            match Subscription::effects(&self.peers, of, applied).await {
+            match Subscription::effects(&self.peers, of, applied, has_fallback).await {
                 Err(status) => match (status.code(), following) {
                     (Code::DataLoss, Following::Either) => {}
                     (Code::Unimplemented | Code::FailedPrecondition, Following::Either) => {}
@@ -177,7 +192,7 @@ impl Pull {
                 opened => return opened,
             }
         }
-        Subscription::entries(&self.peers, of, applied).await
+        Subscription::entries(&self.peers, of, applied, has_fallback).await
     }
 
     /// Starts again if the epoch has changed, because the applied entries may have been discarded.
@@ -214,4 +229,67 @@ pub(super) fn is_up(peers: &Peers, node: NodeId) -> bool {
         .silent
         .is_some_and(|silent| silent < 2 * QUERY_TIMEOUT);
     is_recent && contact.failure.is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_proto::peer as pb;
+    use roomcast_testkit::wait::until;
+
+    use super::*;
+    use crate::consensus::Role;
+    use crate::tests::disks::hang_disk;
+    use crate::tests::gateways::gateway;
+    use crate::tests::{Cluster, GROUPS, Memory};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_gateway_does_not_leave_the_leader_for_a_replica_whose_disk_lags() {
+        let mut cluster = Cluster::with_long_timeouts(3).await;
+        let (gateway, _) = gateway(&cluster).await;
+        let Role::Gateway(role) = &*gateway.role else {
+            panic!("the node is a member");
+        };
+        let peers = Arc::clone(&role.peers);
+        // The nodes get their roles in the order in which this gateway tries them.
+        let mut sources = Sources::new(peers.node_id(), 0);
+        let [leader, slow, healthy] = [(); 3].map(|()| {
+            let node = sources.next(1..=3, None).unwrap();
+            sources.failed(node);
+            node
+        });
+        let slot = |node: NodeId| node as usize - 1;
+        for group in 0..GROUPS {
+            cluster.transfer_leader(group, slot(leader)).await;
+            cluster.lasting_leader(group).await;
+        }
+        cluster.propose(0, "command").await;
+        cluster.applied(0, 1).await;
+        // Another group makes the disk lag, so the replica is not behind the gateway.
+        let recover = hang_disk(&cluster, slot(slow)).await;
+        cluster.propose(1, "never flushed").await;
+        let lagging = &cluster.node(slot(slow)).consensus;
+        until("the disk lags", || lagging.group(0).unwrap().wal.lags()).await;
+
+        let followed = Arc::new(FollowedGroup::new(0, Arc::new(Memory::default()), 1 << 20));
+        let members = cluster.members().into_iter();
+        followed.set_status(pb::Standing {
+            members: members.map(|it| (it.id, it.address)).collect(),
+            ..pb::Standing::default()
+        });
+        let pull = tokio::spawn(run(Arc::clone(&followed), Arc::clone(&peers)));
+        until("the gateway follows the healthy replica", || {
+            assert_ne!(followed.source_node(), Some(slow));
+            followed.source_node() == Some(healthy)
+        })
+        .await;
+        let is_served = Subscription::entries(&peers, (slow, 0), 1, false)
+            .await
+            .is_ok();
+        assert!(is_served, "a gateway without a fallback is served");
+
+        pull.abort();
+        drop(recover);
+        gateway.shutdown().await;
+        cluster.kill_all().await;
+    }
 }

@@ -41,7 +41,12 @@ impl StatusReports {
         group: &Arc<Group>,
         peers: &Arc<Peers>,
         has: u64,
+        has_fallback: bool,
     ) -> Result<Self, Status> {
+        // Any other gateway is served: all disks may lag, or only this replica has its effects.
+        if has_fallback && group.wal.lags() {
+            return Err(Status::resource_exhausted("this replica's disk lags"));
+        }
         let mut applied = group.applied_watch.clone();
         let reached = applied.wait_for(|applied| *applied >= has.max(1));
         if !matches!(timeout(CATCH_UP_MAX, reached).await, Ok(Ok(_))) {

@@ -45,11 +45,13 @@ impl Subscription {
         peers: &Peers,
         (node, group): (NodeId, GroupId),
         applied: u64,
+        has_fallback: bool,
     ) -> Result<Self, Status> {
         let request = pb::FollowRequest {
             header: Some(peers.header(node)),
             group,
             applied,
+            has_fallback,
         };
         let mut client = peers.try_client(node, Class::Append)?;
         opened(client.follow(request)).await.map(Self::Entries)
@@ -60,12 +62,14 @@ impl Subscription {
         peers: &Peers,
         (node, group): (NodeId, GroupId),
         applied: u64,
+        has_fallback: bool,
     ) -> Result<Self, Status> {
         let (requests, mut queued) = mpsc::channel(1);
         let first = pb::FollowEffectsRequest {
             header: Some(peers.header(node)),
             group,
             applied,
+            has_fallback,
         };
         requests.try_send(first).expect("the channel is new");
         let queued = stream::poll_fn(move |context| queued.poll_recv(context));

@@ -31,8 +31,6 @@ use crate::wal::Wal;
 const UNANSWERED_MAX: usize = 8;
 /// The response to a heartbeat older than this does not show that the node still follows.
 const AGE_MAX: Duration = Duration::from_secs(1);
-/// A follower whose disk is this far behind cannot take over a group.
-const DISK_LAG_MAX: Duration = Duration::from_millis(500);
 
 type Responses = BoxStream<'static, Result<pb::AppendResponse, Status>>;
 
@@ -148,7 +146,7 @@ pub(crate) fn report_disk(
     let reported = responses.map(move |response| {
         let waits = !is_read || wal.is_stalled() || is_planted("leader-ignores-slow-disk");
         let flushed = waits.then(|| log.flushed());
-        let disk_lags = wal.lag() >= DISK_LAG_MAX;
+        let disk_lags = wal.lags();
         async move {
             let response = response?;
             if let Some(flushed) = flushed.filter(|_| is_success(&response)) {

@@ -98,7 +98,7 @@ async fn a_restart_reads_large_entries_one_page_at_a_time() {
 }
 
 /// Stops a node's disk until the result is dropped.
-async fn hang_disk(cluster: &Cluster, slot: usize) -> std::sync::mpsc::Sender<()> {
+pub(crate) async fn hang_disk(cluster: &Cluster, slot: usize) -> std::sync::mpsc::Sender<()> {
     let (recover, hang) = std::sync::mpsc::channel();
     let (began, has_begun) = tokio::sync::oneshot::channel();
     // The log's only writer runs this callback.

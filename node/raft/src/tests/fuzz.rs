@@ -259,6 +259,7 @@ async fn send_other(
                 header,
                 group: 0,
                 applied: mutator.number(1),
+                has_fallback: false,
             };
             let steps = async {
                 let steps = client.follow(request).await?.into_inner();

@@ -14,7 +14,7 @@ use crate::gateways::Feed;
 use crate::{Config, Consensus, Outside, ProposeError, ReadError, StateMachine, Timings};
 
 /// Starts a gateway, and returns it with its state of group 0.
-async fn gateway(cluster: &Cluster) -> (Consensus, Arc<Memory>) {
+pub(crate) async fn gateway(cluster: &Cluster) -> (Consensus, Arc<Memory>) {
     let seeds = cluster.specs.iter().map(|spec| spec.address.clone());
     gateway_at(seeds.collect(), cluster.timings, Outside::default()).await
 }
@@ -104,7 +104,14 @@ async fn a_gateway_that_lags_behind_the_purged_log_gets_a_snapshot() {
     consensus.purge(0, index).await.unwrap();
     until("the log is purged", || consensus.status(0).first > index).await;
     let member_state = consensus.member_state().unwrap();
-    let feed = Feed::begin(member_state.group(0), &member_state.local.peers, 900, 2).await;
+    let feed = Feed::begin(
+        member_state.group(0),
+        &member_state.local.peers,
+        900,
+        2,
+        false,
+    )
+    .await;
     let mut steps = feed.unwrap().steps();
     let mut next = async || steps.next().await.unwrap().unwrap().step.unwrap();
     assert!(matches!(next().await, Step::Standing(_)), "first of all");
@@ -128,6 +135,7 @@ async fn a_gateway_that_lags_behind_the_purged_log_gets_a_snapshot() {
         &member_state.local.peers,
         900,
         index + 100,
+        false,
     )
     .await;
     assert!(ahead.is_err(), "it has more than this node");

@@ -13,6 +13,8 @@ use super::log::Wal;
 
 /// How long the queue still counts as full after a caller has waited for it.
 const FULL_FOR: Duration = Duration::from_secs(1);
+/// A disk that is this far behind counts as lagging.
+const DISK_LAG_MAX: Duration = Duration::from_millis(500);
 
 impl Wal {
     /// If `bytes_max` are queued, waits until the writer takes them. All waiting callers then
@@ -48,6 +50,11 @@ impl Wal {
     pub(crate) fn lag(&self) -> Duration {
         let since = self.shared.tail.lock().unsynced_since();
         since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Whether the disk is too far behind for this node to take over a group or a gateway.
+    pub(crate) fn lags(&self) -> bool {
+        self.lag() >= DISK_LAG_MAX
     }
 
     /// Whether callers should stop appending. This is a single atomic load.
