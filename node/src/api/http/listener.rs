@@ -1,5 +1,5 @@
-//! The API port's listener, which limits the number of connections. At the limit it stops
-//! accepting, and new connections wait in the kernel's backlog.
+//! The API port's listener, which limits the number of connections. A few spare connections beyond
+//! the limit serve one request each. Further connections wait in the kernel's backlog.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,13 +10,13 @@ use std::task::{Context, Poll};
 
 use roomcast_platform::edge::{TcpListener, TcpStream};
 use roomcast_platform::listener::accept;
-use roomcast_platform::process;
 use roomcast_platform::tls::TlsPort;
+use roomcast_platform::{metrics, process};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The connection limit of the API port. It exceeds what stream consumers and backends can hold, so
-/// that operators can always connect.
+/// The connections that the API port keeps alive. This exceeds what stream consumers and backends
+/// can hold. An eighth more serve one request each, so callers' pools cannot lock out an operator.
 pub const CONNECTIONS_MAX: usize = 1024;
 
 /// hyper doubles a connection's buffer whenever a read fills it. This keeps the buffer at 32 KiB.
@@ -28,6 +28,8 @@ pub struct ApiListener {
     inner: TcpListener,
     /// One permit per open connection. The semaphore is never closed.
     permits: Arc<Semaphore>,
+    /// The last permits, whose connections are not kept alive.
+    spare: usize,
     /// A connection whose file descriptor is this number or higher is dropped.
     files_max: RawFd,
     /// The port's certificate, or `None` for plaintext.
@@ -38,9 +40,11 @@ impl ApiListener {
     /// Wraps a bound listener.
     #[must_use]
     pub fn new(inner: TcpListener, connections_max: usize) -> Self {
+        let spare = (connections_max / 8).min(Semaphore::MAX_PERMITS - connections_max);
         Self {
             inner,
-            permits: Arc::new(Semaphore::new(connections_max)),
+            permits: Arc::new(Semaphore::new(connections_max + spare)),
+            spare,
             files_max: process::api_files_max(),
             tls: None,
         }
@@ -66,8 +70,13 @@ impl ApiListener {
         loop {
             let (stream, remote) = accept(&self.inner).await;
             if stream.as_raw_fd() < self.files_max {
+                let is_spare = self.permits.available_permits() < self.spare;
+                if is_spare {
+                    metrics::overloads("api_connections").increment(1);
+                }
                 let permitted = Permitted {
                     stream,
+                    is_spare,
                     _permit: permit,
                 };
                 return (permitted, remote);
@@ -100,6 +109,8 @@ impl axum::serve::Listener for ApiListener {
 #[derive(Debug)]
 pub struct Permitted {
     stream: TcpStream,
+    /// Whether an HTTP/1 connection must close after its first response.
+    pub(super) is_spare: bool,
     _permit: OwnedSemaphorePermit,
 }
 

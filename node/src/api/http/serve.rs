@@ -32,10 +32,11 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
         let router = TowerToHyperService::new(router);
         let (tls, watcher) = (tls.clone(), connections.watcher());
         edge::spawn(async move {
+            let builder = builder(!stream.is_spare);
             let served = match tls {
-                None => serve_connection(stream, router, watcher).await,
+                None => serve_connection(builder, stream, router, watcher).await,
                 Some(tls) => match tls.accept(stream).await {
-                    Ok(stream) => serve_connection(stream, router, watcher).await,
+                    Ok(stream) => serve_connection(builder, stream, router, watcher).await,
                     Err(error) => Err(error.into()),
                 },
             };
@@ -49,6 +50,7 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
 }
 
 async fn serve_connection<S>(
+    builder: Builder<TokioExecutor>,
     stream: S,
     router: TowerToHyperService<AddExtension<Router, ConnectInfo<SocketAddr>>>,
     watcher: Watcher,
@@ -56,7 +58,6 @@ async fn serve_connection<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let builder = builder();
     let connection = builder.serve_connection(TokioIo::new(stream), router);
     watcher.watch(connection.into_owned()).await
 }
@@ -64,10 +65,11 @@ where
 /// Configures HTTP/2. Keep-alive pings detect dead clients that hold a stream open. The other
 /// limits stop the HTTP/2 library from treating a busy client as an attack and closing its
 /// connection with all its streams.
-fn builder() -> Builder<TokioExecutor> {
+fn builder(keeps_alive: bool) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()
+        .keep_alive(keeps_alive)
         .timer(TokioTimer::new())
         // The longest path and query must fit together with the headers.
         .max_buf_size(2 * limits::HEAD_BYTES_READ_MAX);

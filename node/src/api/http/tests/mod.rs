@@ -16,7 +16,7 @@ use roomcast_cluster::SettingInForce;
 use roomcast_platform::request::{self, ApiRequest};
 use roomcast_types::ids::{GroupId, NodeId};
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
@@ -354,6 +354,25 @@ async fn connections_above_the_bound_wait_for_their_turn() {
     drop(idle);
     let (status, _) = port.ask("/v1/status", None).await;
     assert_eq!(status, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn a_pool_of_idle_connections_does_not_lock_out_an_operator() {
+    let port = port(8).await;
+    let mut pool = Vec::new();
+    for number in 0..12 {
+        let mut stream = TcpStream::connect(&port.address).await.unwrap();
+        let request = b"GET /v1/status HTTP/1.1\r\nhost: node\r\n\r\n";
+        stream.write_all(request).await.unwrap();
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            let byte = tokio::time::timeout(Duration::from_secs(10), stream.read_u8());
+            head.push(byte.await.expect("a response").unwrap().into());
+        }
+        assert_eq!(head.contains("connection: close"), number >= 8, "{head}");
+        pool.push(stream);
+    }
+    assert_eq!(port.ask("/v1/status", None).await.0, StatusCode::OK);
 }
 
 #[tokio::test]
