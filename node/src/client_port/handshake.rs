@@ -81,6 +81,9 @@ pub(super) async fn handle(
         }
         Err(RequestRejection::Overloaded) => {
             counters.handshake_rejected();
+            // A gate can reject its whole queue at once, which must not delay the heartbeats.
+            let turns = &shared.engine.memory().admission.turns;
+            turns.take(1, || "rejected handshakes".into()).await;
             let rejection = refused("overloaded");
             respond::retry_later(StatusCode::TOO_MANY_REQUESTS, &rejection)
         }

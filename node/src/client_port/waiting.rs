@@ -13,8 +13,6 @@ use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// The task and the buffers of an HTTP connection whose request heads have a permitted size.
-const CONNECTION_BYTES: usize = 32 * 1024;
 /// How long a new connection may use extra memory for its TLS handshake and first request head.
 const GRACE: Duration = Duration::from_secs(1);
 /// How often a port without memory for a new connection checks again.
@@ -61,7 +59,7 @@ impl Waiting {
         let waiter = Waiter {
             waiting: Arc::clone(self),
             ticket: AtomicU64::new(0),
-            bytes: AtomicUsize::new(CONNECTION_BYTES),
+            bytes: AtomicUsize::new(limits::HTTP_CONNECTION_BYTES),
             head_bytes: AtomicUsize::new(0),
             evicted: CancellationToken::new(),
         };
@@ -128,7 +126,7 @@ impl Waiter {
 
     /// Counts a part of a request head. An oversized head enlarges the buffer permanently.
     pub(super) fn read(&self, bytes: usize) {
-        const ENLARGED: usize = CONNECTION_BYTES + limits::HEAD_BYTES_READ_MAX;
+        const ENLARGED: usize = limits::HTTP_CONNECTION_BYTES + limits::HEAD_BYTES_READ_MAX;
         if self.head_bytes.fetch_add(bytes, Relaxed) + bytes > limits::HEAD_BYTES_MAX
             && self.bytes.swap(ENLARGED, Relaxed) != ENLARGED
             && self.leave()
@@ -150,7 +148,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn idle_connections_close_first_and_new_ones_pause_the_port() {
-        let waiting = Waiting::new(&Pool::new("connections", 16 * CONNECTION_BYTES));
+        let waiting = Waiting::new(&Pool::new(
+            "connections",
+            16 * limits::HTTP_CONNECTION_BYTES,
+        ));
         let evicted = |all: &[Waiter]| all.iter().filter(|it| it.evicted.is_cancelled()).count();
         let (mut new, idle) = (vec![waiting.enter()], waiting.enter());
         idle.leave();

@@ -29,8 +29,6 @@ const GAIN: f64 = 2.5;
 const BUSY_GAIN: f64 = 1.25;
 /// From this length, the limit on a port's connections may keep a queue from growing.
 const LONG_QUEUE: usize = 512;
-/// The memory of an HTTP connection whose handshake waits.
-const HANDSHAKE_BYTES: usize = 32 * 1024;
 
 /// Admits one kind of work. A unit of work costs about as much as one small event.
 #[derive(Debug)]
@@ -148,7 +146,7 @@ impl Gate {
     /// Requests have reserved their memory. Handshakes may use half of what is free.
     fn length_max(&self, state: &State) -> usize {
         match state.pacer {
-            Some(_) => self.pool.free() / 2 / HANDSHAKE_BYTES,
+            Some(_) => self.pool.free() / 2 / limits::HTTP_CONNECTION_BYTES,
             None => usize::MAX,
         }
     }

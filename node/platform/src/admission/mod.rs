@@ -83,7 +83,7 @@ impl Gates {
     pub async fn enter(&self, namespace: &str, units: usize) -> Option<Work> {
         let work = self.gate_of(namespace).enter(units).await;
         if work.is_none() {
-            self.state.lock().last_rejected = Some(namespace.to_owned());
+            self.note_rejection(namespace);
         }
         work
     }
@@ -96,7 +96,15 @@ impl Gates {
             .gates
             .get(namespace)
             .and_then(Weak::upgrade);
-        gate.is_some_and(|gate| gate.rejects())
+        let rejects = gate.is_some_and(|gate| gate.rejects());
+        if rejects {
+            self.note_rejection(namespace);
+        }
+        rejects
+    }
+
+    fn note_rejection(&self, namespace: &str) {
+        namespace.clone_into(self.state.lock().last_rejected.get_or_insert_default());
     }
 
     fn gate_of(&self, namespace: &str) -> Arc<Gate> {

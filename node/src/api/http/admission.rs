@@ -38,8 +38,6 @@ const BODY_BYTES_MAX: usize = limits::API_REQUEST_BYTES_MAX + GRPC_PREFIX_BYTES;
 const LARGE_REQUESTS: &str = "large API requests";
 /// A body exists as bytes, in parsed form and as operations.
 const COPIES: usize = 3;
-/// A rejection costs as much CPU time as this many small events.
-const REJECTION_UNITS: usize = 4;
 /// How long a body waits for memory. A longer wait would be no better than a retry.
 const WAIT_MAX: Duration = Duration::from_secs(limits::RETRY_AFTER_S as u64);
 
@@ -92,9 +90,7 @@ pub(super) async fn serve(
         |it: &Response| it.status().is_success() && !it.headers().contains_key("grpc-status");
     if !response.as_ref().is_ok_and(is_success) {
         // Callers that retry at once must not occupy the CPU.
-        turns
-            .take(REJECTION_UNITS, || "rejected API requests".into())
-            .await;
+        turns.take(1, || "rejected API requests".into()).await;
     }
     response
 }

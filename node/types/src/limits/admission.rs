@@ -11,6 +11,8 @@ pub const WORK_TIME: Duration = Duration::from_millis(200);
 pub const REQUEST_WAIT_MAX: Duration = Duration::from_secs(3);
 /// How long a handshake waits before it gets 429.
 pub const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The task and the buffers of an HTTP connection whose request heads have a permitted size.
+pub const HTTP_CONNECTION_BYTES: usize = 32 * 1024;
 /// The handshakes that an overloaded node still admits.
 pub const HANDSHAKES_PER_SECOND_MIN: u32 = 20;
 /// The first units of a connection's connects, joins and replays delay further handshakes. Later
