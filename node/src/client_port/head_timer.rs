@@ -11,10 +11,14 @@ use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
 use roomcast_types::limits;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, sleep_until};
 
 use super::waiting::Waiter;
+
+/// hyper doubles a connection's buffer whenever a read fills it. This keeps the buffer at 8 KiB.
+/// It also keeps the start of a body from counting as an oversized head.
+const READ_BYTES_MAX: u64 = 8 * 1024 - 1;
 
 /// The state of an HTTP connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,7 +123,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimedStream<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        let read = Pin::new(&mut (&mut self.stream).take(READ_BYTES_MAX)).poll_read(cx, buffer);
         if buffer.filled().len() > before {
             self.head_timer.read(buffer.filled().len() - before);
         }
@@ -154,5 +158,25 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use roomcast_platform::memory::Pool;
+
+    use super::*;
+    use crate::client_port::waiting::Waiting;
+
+    #[tokio::test]
+    async fn a_large_post_neither_enlarges_the_buffer_nor_evicts_another_connection() {
+        let waiting = Waiting::new(&Pool::new("connections", 2 * limits::HTTP_CONNECTION_BYTES));
+        let idle = waiting.enter();
+        idle.leave();
+        idle.wait();
+        let (post, mut buffer) = (vec![0; 100_000], vec![0; limits::HEAD_BYTES_READ_MAX]);
+        let mut stream = HeadTimer::new(waiting.enter()).watch(&post[..]);
+        assert!(stream.read(&mut buffer).await.unwrap() < 8 * 1024);
+        assert!(!idle.evicted.is_cancelled());
     }
 }

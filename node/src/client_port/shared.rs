@@ -90,9 +90,10 @@ impl Shared {
         &self,
         slot: Option<AddressSlot>,
     ) -> Result<SessionPermit, RequestRejection> {
-        let too_many = || refused("too many sessions");
         let permit = Arc::clone(&self.sessions).try_acquire_owned();
-        let permit = permit.map_err(|_| RequestRejection::Temporary(too_many()))?;
+        let permit =
+            permit.map_err(|_| RequestRejection::Temporary(refused("too many sessions")))?;
+        let too_many = || refused("too many sessions for this node's memory");
         let pool = &self.engine.memory().connections;
         // The rest is for further sockets of the connected clients.
         if pool.free() <= pool.capacity() / 64 {

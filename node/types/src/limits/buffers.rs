@@ -7,7 +7,7 @@ pub const CONNECTION_BYTES: usize = 6 * 1024;
 /// The additional cost of a connection with TLS.
 pub const TLS_CONNECTION_BYTES: usize = 8 * 1024;
 /// The additional cost of long-polling: the buffers of two HTTP connections.
-pub const POLLING_BYTES: usize = 32 * 1024;
+pub const POLLING_BYTES: usize = 48 * 1024;
 /// The fixed cost of a socket, without its session in the replicated state.
 pub const SOCKET_BYTES: usize = 2 * 1024;
 /// The fixed cost of a running API request.
