@@ -29,7 +29,10 @@ pub(super) fn sample(cluster: &Cluster) {
 pub(super) fn details(cluster: &Cluster, problem: &str) -> Vec<String> {
     let is_named = |resource: &str| problem.contains(&format!("`{resource}`"));
     if is_named(STATE) {
-        return Vec::from_iter(of_state(cluster));
+        return of_revocations(cluster)
+            .into_iter()
+            .chain(of_state(cluster))
+            .collect();
     }
     let memory = cluster.memory();
     let pools = memory.pools().into_iter();
@@ -64,6 +67,16 @@ fn state_capacity(cluster: &Cluster) -> Option<(u64, u64)> {
     let groups = cluster.groups().iter();
     let limits = groups.filter_map(|it| it.with_state(|state| state.whole()?.memory_limit()));
     limits.map(|limit| (limit.capacity, limit.node_id)).max()
+}
+
+/// Names the revocations if they take over a quarter of the state.
+fn of_revocations(cluster: &Cluster) -> Option<String> {
+    let groups = cluster.groups().iter();
+    let bytes =
+        groups.filter_map(|it| it.with_state(|state| Some(state.whole()?.revocation_bytes())));
+    let bytes: u64 = bytes.sum();
+    (bytes > cluster.state_bytes() / 4)
+        .then(|| format!("revocations take {} of the state", show_mebibytes(bytes)))
 }
 
 fn of_state(cluster: &Cluster) -> Option<String> {

@@ -45,11 +45,16 @@ impl Revocations {
         self.of.len()
     }
 
-    /// Adds a revocation, or extends an existing one.
-    pub(super) fn add(&mut self, revoked: Revoked, revocation: Revocation) -> Result<(), Refusal> {
+    /// Adds a revocation, or extends an existing one. `has_memory` says whether a new one fits.
+    pub(super) fn add(
+        &mut self,
+        revoked: Revoked,
+        revocation: Revocation,
+        has_memory: bool,
+    ) -> Result<(), Refusal> {
         let Revocation { issued_s, until_us } = revocation;
         let before = self.of.get(&revoked).copied();
-        if before.is_none() && self.of.len() >= REVOCATIONS_MAX {
+        if before.is_none() && (self.of.len() >= REVOCATIONS_MAX || !has_memory) {
             return Err(Refusal::RevocationsFull);
         }
         if let Some(before) = before {
@@ -134,7 +139,7 @@ impl Revocations {
                 issued_s: from.int()?,
                 until_us: from.int()?,
             };
-            let added = all.add(revoked, revocation);
+            let added = all.add(revoked, revocation, true);
             added.map_err(|_| SnapshotError::Invalid("revocation"))?;
         }
         Ok(all)

@@ -30,6 +30,8 @@ const HEADROOM_FACTOR: u64 = 16;
 const NAMESPACE_HEADROOM: u64 = 8 * footprint::NAMESPACE;
 /// Small events may exceed the capacity by this fraction. Part of the format.
 const OVERDRAFT_DIVISOR: u64 = 8;
+/// Each group's revocations may always take this fraction of the capacity. Part of the format.
+const REVOCATION_DIVISOR: u64 = 32;
 /// The largest growth that counts as a small event. Part of the format.
 const SMALL_EVENT_BYTES: u64 = 1024;
 /// The subscribers of a room whose lag a publish examines. Part of the format.
@@ -130,9 +132,22 @@ impl GroupState {
     #[doc(hidden)]
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
-        let revocations = footprint::REVOCATION * self.revocations.len() as u64;
-        let records = self.records.footprint();
+        let (records, revocations) = (self.records.footprint(), self.revocation_bytes());
         self.ledger.counted.total() + self.tombstones.footprint() + records + revocations
+    }
+
+    /// Returns the part of [`Self::memory_bytes`] that revocations take.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revocation_bytes(&self) -> u64 {
+        footprint::REVOCATION * self.revocations.len() as u64
+    }
+
+    /// Revocations last for weeks, so they must leave memory for clients. Some always fit, so that
+    /// a user who has filled the state can be revoked.
+    pub(super) fn has_memory_for_revocation(&self) -> bool {
+        let capacity = self.ledger.limit.map_or(0, |limit| limit.capacity);
+        self.revocation_bytes() <= self.free_memory().max(capacity / REVOCATION_DIVISOR)
     }
 
     /// Returns the limit that a leader has last written.

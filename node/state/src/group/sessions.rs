@@ -182,7 +182,8 @@ impl GroupState {
             issued_s,
             until_us: self.log_time_us.saturating_add(retention_us),
         };
-        self.revocations.add(revoked, revocation)?;
+        self.revocations
+            .add(revoked, revocation, self.has_memory_for_revocation())?;
         let count = ended.len();
         for socket in ended {
             let session = self

@@ -80,6 +80,7 @@ const WORKLOADS: &str = "\
     20000 | retention_count=10000 | publish server / to=room:{n}
     10000 | retention_count=1 | publish server / to=room:{n}
     10000 | retention_ms=1 room_rules=/:*:0:1 | publish server / to=room:{n}
+    5000 | | revoke identity=user-{n} for=1000000
     5000 | lifecycle_records=0 | connect s1 /
     5000 | lifecycle_records=0 | connect s1 / as=user-{n} rooms=room:{t}
     5000 | | connect s1 / as=user-{n} rooms=room:{t} token=1:0123456789-{n};away s1#1
@@ -116,6 +117,26 @@ fn the_counted_memory_is_close_to_the_heap_for_every_kind_of_growth() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn revocations_leave_memory_for_clients_and_some_fit_a_full_state() {
+    const REVOKE: &str = "revoke identity=u{n} for=1000000";
+    const FULL: OpResult = OpResult::Refused(Refusal::RevocationsFull);
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    for first in (0..4_000).step_by(50) {
+        limit(&mut group, 1 << 20);
+        repeat(&mut group, first..first + 50, REVOKE);
+    }
+    assert_eq!(repeat(&mut group, 4_000..4_001, REVOKE), [FULL]);
+    assert_eq!(repeat(&mut group, 0..1, REVOKE), [OpResult::Done]);
+    assert!(!repeat(&mut group, 0..20, "connect s1 /").contains(&OVERLOADED));
+
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    flood(&mut group, "publish server / to={rooms}");
+    limit(&mut group, CAPACITY / 2);
+    assert_eq!(group.state.free_memory(), 0);
+    assert!(!repeat(&mut group, 0..500, REVOKE).contains(&FULL));
 }
 
 #[test]
