@@ -25,7 +25,7 @@ mod page;
 mod provider_keys;
 mod secrets;
 mod server;
-mod stored_state;
+pub(crate) mod stored_state;
 mod tls;
 
 use std::collections::BTreeSet;

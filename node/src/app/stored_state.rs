@@ -27,6 +27,11 @@ struct Record {
     state_bytes: u64,
 }
 
+/// Records the size of a data directory's state. A node also starts without it. Blocks.
+pub(crate) fn record(directory: &Path, state_bytes: u64) -> io::Result<()> {
+    replace_json(directory, FILE_NAME, &Record { state_bytes })
+}
+
 /// The record is only advice, so a missing or damaged one counts as an empty state.
 fn recorded_bytes(directory: &Path) -> u64 {
     let text = std::fs::read(directory.join(FILE_NAME)).unwrap_or_default();
@@ -40,7 +45,8 @@ pub(super) fn check(config: &NodeConfig, memory: &Memory) -> io::Result<u64> {
     }
     let directory = &config.identity.data_dir;
     let bytes = recorded_bytes(directory);
-    if bytes <= memory.divided_bytes() as u64 {
+    // Loading also needs memory for the snapshots' bytes and for the log's replay.
+    if bytes <= memory.divided_bytes() as u64 / 3 * 2 {
         return Ok(bytes);
     }
     let message = format!(
@@ -80,11 +86,8 @@ async fn run(cluster: Arc<Cluster>, directory: PathBuf, mut recorded: u64) {
         if state_bytes.abs_diff(recorded) > STEP_BYTES.max(recorded / 8)
             && let Some(writes) = cluster.consensus().directory_writes()
         {
-            let (directory, record) = (directory.clone(), Record { state_bytes });
-            match writes
-                .run(move || replace_json(&directory, FILE_NAME, &record))
-                .await
-            {
+            let directory = directory.clone();
+            match writes.run(move || record(&directory, state_bytes)).await {
                 Ok(()) => recorded = state_bytes,
                 Err(error) => tracing::debug!(%error, "cannot record the size of the state"),
             }
@@ -104,11 +107,15 @@ mod tests {
         let check = |mebibytes: u64| check(&config, &Memory::new(mebibytes << 20, true));
         assert_eq!(check(128).unwrap(), 0);
         let state_bytes = 120 << 20;
-        replace_json(directory.path(), FILE_NAME, &Record { state_bytes }).unwrap();
+        record(directory.path(), state_bytes).unwrap();
         let error = check(128).unwrap_err().to_string();
         assert!(
             error.contains("about 120MiB") && error.contains("to 512MiB"),
             "{error}"
+        );
+        assert!(
+            check(192).is_err(),
+            "the state fits, but loading it does not"
         );
         assert_eq!(check(256).unwrap(), state_bytes);
     }

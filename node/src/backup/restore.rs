@@ -43,6 +43,8 @@ pub(crate) struct Restored {
     pub(crate) header: pb::Header,
     /// The number of entries whose events are lost.
     pub(crate) lacking: u64,
+    /// The memory that the states of all groups count for.
+    pub(crate) state_bytes: u64,
     /// Where the directory's previous contents were moved.
     pub(crate) set_aside: Option<std::path::PathBuf>,
 }
@@ -66,7 +68,7 @@ pub(crate) fn restore(
         groups,
     };
     let mut directory = NewDirectory::begin(reserved, &initial)?;
-    let mut lacking = 0;
+    let (mut lacking, mut state_bytes) = (0, 0);
     for (group, of) in (0..).zip(&header.groups) {
         let group = GroupRestore {
             group,
@@ -74,7 +76,9 @@ pub(crate) fn restore(
             shared_through: of.index.saturating_sub(of.unconfirmed),
             header: &header,
         };
-        lacking += group.restore(&mut reader, &mut directory)?;
+        let (lost, bytes) = group.restore(&mut reader, &mut directory)?;
+        lacking += lost;
+        state_bytes += bytes;
     }
     match reader.next()? {
         Part::End => {}
@@ -85,6 +89,7 @@ pub(crate) fn restore(
         cluster_id,
         header,
         lacking,
+        state_bytes,
         set_aside,
     })
 }
@@ -107,12 +112,12 @@ struct GroupRestore<'a> {
 }
 
 impl GroupRestore<'_> {
-    /// Restores the group from its parts, and returns the number of lost entries.
+    /// Restores the group from its parts. Returns the lost entries' count and the state's memory.
     fn restore(
         self,
         reader: &mut Reader<impl Read>,
         directory: &mut NewDirectory,
-    ) -> Result<u64, BackupError> {
+    ) -> Result<(u64, u64), BackupError> {
         let group = self.group;
         let invalid = |reason: String| BackupError::State { group, reason };
         if self.last >= limits::COUNTER_MAX {
@@ -153,7 +158,7 @@ impl GroupRestore<'_> {
         }
         state.begin_restored_log(self.shared_through, self.header.taken_ms);
         directory.add_state(group, last, &state.encode())?;
-        Ok(declared_missing)
+        Ok((declared_missing, state.memory_bytes()))
     }
 }
 

@@ -12,6 +12,7 @@ use roomcast_raft::peers::PeerAddress;
 use super::Failure;
 use super::restore::{describe_cluster, invalid_flag, members, random_cluster_token, wait};
 use super::settings::{self, SOURCES_HELP, SettingFlags};
+use crate::app::stored_state;
 use crate::backup::{self, Disk, NewCluster};
 use crate::config::RecoverSettings;
 
@@ -74,6 +75,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         token: random_cluster_token(),
     };
     let restored = backup::recover(&disk, &config.data_dir, &new_cluster)?;
+    stored_state::record(&config.data_dir, restored.state_bytes).ok();
     write!(output, "\n\n{dir} now holds a new cluster")?;
     output.push_str(&describe_cluster(&restored, &new_cluster));
     if let Some(set_aside) = restored.set_aside {

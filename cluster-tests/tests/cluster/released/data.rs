@@ -317,6 +317,9 @@ fn restore(cluster: &Cluster, node: usize) {
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
+    let record = std::fs::read(cluster.data_dir(node).join("memory.json")).unwrap();
+    let record: serde_json::Value = serde_json::from_slice(&record).unwrap();
+    assert!(record["state_bytes"].as_u64() > Some(0), "{record}");
 }
 
 async fn opens_whole(release: &str) {

@@ -41,10 +41,10 @@ impl Memory {
     }
 
     /// Divides `limit` bytes for a member without clients, which has more for the state. The state
-    /// must fit twice while a snapshot replaces it.
+    /// must fit twice, with the allocator's overhead, while a snapshot replaces it.
     #[must_use]
     pub fn of_core(limit: u64) -> Arc<Self> {
-        Self::with_state_parts(limit, 15)
+        Self::with_state_parts(limit, 13)
     }
 
     fn with_state_parts(limit: u64, state_parts: usize) -> Arc<Self> {

@@ -13,6 +13,7 @@ use roomcast_types::ids::{Entropy, NodeId};
 
 use super::Failure;
 use super::settings::{self, SOURCES_HELP, SettingFlags};
+use crate::app::stored_state;
 use crate::backup::{self, BackupError, NewCluster, Restored};
 use crate::config::{Member, NodeIdentity, host_port};
 
@@ -90,6 +91,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         BackupError::File(error) => format!("{from}: {error}; nothing was restored").into(),
         other => Failure::from(other),
     })?;
+    stored_state::record(&node.data_dir, restored.state_bytes).ok();
     let dir = node.data_dir.display();
     let mut output = format!("{dir} now holds {}", backup::describe(&restored.header));
     output.push_str(&describe_cluster(&restored, &new_cluster));
