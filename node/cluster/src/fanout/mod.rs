@@ -277,7 +277,10 @@ impl<S: SocketHooks> Fanout<S> {
                 result,
             } => {
                 let completion = self.pending.take(incarnation, sequence, op);
-                if matches!(result, OpResult::Refused(Refusal::Overloaded)) {
+                if matches!(
+                    result,
+                    OpResult::Refused(Refusal::Overloaded | Refusal::RevocationsFull)
+                ) {
                     // Every replica counts, because only a replica can say who uses the memory.
                     roomcast_platform::metrics::overloads("state").increment(1);
                 }

@@ -30,8 +30,6 @@ const HEADROOM_FACTOR: u64 = 16;
 const NAMESPACE_HEADROOM: u64 = 8 * footprint::NAMESPACE;
 /// Small events may exceed the capacity by this fraction. Part of the format.
 const OVERDRAFT_DIVISOR: u64 = 8;
-/// Each group's revocations may always take this fraction of the capacity. Part of the format.
-const REVOCATION_DIVISOR: u64 = 32;
 /// The largest growth that counts as a small event. Part of the format.
 const SMALL_EVENT_BYTES: u64 = 1024;
 /// The subscribers of a room whose lag a publish examines. Part of the format.
@@ -143,11 +141,17 @@ impl GroupState {
         footprint::REVOCATION * self.revocations.len() as u64
     }
 
-    /// Revocations last for weeks, so they must leave memory for clients. Some always fit, so that
-    /// a user who has filled the state can be revoked.
+    /// Every group stores each revocation for weeks, so together they must leave a quarter of the
+    /// capacity. They may overdraw it, so that a user who has filled the state can be revoked.
     pub(super) fn has_memory_for_revocation(&self) -> bool {
-        let capacity = self.ledger.limit.map_or(0, |limit| limit.capacity);
-        self.revocation_bytes() <= self.free_memory().max(capacity / REVOCATION_DIVISOR)
+        let (Some(limit), Some(identity)) = (self.ledger.limit, &self.identity) else {
+            return true;
+        };
+        let groups = 1 + u64::from(identity.table.iter().copied().max().unwrap_or(0));
+        let bytes = self.revocation_bytes().saturating_mul(groups);
+        let used = self.memory_bytes().saturating_add(limit.other_bytes);
+        let overdrawn = bytes.min(used.saturating_sub(limit.capacity));
+        bytes <= limit.capacity / 4 * 3 && overdrawn <= limit.capacity / OVERDRAFT_DIVISOR
     }
 
     /// Returns the limit that a leader has last written.

@@ -16,13 +16,18 @@ pub(crate) struct Group {
 
 impl Group {
     pub(crate) fn new() -> Self {
+        Self::bootstrapped("")
+    }
+
+    /// Adds `options` to the line that bootstraps the group.
+    pub(crate) fn bootstrapped(options: &str) -> Self {
         let mut group = Self {
             state: GroupState::new(),
             index: 0,
             sequence: 0,
             is_suspended: false,
         };
-        group.line("found epoch=7");
+        group.line(&format!("found epoch=7 {options}"));
         group.line("register 10 node=1");
         group
     }

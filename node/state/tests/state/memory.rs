@@ -123,20 +123,18 @@ fn the_counted_memory_is_close_to_the_heap_for_every_kind_of_growth() {
 fn revocations_leave_memory_for_clients_and_some_fit_a_full_state() {
     const REVOKE: &str = "revoke identity=u{n} for=1000000";
     const FULL: OpResult = OpResult::Refused(Refusal::RevocationsFull);
-    let mut group = Group::configured(FEATURE_LEVEL, "");
-    for first in (0..4_000).step_by(50) {
-        limit(&mut group, 1 << 20);
-        repeat(&mut group, first..first + 50, REVOKE);
-    }
-    assert_eq!(repeat(&mut group, 4_000..4_001, REVOKE), [FULL]);
+    let mut group = Group::bootstrapped(&format!("level={FEATURE_LEVEL} groups=64"));
+    limit(&mut group, CAPACITY);
+    assert_eq!(repeat(&mut group, 0..1_000, REVOKE)[999], FULL);
+    assert_eq!(100 * 64 * group.state.revocation_bytes() / CAPACITY, 75);
     assert_eq!(repeat(&mut group, 0..1, REVOKE), [OpResult::Done]);
-    assert!(!repeat(&mut group, 0..20, "connect s1 /").contains(&OVERLOADED));
 
     let mut group = Group::configured(FEATURE_LEVEL, "");
     flood(&mut group, "publish server / to={rooms}");
     limit(&mut group, CAPACITY / 2);
     assert_eq!(group.state.free_memory(), 0);
-    assert!(!repeat(&mut group, 0..500, REVOKE).contains(&FULL));
+    assert!(!repeat(&mut group, 0..3_000, REVOKE).contains(&FULL));
+    assert!(repeat(&mut group, 3_000..4_000, REVOKE).contains(&FULL));
 }
 
 #[test]

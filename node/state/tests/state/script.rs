@@ -420,7 +420,9 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
         "found" => Some(Body::Founding(command::Founding {
             epoch: words.number("epoch").expect("epoch"),
             group: words.number("group").unwrap_or(0),
-            table: Vec::new(),
+            table: words
+                .number("groups")
+                .map_or(Vec::new(), roomcast_state::default_table),
             feature_level: words.number("level").unwrap_or(1),
             sweep_sessions_max: 0,
             settings: Some(settings(&mut words)),
