@@ -109,7 +109,7 @@ impl axum::serve::Listener for ApiListener {
 #[derive(Debug)]
 pub struct Permitted {
     stream: TcpStream,
-    /// Whether an HTTP/1 connection must close after its first response.
+    /// Whether the connection must close soon.
     pub(super) is_spare: bool,
     _permit: OwnedSemaphorePermit,
 }

@@ -2,6 +2,7 @@
 //! is detected from the client's first bytes.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use axum::middleware::AddExtension;
@@ -13,10 +14,14 @@ use hyper_util::service::TowerToHyperService;
 use roomcast_platform::edge;
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tower::Layer;
 
 use super::listener::ApiListener;
+
+/// A spare connection accepts requests for this long, if it uses HTTP/2 or has sent nothing.
+const SPARE_TIME: Duration = Duration::from_secs(2);
 
 /// Serves until `stop` is cancelled, then finishes the responses in progress.
 pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {
@@ -32,11 +37,11 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
         let router = TowerToHyperService::new(router);
         let (tls, watcher) = (tls.clone(), connections.watcher());
         edge::spawn(async move {
-            let builder = builder(!stream.is_spare);
+            let is_spare = stream.is_spare;
             let served = match tls {
-                None => serve_connection(builder, stream, router, watcher).await,
+                None => serve_connection(stream, is_spare, router, watcher).await,
                 Some(tls) => match tls.accept(stream).await {
-                    Ok(stream) => serve_connection(builder, stream, router, watcher).await,
+                    Ok(stream) => serve_connection(stream, is_spare, router, watcher).await,
                     Err(error) => Err(error.into()),
                 },
             };
@@ -50,16 +55,25 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
 }
 
 async fn serve_connection<S>(
-    builder: Builder<TokioExecutor>,
     stream: S,
+    is_spare: bool,
     router: TowerToHyperService<AddExtension<Router, ConnectInfo<SocketAddr>>>,
     watcher: Watcher,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    let builder = builder(!is_spare);
     let connection = builder.serve_connection(TokioIo::new(stream), router);
-    watcher.watch(connection.into_owned()).await
+    if !is_spare {
+        return watcher.watch(connection.into_owned()).await;
+    }
+    let mut connection = Box::pin(connection);
+    if let Ok(served) = timeout(SPARE_TIME, &mut connection).await {
+        return served;
+    }
+    connection.as_mut().graceful_shutdown();
+    connection.await
 }
 
 /// Configures HTTP/2. Keep-alive pings detect dead clients that hold a stream open. The other

@@ -64,3 +64,20 @@ async fn a_thousand_simultaneous_cancellations_do_not_close_the_connection() {
     }
     assert_eq!(streams_max, limits::API_STREAMS_MAX);
 }
+
+#[tokio::test]
+async fn an_idle_spare_connection_is_asked_to_close() {
+    let (port, mut streams) = (port(8).await, Vec::new());
+    for _ in 0..9 {
+        let mut stream = TcpStream::connect(&port.address).await.unwrap();
+        let start = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
+        stream.write_all(&start).await.unwrap();
+        streams.push(stream);
+    }
+    loop {
+        if let (GOAWAY, _, payload) = next(&mut streams[8]).await {
+            // Only a graceful shutdown names the highest stream. A keep-alive timeout does not.
+            return assert_eq!(payload[..4], i32::MAX.to_be_bytes());
+        }
+    }
+}
