@@ -41,6 +41,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
         heard: Instant::now(),
         gap: Gap::None,
         epoch: 0,
+        was_sent_back: false,
     };
     // The working replica that the gateway has just left, and the one that it now returns to.
     let (mut left, mut back): (Option<NodeId>, Option<NodeId>) = (None, None);
@@ -62,6 +63,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
         let ended = pull.follow(node, &sources, fallback.is_some()).await;
         if began.elapsed() > RESET_AFTER {
             sources.reset();
+            pull.was_sent_back = false;
         }
         let group = pull.followed.id;
         match ended {
@@ -79,6 +81,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
                 }
                 sources.failed(node);
                 back = fallback.filter(|_| status.code() == Code::ResourceExhausted);
+                pull.was_sent_back |= back.is_some();
             }
         }
     }
@@ -92,6 +95,8 @@ struct Pull {
     gap: Gap,
     /// The last epoch that a replica has reported; 0 if none has.
     epoch: u64,
+    /// Whether a replica with a lagging disk has rejected this gateway since the last reset.
+    was_sent_back: bool,
 }
 
 /// Whether replicas lack a thin gateway's next effects.
@@ -151,7 +156,9 @@ impl Pull {
                     let may_be_thin = followed.following() == Following::Either
                         && matches!(stream, Subscription::Entries(_))
                         && !buffer.is_begun();
-                    has_better = may_be_thin || leads && self.has_better(node, sources);
+                    let may_retry = self.was_sent_back && began.elapsed() > RESET_AFTER;
+                    has_better =
+                        may_be_thin || leads && (may_retry || self.has_better(node, sources));
                 }
                 Received::State(piece) => {
                     followed.restore(&mut buffer, piece).await?;
