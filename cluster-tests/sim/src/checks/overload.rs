@@ -155,8 +155,12 @@ async fn watch_slower_nodes(run: &Run) {
     let is_slower = |node: &Rc<Node>| {
         2 * members.iter().filter(|it| speed(it) > speed(node)).count() > members.len()
     };
-    let scarcity = run.cluster.setup.scarcity.as_ref();
+    let setup = &run.cluster.setup;
+    let scarcity = setup.scarcity.as_ref();
     let link = scarcity.map_or(u64::MAX, |it| it.link_bytes_per_second);
+    // One connection carries all of a gateway's streams, so its TCP window limits them too.
+    let round_trip_ms = setup.latency_ms + 2 * setup.tick_ms;
+    let link = link.min(setup.tcp_window_bytes as u64 * 1_000 / round_trip_ms);
     let saturated = (0.75 * link as f64 * INTERVAL.as_secs_f64()) as usize;
     let (mut earlier, mut received) = (Vec::new(), vec![0; nodes.len()]);
     while run.has_only_load.get() {
