@@ -21,6 +21,8 @@ use crate::propose::window::bytes_within;
 pub(super) const PUBLISH_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The same for other operations. They outlast the publishes before them.
 const OTHER_WAIT_MAX: Duration = Duration::from_secs(4);
+/// A lane of this size has not caused an overload, so its publishes wait like other operations.
+const LIGHT_BYTES: usize = 1024;
 /// After a rejection, a lane accepts only the publishes that it can pass on in this time.
 const OVERLOADED_WAIT: Duration = Duration::from_secs(1);
 /// The shortest time between two searches for overdue operations.
@@ -138,7 +140,7 @@ impl Queue {
         self.sweep_at = self
             .sweep_at
             .into_iter()
-            .chain(overdue_at(&submission))
+            .chain(overdue_at(&submission, false))
             .min();
         lane.bytes += submission.bytes;
         lane.waiting.push_back(Waiting {
@@ -213,10 +215,11 @@ impl Queue {
     pub(super) fn sweep(&mut self, now: Instant, has_leader: bool) {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         for lane in self.lanes.values_mut() {
+            let is_light = lane.bytes <= LIGHT_BYTES;
             for _ in 0..lane.waiting.len() {
                 let waiting = lane.waiting.pop_front().expect("the lane has this length");
                 let submission = &waiting.submission;
-                let is_overloaded = has_leader && is_due(overdue_at(submission));
+                let is_overloaded = has_leader && is_due(overdue_at(submission, is_light));
                 if is_overloaded {
                     let served = lane.served - waiting.served;
                     lane.bytes_max = Some(bytes_within(OVERLOADED_WAIT, served, PUBLISH_WAIT_MAX));
@@ -238,7 +241,9 @@ impl Queue {
         self.lanes.retain(|_, lane| !lane.waiting.is_empty());
         self.turns.retain(|_, name| self.lanes.contains_key(name));
         let waiting = self.lanes.values().flat_map(|lane| &lane.waiting);
-        let next = waiting.filter_map(|it| overdue_at(&it.submission)).min();
+        let next = waiting
+            .filter_map(|it| overdue_at(&it.submission, false))
+            .min();
         self.sweep_at = next.map(|at| at.max(now + SWEEP_PAUSE));
     }
 
@@ -256,8 +261,8 @@ fn turn_of(lane: &str, time: u64, arrival: u64) -> (u64, u64) {
 }
 
 /// When an operation has waited too long for a working log.
-fn overdue_at(submission: &Submission) -> Option<Instant> {
-    let wait = match submission.is_publish() {
+fn overdue_at(submission: &Submission, is_lane_light: bool) -> Option<Instant> {
+    let wait = match submission.is_publish() && !is_lane_light {
         _ if submission.is_ordered => limits::OPERATION_DEADLINE,
         true => PUBLISH_WAIT_MAX,
         false => OTHER_WAIT_MAX,

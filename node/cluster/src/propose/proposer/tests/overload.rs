@@ -84,6 +84,16 @@ async fn a_pause_of_the_log_rejects_nothing_and_resends_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_quiet_publish_outlasts_a_flood_that_a_pause_follows() {
+    let rig = Rig::slow().await;
+    rig.submit(&["sent"]).await;
+    rig.offer("/quiet", &["quiet"], 1).await;
+    rig.wait(PUBLISH_WAIT_MAX + SECOND / 2).await;
+    assert_eq!(rig.commit().await, "sent");
+    assert_eq!(rig.commit().await, "quiet");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_log_rejects_publishes_as_overloaded_and_passes_the_other_operations() {
     let rig = Rig::slow().await;
     rig.offer("/", &["old"], LARGE).await;
