@@ -7,6 +7,7 @@
 //! - `listener`: the accept loop and the connection limit.
 //! - `preamble`: the steps before HTTP on a new connection.
 //! - `proxy_header`: the PROXY protocol.
+//! - `shedding`: cheap rejections of handshakes.
 //! - `remote`: the client's address behind trusted proxies.
 //! - `addresses`: per-IP limits.
 //! - `head_timer`: the timeout for request headers.
@@ -27,6 +28,7 @@ pub mod listener;
 
 mod preamble;
 mod proxy_header;
+mod shedding;
 
 mod remote;
 

@@ -40,6 +40,7 @@ pub use super::settings::ENGINE_PATH;
 use super::settings::HttpSettings;
 pub use super::shared::Readiness;
 use super::shared::Shared;
+use super::shedding;
 use super::unknown_sids::UnknownSids;
 use super::waiting::{Waiter, Waiting};
 use crate::config::CLIENT_BUNDLE_FILES;
@@ -173,8 +174,10 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
         () = waiter.evicted.cancelled() => return,
     };
     match negotiated {
-        Ok((MaybeTlsStream::Plain(stream), remote)) => {
-            serve_http(shared, stream, remote, waiter).await
+        Ok((MaybeTlsStream::Plain(mut stream), remote)) => {
+            if !shedding::rejects(&shared, &mut stream).await {
+                serve_http(shared, stream, remote, waiter).await
+            }
         }
         Ok((MaybeTlsStream::Tls(stream), remote)) => {
             serve_http(shared, stream, remote, waiter).await
@@ -190,7 +193,7 @@ async fn reject_connection(shared: &Shared, stream: TcpStream, remote: SocketAdd
     };
     let sending = async {
         let (stream, _) = preamble::negotiate(shared, stream, remote).await?;
-        close_with(stream, respond::OVER_ADDRESS_LIMIT).await
+        close_with(stream, respond::TOO_MANY_REQUESTS).await
     };
     if let Ok(Err(error)) = timeout(limits::CLOSE_LINGER_DEADLINE, sending).await {
         debug!(%remote, %error, "failed to send 429 to a connection over the limit");

@@ -11,9 +11,8 @@ use roomcast_types::limits;
 pub(super) const OVER_LIMIT: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\n\
     Content-Length: 0\r\nConnection: close\r\n\r\n";
 
-/// Like [`OVER_LIMIT`], for the limit of the connection's address.
-pub(super) const OVER_ADDRESS_LIMIT: &[u8] =
-    b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\n\
+/// Like [`OVER_LIMIT`], for the limit of the connection's address or for a flood of handshakes.
+pub(super) const TOO_MANY_REQUESTS: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\nRetry-After: 1\r\n\
     Content-Length: 0\r\nConnection: close\r\n\r\n";
 
 /// Why a request to the Engine.IO path is rejected.

@@ -120,8 +120,13 @@ impl Gate {
         work
     }
 
+    /// Whether requests have recently been rejected on arrival.
+    pub fn is_overloaded(&self) -> bool {
+        self.state.lock().queue.is_overloaded(Instant::now())
+    }
+
     /// Rejects a request before it has caused any cost, if [`Self::enter`] would reject it now.
-    pub(super) fn rejects(&self) -> bool {
+    pub fn rejects(&self) -> bool {
         let rejects = self.state.lock().queue.rejects(Instant::now());
         if rejects {
             metrics::overloads(self.name).increment(1);

@@ -322,6 +322,46 @@ async fn a_node_with_a_backlog_of_new_clients_rejects_further_ones_without_503()
     assert_eq!(handshake().await.0, "101");
 }
 
+#[tokio::test]
+async fn a_flood_rejects_only_websocket_handshakes_before_http() {
+    let (port, _) = port_with(100, 100);
+    let gate = Arc::clone(&port.engine().memory().admission.handshakes);
+    let _backlog = gate.charge(1 << 30);
+    crate::testing::steady_clock();
+    let flood = async {
+        loop {
+            let gate = Arc::clone(&gate);
+            tokio::spawn(async move { drop(gate.enter(1).await) });
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let checks = async {
+        while !gate.is_overloaded() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let line = "GET /socket.io/?EIO=4&transport=websocket";
+        // Some handshakes pass. Only the early response has capital letters in its headers.
+        while !ask(&port, line, UPGRADE)
+            .await
+            .2
+            .contains("429 Too Many Requests\r\nRetry-After: 1")
+        {}
+        assert_eq!(ask(&port, &format!("{line}&sid=x"), UPGRADE).await.0, "400");
+        assert_eq!(ask(&port, "GET /healthz", "Host: a\r\n").await.0, "200");
+        let polling = ask(
+            &port,
+            "GET /socket.io/?EIO=4&transport=polling",
+            "Host: a\r\n",
+        )
+        .await;
+        assert!(!polling.2.contains("Retry-After"), "{polling:?}");
+    };
+    tokio::select! {
+        checked = tokio::time::timeout(Duration::from_secs(30), checks) => checked.unwrap(),
+        () = flood => {}
+    }
+}
+
 /// A port whose pool `connections` has 512 KiB.
 fn small_port(http: HttpSettings) -> ClientPort {
     let upper = Arc::new(Upper::default());
