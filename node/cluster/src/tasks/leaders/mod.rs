@@ -39,6 +39,9 @@ const UNREACHABLE: &str = "unreachable";
 
 /// Leaders are not spread at this lag. A transfer that waits for busy disks ends in an election.
 const BUSY_DISK_LAG: Duration = Duration::from_millis(150);
+/// At this lag, a vote would barely reach the disk before it times out. The queue need not be full
+/// then, because its size depends on the node's memory limit.
+const DECLINING_DISK_LAG: Duration = Duration::from_millis(250);
 /// A disk whose queue stays full for this long is slower than the majority's.
 const SLOW_DISK_AFTER: Duration = Duration::from_secs(3);
 
@@ -95,6 +98,7 @@ impl LeaderBalancer {
             || self.is_leaving.load(Relaxed)
             || local.ready().is_err()
             || local.consensus.is_disk_queue_full()
+            || local.consensus.disk_lag() >= DECLINING_DISK_LAG
     }
 
     /// How many milliseconds balancing stays paused because of an operator's transfer on this node.
