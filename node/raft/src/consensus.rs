@@ -431,6 +431,20 @@ impl Consensus {
         state.local.writes.run(move || wal.reclaim(&needs)).await
     }
 
+    /// Makes later calls of [`Self::reclaim`] remove all data that is not retained from the
+    /// existing log files. Returns the index up to which each group must be purged for that.
+    ///
+    /// # Errors
+    /// A disk operation failed.
+    #[doc(hidden)]
+    pub async fn begin_erasure(&self) -> io::Result<Vec<u64>> {
+        let Some(state) = self.member_state() else {
+            return Ok(Vec::new());
+        };
+        let wal = state.wal.clone();
+        state.local.writes.run(move || wal.begin_erasure()).await
+    }
+
     /// Bytes of snapshots and history that were sent.
     #[cfg(test)]
     pub(super) fn bulk_bytes(&self) -> u64 {

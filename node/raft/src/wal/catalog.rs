@@ -1,6 +1,7 @@
 //! Records what each segment contains, so that reclaiming can select segments without reading them.
 
 use std::collections::BTreeMap;
+use std::ops::RangeBounds;
 
 use roomcast_types::ids::GroupId;
 
@@ -21,6 +22,8 @@ pub(super) struct Contents {
     pub(super) entries: BTreeMap<GroupId, (u64, u64)>,
     /// The segment truncates entries in earlier segments. Deleting it would resurrect them.
     pub(super) truncates: bool,
+    /// The file is to be rewritten; see [`super::erasure`].
+    pub(super) is_due: bool,
 }
 
 impl Catalog {
@@ -47,6 +50,27 @@ impl Catalog {
         self.segments.entry(segment).or_default().bytes = bytes;
     }
 
+    /// Whether the active segment contains an entry.
+    pub(super) fn has_unsealed_entries(&self) -> bool {
+        let mut all = self.segments.values();
+        all.any(|contents| contents.bytes == 0 && !contents.entries.is_empty())
+    }
+
+    /// Marks the sealed files in a range as due.
+    pub(super) fn make_due(&mut self, files: impl RangeBounds<SegmentId>) {
+        for (_, contents) in self.segments.range_mut(files) {
+            contents.is_due = contents.bytes > 0;
+        }
+    }
+
+    pub(super) fn clear_due(&mut self, file: SegmentId) {
+        self.segments.entry(file).and_modify(|it| it.is_due = false);
+    }
+
+    pub(super) fn due_count(&self) -> usize {
+        self.segments.values().filter(|it| it.is_due).count()
+    }
+
     /// Returns the file count and total size. The active segment counts as fully preallocated.
     pub(super) fn size(&self, segment_bytes: u32) -> (usize, u64) {
         let bytes = |contents: &Contents| match contents.bytes {
@@ -57,10 +81,11 @@ impl Catalog {
     }
 }
 
-/// The last segment and the last archive that were inspected. Separate cursors prevent a large
+/// The last segment, archive and due file that were inspected. Separate cursors prevent a large
 /// number of archives from starving the segments.
 #[derive(Debug, Default)]
 pub(super) struct ReclaimCursor {
     pub(super) segments: SegmentId,
     pub(super) archives: SegmentId,
+    pub(super) due: SegmentId,
 }

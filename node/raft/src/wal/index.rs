@@ -136,6 +136,18 @@ impl Index {
         }
     }
 
+    /// Evicts the cached entries up to `index`, which must be written.
+    pub(super) fn evict_upto(&mut self, index: u64) {
+        while self
+            .cache
+            .front()
+            .is_some_and(|record| record.id.index <= index)
+        {
+            let removed = self.cache.pop_front();
+            self.cache_bytes -= removed.map_or(0, |record| record.payload.len());
+        }
+    }
+
     /// Removes the entries from `next` onward.
     pub(super) fn truncate(&mut self, next: u64) {
         while self
@@ -257,24 +269,18 @@ impl Index {
             self.empty_slots += usize::from(*slot != Slot::NONE);
             *slot = Slot::NONE;
         }
-        while self
-            .cache
-            .front()
-            .is_some_and(|record| record.id.index <= index)
-        {
-            let removed = self.cache.pop_front();
-            self.cache_bytes -= removed.map_or(0, |record| record.payload.len());
-        }
+        self.evict_upto(index);
         while self.slots.front() == Some(&Slot::NONE) {
             self.slots.pop_front();
             self.first += 1;
             self.empty_slots -= 1;
         }
         self.compact();
+        // A truncation records the term of the entry before the first one.
         while self
             .terms
             .get(1)
-            .is_some_and(|(from, _)| *from <= self.first)
+            .is_some_and(|(from, _)| *from < self.first)
             && self.sparse.is_empty()
         {
             self.terms.pop_front();

@@ -14,6 +14,7 @@
 //! - `recovery`: replays and verifies the log at startup.
 //! - `sync_marker`: the file that records how far the log was synced.
 //! - `reclaim`: deletes and compacts old segments.
+//! - `erasure`: rewrites files so that only retained data remains.
 //! - `archive`: files of purged entries that are retained as history.
 //! - `shortage`: temporary shortages of disk space or file descriptors.
 //! - `ballast`: the reserves that the log releases during a shortage.
@@ -44,6 +45,7 @@ mod recovery;
 
 mod sync_marker;
 
+mod erasure;
 mod reclaim;
 
 mod archive;

@@ -18,7 +18,7 @@ use super::segment_id::SegmentId;
 
 /// Maximum number of segments, and of archives, inspected per call. The next call continues after
 /// them.
-const INSPECTED_SEGMENTS_MAX: usize = 16;
+pub(super) const INSPECTED_SEGMENTS_MAX: usize = 16;
 /// An archive is small if its size is below the segment size divided by this.
 const SMALL_ARCHIVE_DIVISOR: u64 = 8;
 /// This many small archives are merged even if all their content is retained, so that the file
@@ -32,8 +32,8 @@ pub trait RetainedHistory {
     /// Returns the retained parts of these entries, ordered by entry and part number. Returns
     /// `None` if that is not known yet.
     fn retained(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>>;
-    /// Reduces a payload to the given parts, or returns `None` to copy it unchanged. The payload
-    /// may have been trimmed before.
+    /// Reduces a payload to the given parts, or returns `None` if it contains nothing else. The
+    /// payload may have been trimmed before.
     fn trim(&self, payload: &Bytes, parts: &[u32]) -> Option<Bytes>;
 }
 
@@ -57,10 +57,14 @@ pub struct Reclaimed {
     pub bytes: u64,
     /// Bytes that were copied to archives.
     pub copied: u64,
+    /// The number of files that still wait to be rewritten.
+    pub due_files: usize,
+    /// The call ended at its limit, so another call can rewrite more of these files.
+    pub has_more: bool,
 }
 
 /// An entry with at least one retained part.
-struct RetainedEntry {
+pub(super) struct RetainedEntry {
     group: GroupId,
     index: u64,
     slot: Slot,
@@ -69,9 +73,9 @@ struct RetainedEntry {
 }
 
 /// A segment that can be deleted once its retained entries are archived.
-struct Removable {
-    id: SegmentId,
-    contents: Contents,
+pub(super) struct Removable {
+    pub(super) id: SegmentId,
+    pub(super) contents: Contents,
     retained: Vec<RetainedEntry>,
     /// The retained part numbers of all entries, concatenated.
     parts: Vec<u32>,
@@ -83,7 +87,7 @@ struct Removable {
 type Sealed = Vec<(SegmentId, Contents)>;
 
 impl Removable {
-    fn new(id: SegmentId, contents: Contents) -> Self {
+    pub(super) fn new(id: SegmentId, contents: Contents) -> Self {
         Self {
             id,
             contents,
@@ -117,11 +121,17 @@ impl Removable {
     }
 
     /// Iterates over the retained entries with their part numbers.
-    fn with_parts(&self) -> impl Iterator<Item = (&RetainedEntry, &[u32])> {
+    pub(super) fn with_parts(&self) -> impl Iterator<Item = (&RetainedEntry, &[u32])> {
         let parts = |retained: &RetainedEntry| &self.parts[retained.parts.clone()];
         self.retained
             .iter()
             .map(move |retained| (retained, parts(retained)))
+    }
+
+    /// Returns the size of the frames that have a retained part.
+    pub(super) fn frame_bytes(&self) -> u64 {
+        let bytes = |entry: &RetainedEntry| HEADER_BYTES as u64 + u64::from(entry.slot.len);
+        self.retained.iter().map(bytes).sum()
     }
 
     fn gain(&self) -> u64 {
@@ -136,34 +146,68 @@ impl Wal {
     /// An I/O error. No retained data is lost.
     pub(crate) fn reclaim(&self, history: &dyn RetainedHistory) -> io::Result<Reclaimed> {
         let mut cursor = roomcast_platform::edge::lock_for_io(&self.shared.reclaiming);
-        let ReclaimCursor { segments, archives } = &mut *cursor;
-        let (purged, archived) = self.purged();
-        let small_bytes = u64::from(self.shared.options.segment_bytes) / SMALL_ARCHIVE_DIVISOR;
-        let (mut removable, _) = self.removable(history, purged, segments, 0);
-        let (emptied, small) = self.removable(history, archived, archives, small_bytes);
-        removable.extend(emptied);
-        let (whole, mut partly): (Vec<_>, Vec<_>) = removable
-            .into_iter()
-            .partition(|segment| segment.retained.is_empty());
-        // Delete first: a full disk has no space for copies.
-        self.remove(&whole)?;
-        let merges = small.len() >= MERGED_ARCHIVES;
-        // Copy only if that frees at least half a segment, or if small archives must be merged.
-        let gain: u64 = partly.iter().map(Removable::gain).sum();
-        let mut copied = 0;
-        if merges || gain >= u64::from(self.shared.options.segment_bytes) / 2 {
-            partly.extend(small.into_iter().filter(|_| merges));
-            copied = self.archive(&partly, history)?;
-        } else {
-            partly.clear();
+        let mut reclaimed = Reclaimed::default();
+        // Neither step waits for a file that the other one cannot read.
+        let compacted = self.compact(history, &mut cursor, &mut reclaimed);
+        let rewritten = self.rewrite_due(history, &mut cursor.due, &mut reclaimed);
+        compacted.and(rewritten)?;
+        reclaimed.due_files = self.shared.tail.lock().catalog.due_count();
+        Ok(reclaimed)
+    }
+
+    /// Replaces the files of which at most half is retained, and merges small archives.
+    fn compact(
+        &self,
+        history: &dyn RetainedHistory,
+        cursor: &mut ReclaimCursor,
+        reclaimed: &mut Reclaimed,
+    ) -> io::Result<()> {
+        let segment_bytes = u64::from(self.shared.options.segment_bytes);
+        let is_worth_a_copy = |files: &[Removable]| {
+            files.iter().map(Removable::gain).sum::<u64>() >= segment_bytes / 2
+        };
+        let purged = self.purged().into_iter();
+        let (archives, segments): (Sealed, Sealed) = purged.partition(|(id, _)| id.is_archive());
+        let (segments, _) = self.removable(history, segments, &mut cursor.segments, 0);
+        let (blocked, segments): (Vec<_>, Vec<_>) =
+            segments.into_iter().partition(|it| self.is_blocked(it));
+        if is_worth_a_copy(&blocked)
+            && let Some(last) = blocked.iter().map(|segment| segment.id).max()
+        {
+            self.shared.tail.lock().catalog.make_due(..=last);
         }
-        self.remove(&partly)?;
-        let removed = || whole.iter().chain(&partly);
-        Ok(Reclaimed {
-            segments: removed().count(),
-            bytes: removed().map(|segment| segment.contents.bytes).sum(),
-            copied,
-        })
+        let small_bytes = segment_bytes / SMALL_ARCHIVE_DIVISOR;
+        let (emptied, small) = self.removable(history, archives, &mut cursor.archives, small_bytes);
+        let removable = segments.into_iter().chain(emptied);
+        let (whole, mut partly): (Vec<_>, Vec<_>) =
+            removable.partition(|segment| segment.retained.is_empty());
+        // Delete first: a full disk has no space for copies.
+        self.replace(&whole, history, reclaimed)?;
+        let merges = small.len() >= MERGED_ARCHIVES;
+        if merges || is_worth_a_copy(&partly) {
+            partly.extend(small.into_iter().filter(|_| merges));
+            self.replace(&partly, history, reclaimed)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a segment must stay, because it may truncate the entries of an earlier one.
+    pub(super) fn is_blocked(&self, segment: &Removable) -> bool {
+        segment.contents.truncates && self.shared.tail.lock().segments.first() != Some(&segment.id)
+    }
+
+    /// Archives the retained entries of these files, and deletes the files.
+    pub(super) fn replace(
+        &self,
+        files: &[Removable],
+        history: &dyn RetainedHistory,
+        reclaimed: &mut Reclaimed,
+    ) -> io::Result<()> {
+        reclaimed.copied += self.archive(files, history)?;
+        self.remove(files)?;
+        reclaimed.segments += files.len();
+        reclaimed.bytes += files.iter().map(|file| file.contents.bytes).sum::<u64>();
+        Ok(())
     }
 
     /// Returns the number of log files and their total size.
@@ -172,28 +216,32 @@ impl Wal {
         self.shared.tail.lock().catalog.size(bytes)
     }
 
-    /// Returns the segments and the archives whose entries Raft has all purged, in order.
-    fn purged(&self) -> (Sealed, Sealed) {
-        let sealed: Vec<_> = {
+    /// Returns the sealed files in which Raft needs no entry, in order.
+    pub(super) fn purged(&self) -> Sealed {
+        let mut sealed: Sealed = {
             let tail = self.shared.tail.lock();
-            let oldest = tail.segments.first().copied();
             let durable = tail.synced.segment;
             let all = tail.catalog.segments.iter();
-            all.filter(|(id, contents)| {
-                let may_delete = !contents.truncates || Some(**id) == oldest;
-                contents.bytes > 0 && may_delete && (id.is_archive() || **id < durable)
-            })
-            .map(|(id, contents)| (*id, contents.clone()))
-            .collect()
+            all.filter(|(id, contents)| contents.bytes > 0 && (id.is_archive() || **id < durable))
+                .map(|(id, contents)| (*id, contents.clone()))
+                .collect()
         };
-        let purged = |contents: &Contents| {
-            contents
-                .entries
-                .iter()
-                .all(|(group, (_, last))| self.group(*group).marks().first() > *last)
-        };
-        let purged = sealed.into_iter().filter(|(_, contents)| purged(contents));
-        purged.partition(|(id, _)| !id.is_archive())
+        sealed.retain(|(id, contents)| {
+            let mut ranges = contents.entries.iter();
+            !ranges.any(|(group, range)| self.has_unpurged(*id, *group, *range))
+        });
+        sealed
+    }
+
+    /// Whether Raft needs one of these entries of a file. Their indexes alone do not decide that:
+    /// they may have been truncated, and a quiet group never purges that far.
+    fn has_unpurged(&self, id: SegmentId, group: GroupId, (first, last): (u64, u64)) -> bool {
+        let index = self.shared.groups[group as usize].lock();
+        let first = index.next_stored(first.max(index.marks.first()));
+        std::iter::successors(first, |at| index.next_stored(at + 1))
+            .take_while(|at| *at <= last)
+            .filter_map(|at| index.slot(at))
+            .any(|slot| slot.position.segment == id)
     }
 
     /// Inspects a bounded number of files, starting after `cursor` and wrapping around.
@@ -234,9 +282,15 @@ impl Wal {
     }
 
     /// Collects the retained entries of a segment. Returns false if they are not known yet.
-    fn collect_retained(&self, segment: &mut Removable, history: &dyn RetainedHistory) -> bool {
+    pub(super) fn collect_retained(
+        &self,
+        segment: &mut Removable,
+        history: &dyn RetainedHistory,
+    ) -> bool {
         for (group, (first, last)) in segment.contents.entries.clone() {
             let first = first.max(history.first(group));
+            // Any later entries of the segment were truncated.
+            let last = last.min(self.group(group).marks().first().saturating_sub(1));
             if first > last {
                 continue;
             }
@@ -255,6 +309,11 @@ impl Wal {
         true
     }
 
+    pub(super) fn read_retained(&self, entry: &RetainedEntry) -> io::Result<(Header, Bytes)> {
+        let (files, disk) = (&self.shared.files, &*self.shared.disk);
+        files.read(disk, entry.group, entry.index, entry.slot)
+    }
+
     /// Copies the retained entries of these segments to new archives, and returns their size.
     fn archive(&self, segments: &[Removable], history: &dyn RetainedHistory) -> io::Result<u64> {
         let shared = &self.shared;
@@ -262,10 +321,7 @@ impl Wal {
         // Archive entries in log order, regardless of their source segment.
         rest.sort_by_key(|(retained, _)| (retained.group, retained.index));
         let frames = rest.iter().map(|(retained, parts)| {
-            let (group, index) = (retained.group, retained.index);
-            let (head, payload) = shared
-                .files
-                .read(&*shared.disk, group, index, retained.slot)?;
+            let (head, payload) = self.read_retained(retained)?;
             let trimmed = history.trim(&payload, parts);
             Ok((head, trimmed.unwrap_or(payload)))
         });
@@ -280,6 +336,8 @@ impl Wal {
                 let mut index = shared.groups[retained.group as usize].lock();
                 if index.slot(retained.index) == Some(retained.slot) {
                     index.put(retained.index, slot);
+                    // The cache would give the untrimmed entry to a node that backfills.
+                    index.evict_upto(retained.index);
                 }
             }
             id = id.next();

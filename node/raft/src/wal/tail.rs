@@ -210,9 +210,13 @@ impl Tail {
             .saturating_add(len)
             .saturating_add(HEADER_BYTES as u32);
         let is_new = self.batch_begins_segment();
-        if end <= self.segment_bytes || is_new {
-            return;
+        if end > self.segment_bytes && !is_new {
+            self.seal();
         }
+    }
+
+    /// Ends the active segment and starts the next one.
+    pub(super) fn seal(&mut self) {
         let next = self.next.segment.next();
         self.write(Header::of(Kind::Seal, u64::from(next.0)), &Bytes::new());
         if let Some(chunk) = self.batch.chunks.last_mut() {

@@ -1,6 +1,7 @@
 //! Tests the log on a simulated faulty disk. Everything reported as durable must survive, and reads
 //! must never return data that was not written.
 
+mod at_rest;
 mod checkpoints;
 mod costs;
 mod crashes;
