@@ -406,6 +406,15 @@ impl Consensus {
         group.snapshot().await
     }
 
+    /// Returns the total size of the newest snapshots of all groups.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn snapshot_bytes(&self) -> u64 {
+        let groups = (0..self.group_count()).filter_map(|group| self.group(group));
+        let newest = groups.filter_map(|group| group.snapshots.current());
+        newest.map(|file| file.state_len).sum()
+    }
+
     /// Purges the log up to and including an index. The purge never passes the last snapshot or one
     /// that is being sent. A leader delays it while replication still reads those entries.
     ///

@@ -40,8 +40,8 @@ keys_table! {
     Node "disk-reserve-bytes" "BYTES" = "256MiB"
         "Minimum free space on the data disk. Below it, the node accepts no new writes";
     Node "snapshot-every-entries" "N" = "100000"
-        "Number of log entries after which a Raft group takes a snapshot. This bounds how many \
-         entries a restart replays";
+        "Number of log entries after which a Raft group takes a snapshot. Snapshots above 1 MiB \
+         in total also wait until the Raft log has grown by twice their size";
     Node "transfer-bytes-per-second" "BYTES" = "64MiB"
         "Rate limit for sending snapshots and past events to nodes that are catching up; at least \
          1MiB";

@@ -26,6 +26,10 @@ const CHECK_INTERVAL_LOW: Duration = Duration::from_secs(1);
 /// entries that it kept for lagging nodes, if there are enough to justify a snapshot.
 const IDLE_AFTER: Duration = Duration::from_secs(60);
 const IDLE_BYTES: u64 = 1024 * 1024;
+/// Between two snapshots of a group, the log grows by this multiple of the size of all snapshots.
+const LOG_BYTES_PER_SNAPSHOT_BYTE: u64 = 2;
+/// Snapshots of at most this total size do not wait for the log to grow.
+const SMALL_SNAPSHOTS_BYTES: u64 = 1024 * 1024;
 
 /// The last two snapshots of one group.
 #[derive(Debug, Default, Clone, Copy)]
@@ -36,10 +40,59 @@ struct Snapshots {
     purge: Mark,
 }
 
-/// The point at which a snapshot was taken.
+impl Snapshots {
+    fn is_due(&self, now: &Facts) -> bool {
+        let written = now.applied.bytes - self.snapshot.bytes;
+        let entries = now.applied.index.saturating_sub(self.snapshot.index);
+        if now.is_low {
+            // After a restart, it is unknown how much of the log the snapshot on disk covers.
+            return self.snapshot.index == 0
+                || written >= limits::SNAPSHOT_LOW_SPACE_BYTES
+                || entries >= now.every_entries;
+        }
+        let is_wanted = self.is_idle_purge_due(now)
+            || written >= now.every_bytes
+            || entries >= now.every_entries;
+        let is_affordable = now.snapshot_bytes <= SMALL_SNAPSHOTS_BYTES
+            || written >= LOG_BYTES_PER_SNAPSHOT_BYTE * now.snapshot_bytes;
+        is_wanted && is_affordable
+    }
+
+    fn is_idle_purge_due(&self, now: &Facts) -> bool {
+        now.is_idle && now.applied.bytes - self.purge.bytes >= u64::from(limits::LOG_SEGMENT_BYTES)
+    }
+
+    fn taken(&mut self, snapshot: Mark) {
+        self.purge = std::mem::replace(&mut self.snapshot, snapshot);
+    }
+
+    /// Returns how far to purge. A nearly full disk frees as much as possible, even if a lagging
+    /// node then needs a snapshot.
+    fn purge_index(&mut self, now: &Facts) -> u64 {
+        if now.is_low || self.is_idle_purge_due(now) {
+            self.purge = self.snapshot;
+        }
+        self.purge.index
+    }
+}
+
+/// The facts that decide on a group's snapshot and purge.
+#[derive(Debug, Default)]
+struct Facts {
+    applied: Mark,
+    every_entries: u64,
+    every_bytes: u64,
+    /// The size of the newest snapshots of all groups.
+    snapshot_bytes: u64,
+    /// The disk is low on space.
+    is_low: bool,
+    is_idle: bool,
+}
+
+/// A point in a group's log.
 #[derive(Debug, Default, Clone, Copy)]
 struct Mark {
-    /// The snapshot's last entry.
+    /// The last applied entry.
     index: u64,
     /// The bytes that the node had applied by then, over all groups. Groups share log files, so one
     /// entry of a quiet group keeps everything around it on disk.
@@ -98,65 +151,37 @@ pub(crate) async fn run(
                 every.reset_after(CHECK_INTERVAL_LOW);
             }
             activity.sample(&replicas, Instant::now());
-            check(
-                &consensus,
-                &replicas,
-                group,
-                snapshots,
-                &activity,
+            let now = Facts {
+                applied: Mark {
+                    index: consensus.status(group).applied,
+                    bytes: activity.bytes,
+                },
                 every_entries,
-            )
-            .await;
+                every_bytes: every_bytes(&replicas),
+                snapshot_bytes: consensus.snapshot_bytes(),
+                is_low: !consensus.has_space(),
+                is_idle: activity.is_idle(Instant::now()),
+            };
+            check(&consensus, group, snapshots, &now).await;
         }
         reclaim(&consensus, &replicas, &pinned).await;
     }
 }
 
-async fn check(
-    consensus: &Consensus,
-    replicas: &[WholeReplica],
-    group: GroupId,
-    snapshots: &mut Snapshots,
-    activity: &Activity,
-    every_entries: u64,
-) {
-    let status = consensus.status(group);
-    // On a nearly full disk, free as much as possible, even if a lagging node then needs a
-    // snapshot. Otherwise a small disk would stay full of entries that only Raft might need.
-    let low = !consensus.has_space();
-    let every_bytes = match low {
-        true => limits::SNAPSHOT_LOW_SPACE_BYTES,
-        false => every_bytes(replicas),
-    };
-    let is_idle_purge_due = activity.is_idle(Instant::now())
-        && activity.bytes - snapshots.purge.bytes >= u64::from(limits::LOG_SEGMENT_BYTES);
-    // After a restart, it is unknown how much of the log the snapshot on disk covers.
-    let due = is_idle_purge_due
-        || (low && snapshots.snapshot.index == 0)
-        || activity.bytes - snapshots.snapshot.bytes >= every_bytes
-        || status.applied.saturating_sub(snapshots.snapshot.index) >= every_entries;
-    if due {
-        match snapshot(consensus, group, status.applied, snapshots.snapshot.index).await {
-            Ok(index) => {
-                let bytes = activity.bytes;
-                *snapshots = Snapshots {
-                    snapshot: Mark { index, bytes },
-                    purge: snapshots.snapshot,
-                };
-            }
+async fn check(consensus: &Consensus, group: GroupId, snapshots: &mut Snapshots, now: &Facts) {
+    if snapshots.is_due(now) {
+        let Mark { index, bytes } = now.applied;
+        match snapshot(consensus, group, index, snapshots.snapshot.index).await {
+            Ok(index) => snapshots.taken(Mark { index, bytes }),
             // The snapshot code has already logged this.
             Err(SnapshotError::NoRoom) => {}
             Err(error) => tracing::warn!(group, %error, "snapshot failed"),
         }
     }
     // This moves only Raft's purge index. Events that a replay may need stay readable.
-    let purge = if low {
-        snapshots.snapshot
-    } else {
-        snapshots.purge
-    };
-    if purge.index > status.first
-        && let Err(error) = consensus.purge(group, purge.index).await
+    let purge = snapshots.purge_index(now);
+    if purge > consensus.status(group).first
+        && let Err(error) = consensus.purge(group, purge).await
     {
         tracing::warn!(group, %error, "purge failed");
     }
@@ -276,6 +301,58 @@ mod tests {
         assert!(!check(20 * IDLE_BYTES + 5, 139));
         assert!(check(20 * IDLE_BYTES + 9, 140));
         assert!(!check(22 * IDLE_BYTES, 145), "it writes again");
+    }
+
+    const MIB: u64 = 1024 * 1024;
+
+    /// Counts the snapshots of a group while the node applies 1,000 MiB in ten million entries.
+    fn snapshot_count(mut now: Facts) -> u64 {
+        (now.every_entries, now.every_bytes) = (100_000, limits::SNAPSHOT_EVERY_BYTES_MIN);
+        let (mut snapshots, mut count) = (Snapshots::default(), 0);
+        for _ in 0..1_000 {
+            now.applied.index += 10_000;
+            now.applied.bytes += MIB;
+            if snapshots.is_due(&now) {
+                snapshots.taken(now.applied);
+                count += 1;
+            }
+            snapshots.purge_index(&now);
+        }
+        count
+    }
+
+    #[test]
+    fn snapshots_write_fewer_bytes_than_the_log_unless_the_disk_is_low() {
+        let count = |mib: u64, is_idle, is_low| {
+            snapshot_count(Facts {
+                snapshot_bytes: mib * MIB,
+                is_idle,
+                is_low,
+                ..Facts::default()
+            })
+        };
+        for is_idle in [false, true] {
+            assert_eq!(count(1, is_idle, false), 100, "the setting decides");
+            for mib in [10, 20, 250] {
+                assert_eq!(count(mib, is_idle, false) * mib, 500);
+            }
+        }
+        assert_eq!(count(250, false, true), 250);
+    }
+
+    #[test]
+    fn an_idle_node_purges_up_to_a_large_snapshot_without_taking_another() {
+        let mut now = Facts {
+            snapshot_bytes: 50 * MIB,
+            ..Facts::default()
+        };
+        (now.applied.index, now.applied.bytes) = (7, 100 * MIB);
+        let mut snapshots = Snapshots::default();
+        snapshots.taken(now.applied);
+        assert_eq!(snapshots.purge_index(&now), 0);
+        now.is_idle = true;
+        assert!(!snapshots.is_due(&now));
+        assert_eq!(snapshots.purge_index(&now), 7);
     }
 
     /// A group with one event, and the same group after it retains none.
