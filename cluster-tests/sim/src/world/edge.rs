@@ -64,6 +64,8 @@ impl Simulator for Edge {
             "reads_from_source" => only_if(setup.strains_gateways, 0),
             "snapshot_entries" => only_if(setup.snapshots_eagerly, 20),
             "snapshot_check_ms" => only_if(setup.snapshots_eagerly, 300),
+            "erasure_interval_s" => only_if(setup.snapshots_eagerly, 10),
+            "erasure_delay_s" => only_if(setup.snapshots_eagerly, 2),
             "memory_limit" => return caller().machine.memory_bytes as u64,
             "sweep_sessions_max" => scale,
             "transfer_rate" => only_if(setup.snapshots_eagerly, 64 << 10),

@@ -33,6 +33,7 @@ use crate::propose::window::Window;
 use crate::replica::updates::UpdateBudget;
 use crate::replica::{Applied, Holding, Replica};
 use crate::tasks::digest::Digests;
+use crate::tasks::erasure::Erasures;
 use crate::tasks::{backfill, expiries, leaders, renewal, retention};
 
 /// The parameters of [`Cluster::join`].
@@ -183,6 +184,7 @@ impl Cluster {
                 replicas.clone(),
                 Arc::clone(&self.pinned),
                 snapshot_every_entries,
+                Erasures::default(),
             );
             edge::spawn(stopped.clone().run_until_cancelled_owned(retention));
             edge::spawn(stopped.run_until_cancelled_owned(backfill::run(local(), replicas)));

@@ -6,13 +6,18 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use roomcast_platform::edge;
+use roomcast_proto::command::{DeleteEvent, Offset, Publish, op::Kind};
 use roomcast_raft::{Config, PeerAddress, Timings};
 use roomcast_state::FEATURE_LEVEL;
 use roomcast_testkit::wait::until;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::Cluster;
 use crate::compat::Start;
+use crate::propose::completion::Completion;
+use crate::tasks::erasure::Erasures;
+use crate::tasks::retention;
 
 async fn three_nodes(root: &Path) -> Vec<Arc<Cluster>> {
     let (mut members, mut listeners) = (Vec::new(), Vec::new());
@@ -53,5 +58,71 @@ async fn a_leader_renews_no_lease_after_a_pause_until_a_quorum_responds() {
     assert!(!renews(), "no quorum has responded since the pause");
 
     until("a leader renews its lease again", renews).await;
+    join_all(nodes.iter().map(|node| node.consensus().shutdown())).await;
+}
+
+async fn submit(node: &Cluster, kind: Kind) {
+    let (reply, outcome) = oneshot::channel();
+    let completion = Completion::Call(Box::new(move |outcome, _| {
+        reply.send(outcome).ok();
+    }));
+    node.groups()[0].submit(kind, completion);
+    outcome.await.unwrap().unwrap();
+}
+
+/// Counts the occurrences of a text in all files below a path.
+fn copies(path: &Path, text: &str) -> usize {
+    let Ok(files) = std::fs::read_dir(path) else {
+        let bytes = std::fs::read(path).unwrap_or_default();
+        return String::from_utf8_lossy(&bytes).matches(text).count();
+    };
+    files.flatten().map(|file| copies(&file.path(), text)).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_event_and_its_duplicate_leave_all_disks_of_a_quiet_cluster() {
+    let root = tempfile::tempdir().unwrap();
+    let nodes = three_nodes(root.path()).await;
+    let replica = |node: &Cluster| node.groups()[0].replica.whole().unwrap();
+    let serve = || nodes.iter().all(|node| node.local.serves().is_ok());
+    until("all nodes serve", serve).await;
+    for key in ["secret", "public", "secret"] {
+        let publish = Publish {
+            namespace: "/".to_owned(),
+            event: format!("[\"{key} text\"]").into(),
+            key: Some(key.to_owned()),
+            ..Publish::default()
+        };
+        submit(&nodes[0], Kind::Publish(publish)).await;
+    }
+    let view = replica(&nodes[0]).view();
+    let secret = view.payloads(0..=u64::MAX)[0].position;
+    let offset = Some(Offset {
+        epoch: view.epoch().unwrap(),
+        index: secret.index,
+        op: secret.op,
+    });
+    let namespace = "/".to_owned();
+    submit(
+        &nodes[0],
+        Kind::DeleteEvent(DeleteEvent { namespace, offset }),
+    )
+    .await;
+    let count = |text| copies(root.path(), text);
+    until("all disks have both copies", || count("secret text") >= 6).await;
+
+    for node in &nodes {
+        let erasures = Erasures::new(Duration::from_secs(1), Duration::ZERO);
+        let (consensus, replicas) = (node.consensus().clone(), vec![replica(node)]);
+        edge::spawn(retention::run(
+            consensus,
+            replicas,
+            Arc::default(),
+            u64::MAX,
+            erasures,
+        ));
+    }
+    let is_erased = || (count("secret text"), count("public text")) == (0, 3);
+    until("only the other event is stored", is_erased).await;
     join_all(nodes.iter().map(|node| node.consensus().shutdown())).await;
 }

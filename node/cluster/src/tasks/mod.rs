@@ -3,6 +3,7 @@
 //! - `acknowledge`: reports which events the clients have received.
 //! - `pinned`: pins events while a backup reads them.
 //! - `retention`: takes snapshots, purges the log and reclaims files.
+//! - `erasure`: schedules the removal of deleted and expired events from the disk.
 //! - `backfill`: fetches the events that are missing after a snapshot install.
 //! - `expiries`: passes expired sessions to the application.
 //! - `settings`: proposes and tracks cluster settings.
@@ -13,6 +14,7 @@
 pub(crate) mod acknowledge;
 pub(crate) mod backfill;
 pub(crate) mod digest;
+pub(crate) mod erasure;
 pub(crate) mod expiries;
 pub(crate) mod leaders;
 pub(crate) mod pinned;

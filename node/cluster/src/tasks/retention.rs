@@ -15,6 +15,7 @@ use roomcast_state::GroupState;
 use roomcast_types::ids::GroupId;
 use roomcast_types::limits;
 
+use super::erasure::Erasures;
 use super::pinned::PinnedStates;
 use crate::replica::whole::WholeReplica;
 
@@ -44,6 +45,9 @@ impl Snapshots {
     fn is_due(&self, now: &Facts) -> bool {
         let written = now.applied.bytes - self.snapshot.bytes;
         let entries = now.applied.index.saturating_sub(self.snapshot.index);
+        if self.snapshot.index < now.erased_index.min(now.applied.index) {
+            return true;
+        }
         if now.is_low {
             // After a restart, it is unknown how much of the log the snapshot on disk covers.
             return self.snapshot.index == 0
@@ -72,7 +76,9 @@ impl Snapshots {
         if now.is_low || self.is_idle_purge_due(now) {
             self.purge = self.snapshot;
         }
-        self.purge.index
+        now.erased_index
+            .min(self.snapshot.index)
+            .max(self.purge.index)
     }
 }
 
@@ -84,6 +90,8 @@ struct Facts {
     every_bytes: u64,
     /// The size of the newest snapshots of all groups.
     snapshot_bytes: u64,
+    /// An erasure waits for the purge of this entry.
+    erased_index: u64,
     /// The disk is low on space.
     is_low: bool,
     is_idle: bool,
@@ -139,17 +147,20 @@ pub(crate) async fn run(
     replicas: Vec<WholeReplica>,
     pinned: PinnedStates,
     every_entries: u64,
+    mut erasures: Erasures,
 ) {
     let check_ms = edge::tuned("snapshot_check_ms", CHECK_INTERVAL.as_millis() as u64);
     let mut every = tokio::time::interval(Duration::from_millis(check_ms));
     let mut snapshots = vec![Snapshots::default(); replicas.len()];
     let mut activity = Activity::new();
+    let mut has_more = false;
     loop {
         for (group, snapshots) in (0..).zip(&mut snapshots) {
             every.tick().await;
             if !consensus.has_space() {
                 every.reset_after(CHECK_INTERVAL_LOW);
             }
+            erasures.begin_if_due(&consensus).await;
             activity.sample(&replicas, Instant::now());
             let now = Facts {
                 applied: Mark {
@@ -159,12 +170,15 @@ pub(crate) async fn run(
                 every_entries,
                 every_bytes: every_bytes(&replicas),
                 snapshot_bytes: consensus.snapshot_bytes(),
+                erased_index: erasures.purge_index(group),
                 is_low: !consensus.has_space(),
                 is_idle: activity.is_idle(Instant::now()),
             };
             check(&consensus, group, snapshots, &now).await;
+            if has_more || group + 1 == consensus.group_count() {
+                has_more = reclaim(&consensus, &replicas, &pinned, &mut erasures).await;
+            }
         }
-        reclaim(&consensus, &replicas, &pinned).await;
     }
 }
 
@@ -180,7 +194,7 @@ async fn check(consensus: &Consensus, group: GroupId, snapshots: &mut Snapshots,
     }
     // This moves only Raft's purge index. Events that a replay may need stay readable.
     let purge = snapshots.purge_index(now);
-    if purge > consensus.status(group).first
+    if purge >= consensus.status(group).first.max(1)
         && let Err(error) = consensus.purge(group, purge).await
     {
         tracing::warn!(group, %error, "purge failed");
@@ -213,8 +227,12 @@ fn every_bytes(replicas: &[WholeReplica]) -> u64 {
 }
 
 /// The entries that the event history needs. Entries newer than a view are always needed.
+#[derive(Default)]
 struct Needed {
     now: Vec<GroupState>,
+    /// An applied index of each group that its view includes. A view's own position omits the
+    /// entries without a command, with which the log of a quiet group can end.
+    applied: Vec<u64>,
     /// The states that a backup has pinned: either none, or one per group.
     pinned: Vec<GroupState>,
 }
@@ -234,7 +252,7 @@ impl RetainedHistory for Needed {
 
     fn retained(&self, group: GroupId, indexes: RangeInclusive<u64>) -> Option<Vec<Part>> {
         let view = self.now.get(group as usize)?;
-        if *indexes.end() > view.position().index {
+        if *indexes.end() > view.position().index.max(self.applied[group as usize]) {
             return None;
         }
         let pinned = self.pinned.get(group as usize);
@@ -254,22 +272,42 @@ impl RetainedHistory for Needed {
     }
 
     fn trim(&self, payload: &Bytes, parts: &[u32]) -> Option<Bytes> {
-        kept::trim(payload, parts)
+        // Even a larger result is used, because the original may contain a small deleted event.
+        kept::keep(payload, parts).filter(|kept| kept != payload)
     }
 }
 
-async fn reclaim(consensus: &Consensus, replicas: &[WholeReplica], pinned: &PinnedStates) {
+/// Returns whether another call would make progress.
+async fn reclaim(
+    consensus: &Consensus,
+    replicas: &[WholeReplica],
+    pinned: &PinnedStates,
+    erasures: &mut Erasures,
+) -> bool {
+    let applied = (0..consensus.group_count()).map(|group| consensus.status(group).applied);
+    let applied = applied.collect();
     let now = replicas.iter().map(WholeReplica::view);
     let now = now.collect();
     // Read the pins last. A pin taken after this needs no more of the log than `now` does.
     let pinned = pinned.lock().clone().unwrap_or_default();
-    let needed = Needed { now, pinned };
+    let needed = Needed {
+        now,
+        applied,
+        pinned,
+    };
     match consensus.reclaim(needed).await {
         Ok(reclaimed) => {
             roomcast_platform::metrics::log_reclaimed_bytes().increment(reclaimed.bytes);
             roomcast_platform::metrics::log_copied_bytes().increment(reclaimed.copied);
+            if reclaimed.due_files == 0 {
+                erasures.finish();
+            }
+            reclaimed.has_more
         }
-        Err(error) => tracing::warn!(%error, "cannot reclaim disk space from the Raft log"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot reclaim disk space from the Raft log");
+            false
+        }
     }
 }
 
@@ -404,6 +442,7 @@ mod tests {
         assert_eq!((before.counts().events, after.counts().events), (1, 0));
         let mut needed = Needed {
             now: vec![after],
+            applied: vec![0],
             pinned: Vec::new(),
         };
         assert_eq!(needed.first(0), 5);
@@ -415,5 +454,31 @@ mod tests {
         needed.now = vec![before];
         assert_eq!(needed.retained(0, 1..=3), Some(parts), "once");
         assert_eq!(needed.retained(0, 1..=4), None, "it cannot be said yet");
+        needed.applied = vec![4];
+        assert!(needed.retained(0, 1..=4).is_some(), "4 has no command");
+    }
+
+    #[test]
+    fn a_small_event_is_trimmed_from_a_large_batch_exactly_once() {
+        let op = |number: u32| Op {
+            kind: Some(Kind::Publish(Publish {
+                event: format!("<{number}>").into(),
+                ..Publish::default()
+            })),
+        };
+        let batch = Batch {
+            ops: (0..100).map(op).collect(),
+            ..Batch::default()
+        };
+        let command = Command {
+            body: Some(Body::Batch(batch.encode_to_vec().into())),
+            ..Command::default()
+        };
+        let (needed, parts) = (Needed::default(), Vec::from_iter(1..100));
+        let trimmed = needed
+            .trim(&command.encode_to_vec().into(), &parts)
+            .unwrap();
+        assert!(!String::from_utf8_lossy(&trimmed).contains("<0>"));
+        assert_eq!(needed.trim(&trimmed, &parts), None);
     }
 }
