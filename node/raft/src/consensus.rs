@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
-use roomcast_platform::files::DirectoryWrites;
+use roomcast_platform::files::{DirectoryWrites, SmallFiles};
 use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::NewEpoch;
@@ -38,7 +38,7 @@ use crate::safety::{catch_up, other_cluster};
 use crate::startup::seeds::{Seeds, set_aside};
 use crate::startup::{self, bootstrap};
 use crate::storage::identity::{self, Identity};
-use crate::storage::space;
+use crate::storage::{small_files, space};
 use crate::ticker;
 use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
 
@@ -196,17 +196,16 @@ impl Consensus {
             Some(seeds) => seeds.configure(&mut config, stored.as_ref()),
             None => startup::check_owner(&config, stored.as_ref())?,
         }
+        let files = SmallFiles::new(&config.data_dir);
+        let repaired = small_files::repair_at_start(&files).await;
         let rate = config.transfer_bytes_per_second;
         let peers = Peers::new(config.node_id, &config.initial_cluster, rate, memory);
         let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         peers.contacts.load(&config.data_dir);
-        let generations = startup::begin_generation(&config, stored.as_ref()).await?;
-        let local = LocalNode::new(
-            &config,
-            &outside.advertised,
-            peers.clone(),
-            generations.clone(),
-        );
+        let generations = startup::begin_generation(&config, &files, stored.as_ref()).await?;
+        let advertised = outside.advertised;
+        let local = LocalNode::new(&config, &advertised, peers.clone(), generations, files);
+        *local.repaired_at_start.lock() = repaired;
         let local = Arc::new(local);
         // Before the peer port is served: a node that lost its disk must meet members, or it would
         // take part in a bootstrap.
@@ -232,18 +231,18 @@ impl Consensus {
         members::check_removed(&local, wal.as_ref().ok(), &responses).await?;
         let wal = wal?;
         if wal.has_loss() {
-            generations.barrier.close();
+            local.generations.barrier.close();
         }
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
-        catch_up::allow_elections(&generations.barrier, &groups, identity.initialized);
+        catch_up::allow_elections(&local.generations.barrier, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
         spawn_tasks(&local, &wal, config.timings, &token);
         let first = groups[0].clone();
         let watch = Prober {
             peers,
             members: move || first.members(),
-            advertised: outside.advertised,
-            data_dir: Some((config.data_dir, local.writes.clone())),
+            advertised,
+            data_dir: Some((local.files.clone(), local.writes.clone())),
         };
         edge::spawn(watch.run(token));
         let state = MemberState {
@@ -732,6 +731,14 @@ impl Consensus {
         Some(&self.member_state()?.local.writes)
     }
 
+    /// The JSON files of the data directory, or `None` on a gateway. Write them within
+    /// [`Self::directory_writes`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn small_files(&self) -> Option<SmallFiles> {
+        Some(self.member_state()?.local.files.clone())
+    }
+
     /// Stops all groups without transferring leadership, closes the peer connections, and unlocks
     /// the data directory. All appended entries are on disk afterwards. If another write takes
     /// longer than two seconds, the directory is unlocked in the background after that write.
@@ -790,7 +797,7 @@ async fn start_groups(
         }
     }
     let writing = || "the log to be written".to_owned();
-    let initialized = startup::initialize(config, identity, wal, &groups);
+    let initialized = startup::initialize(&local.files, identity, wal, &groups);
     if let Err(e) = progress::with_progress(&local.peers.waits, writing, initialized).await {
         stop_groups(&groups, wal).await;
         return Err(e);

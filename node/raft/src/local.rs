@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_platform::files::DirectoryWrites;
+use roomcast_platform::files::{DirectoryWrites, SmallFiles};
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_types::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
@@ -43,6 +43,10 @@ pub(crate) struct LocalNode {
     pub(super) data_dir: PathBuf,
     /// Runs the writes to the data directory after start-up, except those of the log's own thread.
     pub(crate) writes: DirectoryWrites,
+    /// Writes and repairs the JSON files of the data directory.
+    pub(crate) files: SmallFiles,
+    /// The files that were repaired at start-up, until they are reported.
+    pub(crate) repaired_at_start: Mutex<Vec<String>>,
     /// The content of `node.json`; `None` while the data directory is empty.
     identity: Mutex<Option<Identity>>,
     /// The number of groups that this node would bootstrap a cluster with.
@@ -73,6 +77,7 @@ impl LocalNode {
         advertised: &[String],
         peers: Arc<Peers>,
         generations: Arc<Generations>,
+        files: SmallFiles,
     ) -> Self {
         let mut advertised = advertised.to_vec();
         if advertised.is_empty() {
@@ -88,6 +93,8 @@ impl LocalNode {
             advertised,
             data_dir: config.data_dir.clone(),
             writes: DirectoryWrites::default(),
+            files,
+            repaired_at_start: Mutex::default(),
             identity: Mutex::default(),
             bootstrap_groups: config.groups,
             timings: config.timings,

@@ -1,7 +1,6 @@
 //! Keeps copies of the identity providers' keys on disk, and shares them between nodes.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +8,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use roomcast_cluster::{ApiRequestHandler, Cluster, NodeRequestError};
-use roomcast_platform::files::replace_json;
+use roomcast_platform::files::{SmallFiles, read_json};
 use roomcast_proto::peer::AskResponse;
 use roomcast_types::limits::ASK_ALL_TIMEOUT;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::auth::tokens::{FoundCopies, KeyCopy, KeyStore, TokenVerifier};
-use crate::config::NodeConfig;
 
 /// The request for a node's copies. Only the peer port serves it.
 const PATH: &str = "/peer/provider-keys";
@@ -29,14 +27,12 @@ const CLUSTER_POLL: Duration = Duration::from_millis(100);
 /// This node's data directory and the cluster's other members.
 pub(super) struct DiskAndPeers {
     cluster: Arc<Cluster>,
-    directory: PathBuf,
 }
 
 impl DiskAndPeers {
-    pub(super) fn new(config: &NodeConfig, cluster: &Arc<Cluster>) -> Self {
+    pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
         Self {
             cluster: Arc::clone(cluster),
-            directory: config.identity.data_dir.clone(),
         }
     }
 
@@ -44,13 +40,13 @@ impl DiskAndPeers {
     async fn with_file<T: Send + 'static>(
         &self,
         issuer: &str,
-        access: impl FnOnce(&Path, &str) -> io::Result<T> + Send + 'static,
+        access: impl FnOnce(&SmallFiles, &str) -> io::Result<T> + Send + 'static,
     ) -> Option<T> {
         // A gateway has no data directory.
         let writes = self.cluster.consensus().directory_writes()?;
-        let directory = self.directory.clone();
+        let files = self.cluster.consensus().small_files()?;
         let name = format!("provider-keys-{:016x}.json", xxh3_64(issuer.as_bytes()));
-        let task = writes.run(move || access(&directory, &name));
+        let task = writes.run(move || access(&files, &name));
         let error = match timeout(DISK_TIMEOUT, task).await {
             Ok(Ok(value)) => return Some(value),
             Ok(Err(error)) => error,
@@ -67,15 +63,12 @@ impl DiskAndPeers {
 impl KeyStore for DiskAndPeers {
     async fn save(&self, copy: KeyCopy) {
         let issuer = copy.issuer.clone();
-        let write = move |directory: &Path, name: &str| replace_json(directory, name, &copy);
+        let write = move |files: &SmallFiles, name: &str| files.replace(name, &copy);
         self.with_file(&issuer, write).await;
     }
 
     async fn load(&self, issuer: &str) -> Option<KeyCopy> {
-        let read = |directory: &Path, name: &str| {
-            let bytes = std::fs::read(directory.join(name))?;
-            Ok(serde_json::from_slice::<KeyCopy>(&bytes)?)
-        };
+        let read = |files: &SmallFiles, name: &str| read_json(files.dir(), name);
         self.with_file(issuer, read).await
     }
 

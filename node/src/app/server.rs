@@ -244,9 +244,9 @@ impl ServerBuilder {
         client_side.port.engine().set_node(node_id);
         observing::trace(&config, &tasks)?;
         cluster.keep_settings(own_settings(&config), remembered);
-        stored_state::watch(&config, &cluster, state_bytes, &tasks);
+        stored_state::watch(&cluster, state_bytes, &tasks);
         node.joined_cluster(&cluster, &clients);
-        clients.start(DiskAndPeers::new(&config, &cluster), &tasks);
+        clients.start(DiskAndPeers::new(&cluster), &tasks);
         let backends = backends(&config, &cluster, &clients);
         let opened = open_to(&backends, opened, opens_all);
         node.backends.unlock(&backends);

@@ -4,12 +4,12 @@
 //! the size while it runs, and checks that record before it loads anything.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_cluster::Cluster;
-use roomcast_platform::files::replace_json;
+use roomcast_platform::files::{SmallFiles, read_json};
 use roomcast_platform::memory::Memory;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_types::units::show_mebibytes;
@@ -27,15 +27,14 @@ struct Record {
     state_bytes: u64,
 }
 
-/// Records the size of a data directory's state. A node also starts without it. Blocks.
+/// Records the size of a stopped node's state. A node also starts without it. Blocks.
 pub(crate) fn record(directory: &Path, state_bytes: u64) -> io::Result<()> {
-    replace_json(directory, FILE_NAME, &Record { state_bytes })
+    SmallFiles::new(directory).replace(FILE_NAME, &Record { state_bytes })
 }
 
 /// The record is only advice, so a missing or damaged one counts as an empty state.
 fn recorded_bytes(directory: &Path) -> u64 {
-    let text = std::fs::read(directory.join(FILE_NAME)).unwrap_or_default();
-    serde_json::from_slice(&text).map_or(0, |record: Record| record.state_bytes)
+    read_json(directory, FILE_NAME).map_or(0, |record: Record| record.state_bytes)
 }
 
 /// Returns the recorded size of the state, or an error if the state cannot fit.
@@ -61,16 +60,12 @@ pub(super) fn check(config: &NodeConfig, memory: &Memory) -> io::Result<u64> {
 }
 
 /// Keeps the record up to date, and warns when the state exceeds its part of the memory.
-pub(super) fn watch(config: &NodeConfig, cluster: &Arc<Cluster>, recorded: u64, tasks: &Tasks) {
-    let task = run(
-        Arc::clone(cluster),
-        config.identity.data_dir.clone(),
-        recorded,
-    );
+pub(super) fn watch(cluster: &Arc<Cluster>, recorded: u64, tasks: &Tasks) {
+    let task = run(Arc::clone(cluster), recorded);
     tasks.spawn(tasks.token().run_until_cancelled_owned(task));
 }
 
-async fn run(cluster: Arc<Cluster>, directory: PathBuf, mut recorded: u64) {
+async fn run(cluster: Arc<Cluster>, mut recorded: u64) {
     let mut warned_at = cluster.memory().state_bytes() as u64;
     loop {
         let state_bytes = cluster.state_bytes();
@@ -85,9 +80,10 @@ async fn run(cluster: Arc<Cluster>, directory: PathBuf, mut recorded: u64) {
         }
         if state_bytes.abs_diff(recorded) > STEP_BYTES.max(recorded / 8)
             && let Some(writes) = cluster.consensus().directory_writes()
+            && let Some(files) = cluster.consensus().small_files()
         {
-            let directory = directory.clone();
-            match writes.run(move || record(&directory, state_bytes)).await {
+            let write = move || files.replace(FILE_NAME, &Record { state_bytes });
+            match writes.run(write).await {
                 Ok(()) => recorded = state_bytes,
                 Err(error) => tracing::debug!(%error, "cannot record the size of the state"),
             }
@@ -118,5 +114,10 @@ mod tests {
             "the state fits, but loading it does not"
         );
         assert_eq!(check(256).unwrap(), state_bytes);
+
+        let path = directory.path().join(FILE_NAME);
+        let flipped = std::fs::read_to_string(&path).unwrap().replace(" 1", " 9");
+        std::fs::write(path, flipped).unwrap();
+        assert_eq!(check(256).unwrap(), state_bytes, "after a flipped bit");
     }
 }

@@ -3,7 +3,7 @@
 //! - `credentials`: the line format of secret and token files.
 //! - `pem`: decodes key and certificate files.
 //! - `read`: reads operator-provided files, with a size limit.
-//! - `replace`: atomically replaces the node's own metadata files.
+//! - `small`: stores and repairs the node's own JSON files.
 //! - `text`: decodes files in the encodings that editors save.
 //! - `watched`: reloads files when they change.
 //! - `writes`: tracks the writes to a data directory.
@@ -11,13 +11,13 @@
 mod credentials;
 pub mod pem;
 mod read;
-mod replace;
+mod small;
 pub mod text;
 mod watched;
 mod writes;
 
 pub use credentials::{credential_lines, credential_warnings, wrapped_credential};
 pub(crate) use read::read_limited;
-pub use replace::{replace_file, replace_json};
+pub use small::{SmallFiles, is_damage, read_json};
 pub use watched::Watched;
 pub use writes::DirectoryWrites;

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_platform::files::SmallFiles;
 use roomcast_types::ids::{GroupId, NodeId};
 
 use super::{OfflineError, log_options};
@@ -242,7 +243,7 @@ impl NewDirectory {
         });
         let aside = finished.map_err(|source| self.failed(source))?;
         self.is_finished = true;
-        self.identity.store(&self.directory.dir)?;
+        self.identity.store(&SmallFiles::new(&self.directory.dir))?;
         let removed = fs::remove_dir_all(self.unfinished());
         removed.map_err(|source| self.failed(source))?;
         Ok(aside)

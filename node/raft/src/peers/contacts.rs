@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_platform::files::read_json;
 use roomcast_platform::tls::MemberTls;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::NODE_ID_MAX;
@@ -248,21 +249,16 @@ impl Contacts {
 
     /// Loads the addresses of moved nodes that an earlier run saved. Blocks.
     pub(crate) fn load(&self, dir: &Path) {
-        let text = match std::fs::read_to_string(dir.join(FILE_NAME)) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
-            Err(error) => return tracing::warn!(%error, "cannot read {FILE_NAME}"),
-        };
-        let known: Result<BTreeMap<NodeId, String>, _> = serde_json::from_str(&text);
-        match known {
+        match read_json::<BTreeMap<NodeId, String>>(dir, FILE_NAME) {
             Ok(known) => {
                 let mut nodes = self.nodes.lock();
                 for (node, address) in known {
                     nodes.entry(node).or_default().found = Some(address);
                 }
             }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             // Probing discovers the addresses again.
-            Err(error) => tracing::warn!(%error, "ignoring {FILE_NAME} because it is damaged"),
+            Err(error) => tracing::warn!(%error, "cannot read {FILE_NAME}"),
         }
     }
 

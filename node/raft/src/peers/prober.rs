@@ -6,12 +6,11 @@
 //! node with the expected ID and cluster ID responds there. It is then saved in the data directory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast_platform::files::{DirectoryWrites, replace_json};
+use roomcast_platform::files::{DirectoryWrites, SmallFiles};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
@@ -46,7 +45,7 @@ pub(crate) struct Prober<Members> {
     /// The addresses that this node advertises.
     pub(crate) advertised: Vec<String>,
     /// The directory in which addresses of moved nodes are saved. `None` on a diskless node.
-    pub(crate) data_dir: Option<(PathBuf, DirectoryWrites)>,
+    pub(crate) data_dir: Option<(SmallFiles, DirectoryWrites)>,
 }
 
 impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
@@ -157,11 +156,11 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
     }
 
     async fn save_addresses(&self) {
-        let Some((dir, writes)) = self.data_dir.clone() else {
+        let Some((files, writes)) = self.data_dir.clone() else {
             return;
         };
         let found = self.peers.contacts.all_found();
-        let write = move || replace_json(&dir, FILE_NAME, &found);
+        let write = move || files.replace(FILE_NAME, &found);
         if let Err(error) = writes.run(write).await {
             tracing::warn!(%error, "cannot save the addresses of moved nodes");
         }

@@ -12,8 +12,8 @@
 //! they remember of the peer.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
 use roomcast_platform::edge::is_planted;
+use roomcast_platform::files::{SmallFiles, is_damage, read_json};
 use roomcast_proto::command::NewEpoch;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
@@ -87,7 +88,7 @@ struct State {
 /// This node's disk generation, and the last known ones of its peers.
 #[derive(Debug)]
 pub(crate) struct Generations {
-    dir: PathBuf,
+    files: SmallFiles,
     pub(super) run: u64,
     state: Mutex<State>,
     /// Serializes writes of the file. Holds the operator's marker until a write has recorded it.
@@ -101,9 +102,10 @@ pub(crate) struct Generations {
 impl Generations {
     /// Starts a new generation. Closes the vote barrier if the directory is a copy or was already
     /// in doubt. A directory of an earlier version has no file and counts as current. Blocks.
-    pub(crate) fn begin(dir: &Path, run: u64) -> io::Result<Self> {
+    pub(crate) fn begin(files: SmallFiles, run: u64) -> io::Result<Self> {
+        let dir = files.dir();
         let barrier = Arc::new(VoteBarrier::default());
-        let (mut stored, is_copy) = read(&dir.join(FILE_NAME))?;
+        let (mut stored, is_copy) = read(dir)?;
         let is_vouched_for = fs::remove_file(dir.join(NEWEST_MARKER)).is_ok();
         let marker = dir.join(ROLLED_BACK_MARKER);
         let marker = marker.try_exists()?.then_some(marker);
@@ -129,7 +131,7 @@ impl Generations {
         let since = stored.number;
         stored.number = since.saturating_add(1);
         Ok(Self {
-            dir: dir.to_owned(),
+            files,
             run,
             state: Mutex::new(State {
                 stored,
@@ -151,14 +153,10 @@ impl Generations {
             state.stored.outdated &= state.stored.doubtful;
             (state.stored.clone(), state.since)
         };
-        let temporary = self.dir.join(format!("{FILE_NAME}.tmp"));
-        let mut file = File::create(&temporary)?;
-        (stored.inode, stored.born) = file_identity(&file.metadata()?);
-        let text = serde_json::to_string_pretty(&stored).map_err(io::Error::other)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, self.dir.join(FILE_NAME))?;
-        File::open(&self.dir)?.sync_all()?;
+        self.files.replace_with(FILE_NAME, |file| {
+            (stored.inode, stored.born) = file_identity(file);
+            stored.clone()
+        })?;
         self.state.lock().durable = (stored.number, since);
         if let Some(marker) = marker.take() {
             fs::remove_file(marker)?;
@@ -276,34 +274,30 @@ impl Generations {
 
 /// Whether the data directory of a stopped node may be older than the one that it used last.
 pub(crate) fn is_in_doubt(dir: &Path) -> bool {
-    match read(&dir.join(FILE_NAME)) {
+    match read(dir) {
         Ok((stored, is_copy)) => is_copy || stored.doubtful || stored.outdated,
         Err(_) => true,
     }
 }
 
 /// Reads the file, and returns whether it is a copy.
-fn read(path: &Path) -> io::Result<(Stored, bool)> {
-    let text = match fs::read(path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok((Stored::default(), false));
-        }
-        Err(error) => return Err(error),
-    };
-    match serde_json::from_slice::<Stored>(&text) {
+fn read(dir: &Path) -> io::Result<(Stored, bool)> {
+    let path = dir.join(FILE_NAME);
+    match read_json::<Stored>(dir, FILE_NAME) {
         Ok(stored) => {
-            let is_copy = !is_same_file(
-                (stored.inode, stored.born),
-                file_identity(&fs::metadata(path)?),
-            );
+            let is_copy = match fs::metadata(path) {
+                Err(error) if is_damage(&error) => true,
+                file => !is_same_file((stored.inode, stored.born), file_identity(&file?)),
+            };
             Ok((stored, is_copy))
         }
-        Err(error) => {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok((Stored::default(), false)),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(path = %path.display(), %error,
                 "life.json is damaged; treating the data directory as a copy");
             Ok((Stored::default(), true))
         }
+        Err(error) => Err(error),
     }
 }
 
@@ -332,14 +326,14 @@ mod tests {
 
     /// Starts a node on a directory, with this run id.
     fn start(dir: &Path, run: u64) -> Generations {
-        let generations = Generations::begin(dir, run).unwrap();
+        let generations = Generations::begin(SmallFiles::new(dir), run).unwrap();
         generations.store().unwrap();
         generations
     }
 
     /// Starts a node on a file system that was rolled back to this generation.
     fn put_back(dir: &Path, run: u64, number: u64) -> Generations {
-        let generations = Generations::begin(dir, run).unwrap();
+        let generations = Generations::begin(SmallFiles::new(dir), run).unwrap();
         {
             let mut state = generations.state.lock();
             state.since = number;
@@ -382,15 +376,31 @@ mod tests {
         assert!(!start(&there, 4).barrier.is_closed());
         fs::rename(&here, root.path().join("c")).unwrap();
         assert!(!start(&root.path().join("c"), 5).barrier.is_closed());
+        fs::remove_file(there.join("life.json.copy")).unwrap();
         fs::write(there.join(FILE_NAME), "{").unwrap();
         assert!(start(&there, 6).barrier.is_closed(), "damaged");
+    }
+
+    #[test]
+    fn a_repair_does_not_hide_that_a_directory_is_a_copy() {
+        let dirs = [1, 2].map(|_| tempfile::tempdir().unwrap());
+        let (here, there) = (dirs[0].path(), dirs[1].path());
+        start(here, 1);
+        // Creation times differ only after a tick of the system clock.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        fs::copy(here.join("life.json.copy"), there.join("life.json.copy")).unwrap();
+        for dir in [here, there] {
+            fs::write(dir.join(FILE_NAME), "{").unwrap();
+            assert_eq!(SmallFiles::new(dir).repair(FILE_NAME).unwrap(), [FILE_NAME]);
+            assert_eq!(is_in_doubt(dir), dir == there);
+        }
     }
 
     #[test]
     fn the_marker_of_a_rollback_outlasts_a_crash_and_counts_once() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(ROLLED_BACK_MARKER), "").unwrap();
-        drop(Generations::begin(dir.path(), 1).unwrap());
+        drop(Generations::begin(SmallFiles::new(dir.path()), 1).unwrap());
         assert!(start(dir.path(), 2).barrier.is_closed());
         let last = start(dir.path(), 3);
         assert!(last.barrier.is_closed());

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_platform::files::replace_json;
+use roomcast_platform::files::read_json;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::NODE_ID_MAX;
@@ -46,13 +46,17 @@ struct Stored {
 
 /// Reads whether this cluster was superseded in an earlier run. Blocks.
 pub(crate) fn load(local: &LocalNode) -> Result<(), StartError> {
-    let path = local.data_dir.join(FILE_NAME);
-    let stored = match std::fs::read(&path) {
+    let dir = local.data_dir.clone();
+    let stored = match read_json(&dir, FILE_NAME) {
+        Ok(stored) => stored,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => Err(error.to_string()),
-        Ok(bytes) => serde_json::from_slice::<Stored>(&bytes).map_err(|e| e.to_string()),
+        // The file's existence is the decision. Its content only names the other cluster.
+        Err(error) if error.kind() == ErrorKind::InvalidData => Stored {
+            cluster_id: "(unknown)".to_owned(),
+            address: "(unknown)".to_owned(),
+        },
+        Err(source) => return Err(StartError::DataDir { dir, source }),
     };
-    let stored = stored.map_err(|reason| StartError::Damaged { path, reason })?;
     let other = pb::OtherCluster {
         cluster_id: stored.cluster_id,
         address: stored.address,
@@ -209,8 +213,8 @@ async fn store(local: &LocalNode, other: &pb::OtherCluster) -> bool {
         cluster_id: other.cluster_id.clone(),
         address: other.address.clone(),
     };
-    let dir = local.data_dir.clone();
-    let write = move || replace_json(&dir, FILE_NAME, &stored);
+    let files = local.files.clone();
+    let write = move || files.replace(FILE_NAME, &stored);
     let written = local.writes.run(write).await;
     if let Err(error) = &written {
         tracing::warn!(%error, "{FILE_NAME} was not written; trying again");

@@ -36,7 +36,7 @@ pub(crate) async fn enter(
         }
         ready => {
             let identity = find_cluster(config, local, ready, seeds).await?;
-            identity.store(&config.data_dir)?;
+            identity.store(&local.files)?;
             Ok((identity, PeerResponses::new()))
         }
     }
@@ -85,7 +85,7 @@ async fn find_cluster(
                     token: config.entropy.bits64(),
                     ..Identity::ready(me.node_id, me.groups, me.founders)
                 };
-                identity.store(&config.data_dir)?;
+                identity.store(&local.files)?;
                 local.set_identity(&identity);
                 ready = Some(identity);
                 continue;

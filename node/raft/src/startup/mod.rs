@@ -14,6 +14,7 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::errors::RaftError;
+use roomcast_platform::files::SmallFiles;
 use roomcast_types::ids::NodeId;
 
 use crate::api::{Config, StartError};
@@ -73,15 +74,12 @@ pub(crate) fn check_owner(config: &Config, stored: Option<&Identity>) -> Result<
 /// Starts a new disk generation. It is durable before any peer learns of it.
 pub(crate) async fn begin_generation(
     config: &Config,
+    files: &SmallFiles,
     stored: Option<&Identity>,
 ) -> Result<Arc<Generations>, StartError> {
-    let (dir, run, is_new) = (
-        config.data_dir.clone(),
-        config.entropy.bits64(),
-        stored.is_none(),
-    );
+    let (files, run, is_new) = (files.clone(), config.entropy.bits64(), stored.is_none());
     let begun = blocking(move || {
-        let generations = Generations::begin(&dir, run)?;
+        let generations = Generations::begin(files, run)?;
         if !is_new && let Err(error) = generations.store() {
             // A node must be able to start on a full disk.
             tracing::warn!(
@@ -130,7 +128,7 @@ pub(crate) async fn open_log(config: &Config, identity: &Identity) -> Result<Wal
 /// Writes the first entry of every group. It is identical on all founding members, so it does not
 /// matter which one leads first. A node that was added later gets its log from the leader.
 pub(crate) async fn initialize(
-    config: &Config,
+    files: &SmallFiles,
     identity: &Identity,
     wal: &Wal,
     groups: &[Arc<Group>],
@@ -168,13 +166,13 @@ pub(crate) async fn initialize(
         initialized: true,
         ..identity.clone()
     };
-    let dir = config.data_dir.clone();
     let failed = |source| StartError::DataDir {
-        dir: config.data_dir.clone(),
+        dir: files.dir().to_owned(),
         source,
     };
     // After the next step, a directory without a log file counts as lost data.
     wal.drained().await.map_err(failed)?;
-    let stored = blocking(move || done.store(&dir).map_err(io::Error::other)).await;
+    let files = files.clone();
+    let stored = blocking(move || done.store(&files).map_err(io::Error::other)).await;
     stored.map_err(failed)
 }

@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use roomcast_platform::files::replace_json;
+use roomcast_platform::files::{SmallFiles, read_json};
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::GROUPS_MAX;
@@ -125,15 +125,17 @@ impl Identity {
     /// Reads the directory's identity; `None` when it has none. Blocks.
     pub(crate) fn load(dir: &Path) -> Result<Option<Self>, StartError> {
         let path = dir.join(FILE_NAME);
-        let text = match fs::read(&path) {
-            Ok(text) => text,
+        let damaged = |reason: String| StartError::Damaged {
+            path: path.clone(),
+            reason,
+        };
+        let identity: Self = match read_json(dir, FILE_NAME) {
+            Ok(identity) => identity,
+            Err(e) if e.kind() == io::ErrorKind::InvalidData => return Err(damaged(e.to_string())),
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 // If data exists without an identity, the node must not bootstrap a new cluster.
                 return match has_data(dir) {
-                    true => Err(StartError::Damaged {
-                        path,
-                        reason: DATA_WITHOUT_IDENTITY.to_owned(),
-                    }),
+                    true => Err(damaged(DATA_WITHOUT_IDENTITY.to_owned())),
                     false => Ok(None),
                 };
             }
@@ -144,11 +146,6 @@ impl Identity {
                 });
             }
         };
-        let damaged = |reason: String| StartError::Damaged {
-            path: path.clone(),
-            reason,
-        };
-        let identity: Self = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
         if identity.version != VERSION {
             return Err(damaged(format!(
                 "unknown format version {}",
@@ -180,11 +177,13 @@ impl Identity {
     }
 
     /// Replaces the directory's identity durably. Blocks.
-    pub(crate) fn store(&self, dir: &Path) -> Result<(), StartError> {
-        replace_json(dir, FILE_NAME, self).map_err(|source| StartError::DataDir {
-            dir: dir.to_owned(),
-            source,
-        })
+    pub(crate) fn store(&self, files: &SmallFiles) -> Result<(), StartError> {
+        files
+            .replace(FILE_NAME, self)
+            .map_err(|source| StartError::DataDir {
+                dir: files.dir().to_owned(),
+                source,
+            })
     }
 }
 
@@ -274,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_round_trips_and_a_damaged_file_is_rejected() {
+    fn an_identity_round_trips_and_a_damaged_file_without_a_copy_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         assert!(Identity::load(dir.path()).unwrap().is_none());
         let members = [PeerAddress {
@@ -282,9 +281,10 @@ mod tests {
             address: "h:1".to_owned(),
         }];
         let identity = Identity::ready(3, 4, &members);
-        identity.store(dir.path()).unwrap();
+        identity.store(&SmallFiles::new(dir.path())).unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap(), Some(identity));
         assert_eq!(stored_groups(dir.path()).unwrap(), Some(4));
+        fs::remove_file(dir.path().join("node.json.copy")).unwrap();
         fs::write(dir.path().join(FILE_NAME), "{\"node_id\": ").unwrap();
         assert!(matches!(
             Identity::load(dir.path()),
@@ -306,9 +306,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let is_damaged = || matches!(Identity::load(dir.path()), Err(StartError::Damaged { .. }));
         for groups in [0, u32::MAX] {
-            Identity::ready(3, groups, &[]).store(dir.path()).unwrap();
+            Identity::ready(3, groups, &[])
+                .store(&SmallFiles::new(dir.path()))
+                .unwrap();
             assert!(is_damaged(), "{groups} groups");
         }
+        fs::remove_file(dir.path().join("node.json.copy")).unwrap();
         fs::write(dir.path().join(FILE_NAME), b"{\xff").unwrap();
         assert!(is_damaged(), "invalid UTF-8");
     }

@@ -1,6 +1,7 @@
 //! The data directory of a member, and openraft's storage traits on top of it.
 //!
 //! - `identity`: the directory's layout, lock and `node.json`.
+//! - `small_files`: verifies and repairs the small files.
 //! - `log_store`: a group's Raft log, on top of `wal`.
 //! - `state_machine`: applies committed entries.
 //! - `snapshot`: the snapshot files.
@@ -12,6 +13,7 @@ pub(crate) mod blocking;
 pub(crate) mod identity;
 pub(crate) mod log_store;
 pub(crate) mod outgoing;
+pub(crate) mod small_files;
 pub(crate) mod snapshot;
 pub(crate) mod space;
 pub(crate) mod state_machine;

@@ -5,6 +5,7 @@
 
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
+use roomcast_platform::files::SmallFiles;
 use roomcast_proto::peer::snapshot_request::Step;
 use roomcast_types::fuzz::{self, Mutator};
 use tokio::runtime::Runtime;
@@ -427,6 +428,8 @@ fn fuzz_small_files_of_a_data_directory() {
     let address = "127.0.0.1:1".to_owned();
     restore(dir, 1, vec![PeerAddress { id: 1, address }]);
     let node = std::fs::read_to_string(dir.join(identity::FILE_NAME)).unwrap();
+    // The copy would replace most mutations.
+    std::fs::remove_file(dir.join("node.json.copy")).unwrap();
     // The time of creation differs in every run.
     let mut node: serde_json::Value = serde_json::from_str(&node).unwrap();
     node["origin"]["created_ms"] = 7.into();
@@ -445,7 +448,9 @@ fn fuzz_small_files_of_a_data_directory() {
             };
             fuzz::replace_file(&dir.join(name), &bytes);
         }
-        Generations::begin(dir, 9).unwrap().advance();
+        Generations::begin(SmallFiles::new(dir), 9)
+            .unwrap()
+            .advance();
         Peers::new(1, &[], 1, roomcast_platform::memory::Memory::of_machine())
             .contacts
             .load(dir);

@@ -310,6 +310,11 @@ impl Wal {
         Ok(())
     }
 
+    /// Repairs the `synced` file and its copy, and returns those that were damaged. Blocks.
+    pub(crate) fn verify_sync_marker(&self) -> io::Result<Vec<&'static str>> {
+        self.shared.sync_marker.verify(&*self.shared.disk)
+    }
+
     /// Returns a handle to one group's log.
     pub(crate) fn group(&self, id: GroupId) -> GroupLog {
         GroupLog {

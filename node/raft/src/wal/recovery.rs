@@ -17,7 +17,7 @@ use super::index::{EntryId, Index, Marks, SavedVote, Slot};
 use super::options::Options;
 use super::segment::{End, SegmentError, SegmentReader, UNFINISHED};
 use super::segment_id::SegmentId;
-use super::sync_marker::SyncMarker;
+use super::sync_marker::{COPY_NAME, SyncMarker};
 use super::tail::decode_marks;
 
 /// An error from opening a log.
@@ -79,6 +79,7 @@ pub(super) fn recover(
     for name in disk.list().map_err(OpenError::Disk)? {
         match SegmentId::of(&name) {
             Some(id) => drop(present.insert(id)),
+            None if name == COPY_NAME => {}
             None if name.ends_with(UNFINISHED) => disk.remove(&name).map_err(OpenError::Disk)?,
             None => {}
         }

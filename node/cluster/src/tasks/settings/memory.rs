@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use roomcast_platform::files::replace_file;
+use roomcast_platform::files::{SmallFiles, read_json};
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -21,8 +21,8 @@ const FILE_NAME: &str = "settings.json";
 /// one from a version without this file.
 #[derive(Debug, Clone)]
 pub struct SettingsMemory {
-    /// `None` if nothing is persisted.
-    dir: Option<PathBuf>,
+    /// Whether the record is persisted.
+    has_file: bool,
     pub(super) content: Content,
 }
 
@@ -69,13 +69,10 @@ impl SettingsMemory {
     /// node proposes only future changes.
     #[must_use]
     pub fn open(dir: &Path) -> Self {
-        let read = std::fs::read(dir.join(FILE_NAME));
+        let read = read_json(dir, FILE_NAME);
         let is_missing = matches!(&read, Err(error) if error.kind() == io::ErrorKind::NotFound);
         let content = match read {
-            Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::warn!(%error, "{FILE_NAME} is damaged: starting with an empty record");
-                Content::default()
-            }),
+            Ok(content) => content,
             Err(_) if is_missing => {
                 // A node without a cluster has proposed nothing yet.
                 let is_new = matches!(roomcast_raft::stored_groups(dir), Ok(None));
@@ -90,11 +87,11 @@ impl SettingsMemory {
             }
         };
         let memory = Self {
-            dir: Some(dir.to_owned()),
+            has_file: true,
             content,
         };
         if is_missing {
-            memory.store();
+            memory.store(&SmallFiles::new(dir));
         }
         memory
     }
@@ -104,21 +101,19 @@ impl SettingsMemory {
     #[must_use]
     pub fn of_gateway() -> Self {
         Self {
-            dir: None,
+            has_file: false,
             content: Content::default(),
         }
     }
 
     /// Writes the record durably, with blocking I/O. A failure, such as a full disk, is only
     /// logged, and the next start then has an outdated record.
-    pub(super) fn store(&self) {
-        let Some(dir) = &self.dir else {
+    pub(super) fn store(&self, files: &SmallFiles) {
+        if !self.has_file {
             return;
-        };
-        let text = serde_json::to_vec_pretty(&self.content)
-            .expect("strings and numbers serialize to JSON");
-        let stored =
-            std::fs::create_dir_all(dir).and_then(|()| replace_file(dir, FILE_NAME, &text));
+        }
+        let stored = std::fs::create_dir_all(files.dir())
+            .and_then(|()| files.replace(FILE_NAME, &self.content));
         if let Err(error) = stored {
             tracing::warn!(%error, "cannot write {FILE_NAME}");
         }
@@ -145,6 +140,8 @@ mod tests {
         assert_eq!(SettingsMemory::open(&older).content.proposed, None);
 
         std::fs::write(new.join(FILE_NAME), "{").unwrap();
+        assert_eq!(SettingsMemory::open(&new).content, memory.content);
+        std::fs::remove_file(new.join("settings.json.copy")).unwrap();
         assert_eq!(SettingsMemory::open(&new).content, Content::default());
     }
 }

@@ -245,11 +245,14 @@ impl SettingsTracker {
             change(&mut memory.content);
             memory.content != before
         };
-        if is_other && let Some(writes) = local.consensus.directory_writes() {
+        if is_other
+            && let Some(writes) = local.consensus.directory_writes()
+            && let Some(files) = local.consensus.small_files()
+        {
             let _guard = self.storing.lock().await;
             let memory = self.memory.lock().clone();
             let stored = writes.run(move || {
-                memory.store();
+                memory.store(&files);
                 Ok(())
             });
             if stored.await.is_err() {

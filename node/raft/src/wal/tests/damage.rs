@@ -94,8 +94,8 @@ fn a_missing_file_and_a_file_of_another_log_are_rejected() {
             assert!(opened.is_err() || opened.unwrap().has_loss(), "{name}");
             continue;
         }
-        if name == "synced" {
-            assert!(!opened.unwrap().has_loss(), "it knows less, that is all");
+        if name.starts_with("synced") {
+            assert!(!opened.unwrap().has_loss(), "the other copy remains");
             continue;
         }
         let message = opened.unwrap_err().to_string();

@@ -10,6 +10,7 @@ mod fuzz;
 mod shortages;
 mod space;
 mod stalls;
+mod sync_marker;
 
 use std::collections::BTreeMap;
 use std::io;
