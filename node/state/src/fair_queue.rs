@@ -166,13 +166,13 @@ impl<T: Item> FairQueue<T> {
         self.remove_charged(position).or_else(|| self.pop_recent())
     }
 
-    /// Removes the items that fail a test. It visits every item.
-    pub(super) fn retain(&mut self, stays: impl Fn(&T) -> bool) {
-        for item in self.charged.clone().values().filter(|item| !stays(item)) {
-            self.remove_charged(item.position());
-        }
-        self.recent.retain(stays);
-        self.recent_bytes = self.recent.iter().map(Item::bytes).sum();
+    pub(super) fn remove(&mut self, position: Position) -> Option<T> {
+        let Ok(index) = self.find_recent(position) else {
+            return self.remove_charged(position);
+        };
+        let item = self.recent.remove(index);
+        self.recent_bytes -= item.bytes();
+        Some(item)
     }
 
     /// Charges the next item that lies beyond half of the capacity, and returns its position.

@@ -439,14 +439,7 @@ impl GroupState {
             return;
         }
         self.change_namespace(name, |namespace| {
-            for event in &lost {
-                namespace.extended.remove(event.position);
-                if namespace.pinned.remove(&event.position).is_some() {
-                    namespace.pinned_bytes -= u64::from(event.bytes);
-                }
-            }
-            namespace.events.retain(|event| !is_lost(event));
-            lost.iter().for_each(|event| namespace.forget_event(event));
+            lost.iter().for_each(|event| namespace.lose(event));
         });
     }
 

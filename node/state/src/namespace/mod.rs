@@ -411,6 +411,16 @@ impl Namespace {
         }
     }
 
+    /// Drops a retained or pinned event whose payload is lost.
+    pub(super) fn lose(&mut self, event: &EventMeta) {
+        if self.events.remove(event.position).is_some() {
+            self.extended.remove(event.position);
+        } else if self.pinned.remove(&event.position).is_some() {
+            self.pinned_bytes -= u64::from(event.bytes);
+        }
+        self.forget_event(event);
+    }
+
     /// Removes an event that is no longer replayable from its rooms.
     pub(super) fn forget_event(&mut self, event: &EventMeta) {
         self.deleted_count -= usize::from(event.is_deleted);
