@@ -10,6 +10,14 @@ groups:
         annotations:
           summary: "a replica's state differs from that of the other nodes: acknowledged events were lost elsewhere"
           description: "stop the node that reports this and keep its disk, then replace the node; see docs/guides/lost-disks.md"
+      - alert: RoomcastEventsLost
+        expr: "increase(roomcast_events_lost_total[5m]) > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "events are lost, because no member has an intact copy: their readers are told of a gap"
+          description: "check the disks of all members; `roomcast status` and the server log name the namespaces, rooms and offsets; see docs/guides/disks.md#damaged-files"
       - alert: RoomcastOtherClusterIsOlder
         expr: "roomcast_other_cluster > 1"
         for: 1m

@@ -293,8 +293,9 @@ impl Consensus {
             }
             lacking.extend_from_slice(requested);
             rest = lacking;
+            // The next member may be slow, and a copy that is only in memory counts as absent.
+            backfill.store().await?;
         }
-        backfill.store().await?;
         Ok(backfill.stored)
     }
 
@@ -338,6 +339,7 @@ impl Consensus {
             group: request.group,
             indexes: request.indexes.to_vec(),
             background: request.background,
+            absence: None,
         };
         let group = request.group;
         let response = match tokio::time::timeout(limit, client.read_entries(message)).await {

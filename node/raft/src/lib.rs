@@ -6,6 +6,7 @@
 //! - `status`: derives a group's status from openraft's metrics.
 //! - `ticker`: triggers the heartbeats of all groups together.
 //! - `history`: reads and backfills entries from other members.
+//! - `absence`: establishes that no member has an entry.
 //! - `local`: this node's identity and shared state.
 //! - `settings`: limits, timeouts and openraft's configuration.
 //! - `types`: openraft's type configuration.
@@ -35,6 +36,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod absence;
 mod api;
 mod compat;
 mod consensus;
@@ -64,6 +66,7 @@ mod wal;
 #[cfg(test)]
 mod tests;
 
+pub use absence::Absence;
 pub use api::{
     ChangeError, Committed, Config, EffectsApplied, FatalHook, Following, FrozenState, GroupStatus,
     ProposeError, ReadError, RestoreError, SnapshotError, StartError, StateMachine, Timings,

@@ -235,6 +235,12 @@ impl RaftHandler for LocalNode {
         message: pb::ReadEntriesRequest,
     ) -> Result<pb::ReadEntriesResponse, Status> {
         let group = self.group(message.group)?;
+        if let Some(query) = &message.absence {
+            return Ok(pb::ReadEntriesResponse {
+                absent: self.absent(group, query, message.indexes).await?,
+                ..pb::ReadEntriesResponse::default()
+            });
+        }
         // Members must not wait for each other's pools. Each reads one page at a time.
         let is_gateway = message.header.is_some_and(|it| it.from > NODE_ID_MAX);
         let pool = &self.peers.memory.reads;
@@ -254,6 +260,7 @@ impl RaftHandler for LocalNode {
         Ok(pb::ReadEntriesResponse {
             entries,
             looked_at: u32::try_from(looked_at).unwrap_or(u32::MAX),
+            absent: Vec::new(),
         })
     }
 

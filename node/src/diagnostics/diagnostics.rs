@@ -177,6 +177,10 @@ impl Diagnostics {
                 Vec::from_iter(cluster.consensus().other_cluster())
             }
             "MembershipChangePending" => Vec::from_iter(cluster.consensus().pending_change()),
+            "EventsLost" => {
+                let groups = cluster.groups().iter();
+                groups.flat_map(|it| it.replica.recent_losses()).collect()
+            }
             "GatewayDown" => self.gateways.lost(),
             "SlowPeer" => round_trips.iter().filter_map(RoundTrip::excess).collect(),
             _ => Vec::new(),

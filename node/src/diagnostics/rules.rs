@@ -101,6 +101,18 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        what: "events are lost, because no member has an intact copy: their readers are told \
+             of a gap",
+        help: "check the disks of all members; `roomcast status` and the server log name the \
+             namespaces, rooms and offsets",
+        see: "guides/disks.md#damaged-files",
+        ..rule(
+            "EventsLost",
+            "roomcast_events_lost_total",
+            Condition::Increased(0.0),
+        )
+    },
+    Rule {
         what: "there are two clusters, and the nodes of the younger one have stopped serving",
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",

@@ -193,7 +193,7 @@ fn effect_of(effect: effect::Effect) -> Option<Effect> {
         Registered { node, incarnation },
         Detached { position, node, incarnation },
         Founded { epoch, group };
-        effect::Effect::Suspended { .. } => return None,
+        effect::Effect::Suspended { .. } | effect::Effect::Lost { .. } => return None,
         effect::Effect::Published(event) => {
             Effect::Published(Arc::new(Arc::unwrap_or_clone(event).into()))
         }

@@ -84,6 +84,12 @@ pub enum Effect {
         runner: Incarnation,
         session: ExpiredSession,
     },
+    /// The event at `position` was dropped, because no member has its payload.
+    Lost {
+        position: Position,
+        namespace: Arc<str>,
+        rooms: Vec<Arc<str>>,
+    },
     /// The outcome of one operation of a batch.
     Op {
         incarnation: Incarnation,

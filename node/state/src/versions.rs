@@ -46,6 +46,9 @@ pub const LEVEL_OF_MEMORY_LIMITS: u32 = 9;
 /// The feature level at which members send events without the rest of their entries.
 pub const LEVEL_OF_EVENT_READS: u32 = 9;
 
+/// The feature level at which the events that no member has any more are dropped.
+pub const LEVEL_OF_LOST_EVENTS: u32 = 9;
+
 /// The feature level at which a log that may have been rolled back starts a new epoch.
 pub const LEVEL_OF_EPOCHS: u32 = 9;
 

@@ -1,5 +1,7 @@
 //! Tests of several nodes in one process.
 
+mod losses;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +21,9 @@ use crate::propose::completion::Completion;
 use crate::tasks::erasure::Erasures;
 use crate::tasks::retention;
 
-async fn three_nodes(root: &Path) -> Vec<Arc<Cluster>> {
+async fn start_nodes(root: &Path, count: u64) -> Vec<Arc<Cluster>> {
     let (mut members, mut listeners) = (Vec::new(), Vec::new());
-    for id in 1..=3 {
+    for id in 1..=count {
         let listener = edge::bind(([127, 0, 0, 1], 0).into()).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         members.push(PeerAddress { id, address });
@@ -47,7 +49,7 @@ fn renews_own_lease(node: &Cluster) -> bool {
 #[tokio::test(flavor = "current_thread")]
 async fn a_leader_renews_no_lease_after_a_pause_until_a_quorum_responds() {
     let root = tempfile::tempdir().unwrap();
-    let nodes = three_nodes(root.path()).await;
+    let nodes = start_nodes(root.path(), 3).await;
     let renews = || nodes.iter().any(|node| renews_own_lease(node));
     until("the leader renews its lease", renews).await;
 
@@ -82,7 +84,7 @@ fn copies(path: &Path, text: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_event_and_its_duplicate_leave_all_disks_of_a_quiet_cluster() {
     let root = tempfile::tempdir().unwrap();
-    let nodes = three_nodes(root.path()).await;
+    let nodes = start_nodes(root.path(), 3).await;
     let replica = |node: &Cluster| node.groups()[0].replica.whole().unwrap();
     let serve = || nodes.iter().all(|node| node.local.serves().is_ok());
     until("all nodes serve", serve).await;

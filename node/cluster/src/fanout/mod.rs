@@ -297,6 +297,11 @@ impl<S: SocketHooks> Fanout<S> {
                     }
                 }
             }
+            Effect::Lost {
+                position,
+                namespace,
+                rooms,
+            } => self.replica.report_loss(position, &namespace, &rooms),
             Effect::Suspended { incarnation, .. } => self.pending.suspend(incarnation),
             Effect::Registered { incarnation, .. } if self.pending.registered(incarnation) => {
                 // This entry detaches any sockets that an earlier incarnation left.

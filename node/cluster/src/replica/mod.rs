@@ -6,6 +6,7 @@
 //! - `whole`: access to the whole state, which a thin gateway cannot obtain.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
+//! - `losses`: reports the events that no member has any more.
 //! - `remote`: carries a read to another node, and its result back.
 //! - `shared`: values that concurrent reads share.
 //! - `updates`: a replica's recent updates, and the feeds that wait for them.
@@ -14,6 +15,7 @@
 
 pub(crate) mod apply_time;
 pub(crate) mod history;
+mod losses;
 pub(crate) mod queries;
 pub(crate) mod remote;
 pub(crate) mod setting_changes;
@@ -45,6 +47,7 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify, mpsc, watch};
 
 use apply_time::ApplyTime;
+use losses::Losses;
 use setting_changes::Changes;
 use updates::{UpdateBudget, Updates};
 
@@ -122,8 +125,11 @@ pub struct Replica {
     restore_turn: Arc<Mutex<()>>,
     /// The number of snapshots that have replaced the state.
     restores: AtomicU64,
-    /// The value of `restores` at which the log last had all retained events.
+    /// How often damaged entries were removed from the log.
+    rechecks: AtomicU64,
+    /// The value of [`Self::backfill_requests`] at which the log last had all retained events.
     backfilled: AtomicU64,
+    losses: Opaque<parking_lot::Mutex<Losses>>,
     /// Which node last changed each of the group's settings.
     changes: Changes,
     /// The index of the last applied entry.
@@ -157,7 +163,9 @@ impl Replica {
             memory_bytes: AtomicU64::new(0),
             restore_turn: Arc::default(),
             restores: AtomicU64::new(0),
+            rechecks: AtomicU64::new(0),
             backfilled: AtomicU64::new(0),
+            losses: Opaque::new(parking_lot::Mutex::default()),
             changes: Changes::default(),
             applied: watch::Sender::new(0),
             ticked: Notify::new(),
@@ -242,9 +250,14 @@ impl Replica {
         self.restores.load(Ordering::Acquire)
     }
 
-    /// Records that the log has all events of the state after this number of restores.
-    pub(crate) fn set_backfilled(&self, restores: u64) {
-        self.backfilled.store(restores, Ordering::Release);
+    /// How often the log may have come to lack entries that the state refers to.
+    pub(crate) fn backfill_requests(&self) -> u64 {
+        self.restores() + self.rechecks.load(Ordering::Acquire)
+    }
+
+    /// Records that the log has all events of the state after this number of requests.
+    pub(crate) fn set_backfilled(&self, requests: u64) {
+        self.backfilled.store(requests, Ordering::Release);
     }
 
     /// Counts effects that are about to be reported. At the limit, it waits for an empty queue.
@@ -372,7 +385,7 @@ impl StateMachine for Replica {
     }
 
     fn lacks_entries(&self) -> bool {
-        self.backfilled.load(Ordering::Acquire) != self.restores()
+        self.backfilled.load(Ordering::Acquire) != self.backfill_requests()
     }
 
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {

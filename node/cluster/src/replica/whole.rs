@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use roomcast_state::GroupState;
 use roomcast_state::thin::SettingOrigin;
@@ -35,6 +36,12 @@ impl WholeReplica {
     #[must_use]
     pub fn view(&self) -> GroupState {
         self.read(GroupState::clone)
+    }
+
+    /// Makes the backfill look for missing entries again. Call it after purged entries were removed
+    /// from the log although the state may need them.
+    pub(crate) fn recheck_entries(&self) {
+        self.rechecks.fetch_add(1, Ordering::Release);
     }
 
     /// Returns a view, and the origins of its settings.

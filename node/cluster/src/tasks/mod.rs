@@ -4,7 +4,7 @@
 //! - `pinned`: pins events while a backup reads them.
 //! - `retention`: takes snapshots, purges the log and reclaims files.
 //! - `erasure`: schedules the removal of deleted and expired events from the disk.
-//! - `backfill`: fetches the events that are missing after a snapshot install.
+//! - `backfill`: fetches the events that this node lacks, and drops those that all members lack.
 //! - `expiries`: passes expired sessions to the application.
 //! - `settings`: proposes and tracks cluster settings.
 //! - `digest`: hashes the state, to compare replicas.

@@ -339,9 +339,11 @@ metrics_table! {
         "Bytes copied to archives so that their segments could be deleted";
     Gauge history_holes(group) "roomcast_history_holes"
         "Entries with replayable events that are missing from this node's log, by group; they are \
-         fetched from other nodes after a snapshot is installed";
+         fetched from other nodes after a snapshot install or a repair";
     Counter backfilled_bytes() "roomcast_backfilled_bytes_total"
         "Bytes of missing entries fetched from other nodes and stored";
+    Counter events_lost() "roomcast_events_lost_total"
+        "Retained events that were dropped because no member had an intact copy";
     Counter entries_applied() "roomcast_entries_applied_total"
         "Raft log entries applied";
     Gauge apply_longest_seconds(group) "roomcast_apply_longest_seconds"

@@ -1,11 +1,14 @@
 //! History that a snapshot omits: remote reads and backfill.
 
 use std::ops::{Range, RangeInclusive};
+use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_proto::peer::AbsenceQuery;
+use roomcast_testkit::wait::{ensure, eventually};
 
 use super::transfer::left_behind;
-use super::{Cluster, until};
+use super::{Cluster, LIMIT, until};
 use crate::{Part, ReadError, RetainedHistory};
 
 /// Retains these entries in every group.
@@ -105,5 +108,41 @@ async fn entries_missing_after_a_snapshot_are_read_from_peers_and_then_backfille
         cluster.kill(behind).await;
         cluster.start_one(behind).await.unwrap();
     }
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_entry_is_absent_only_if_every_member_says_so() {
+    let mut cluster = Cluster::running(3).await;
+    let behind = left_behind(&mut cluster, 60, 100_000).await;
+    let (asker, other) = ((behind + 1) % 3, (behind + 2) % 3);
+    let index = |number: usize| cluster.node(asker).states[0].commands.lock()[number].0;
+    let (own, remote, lost) = (index(5), index(20), index(35));
+    keep(&cluster, asker, own..own + 1).await;
+    keep(&cluster, other, remote..remote + 1).await;
+    let consensus = cluster.node(asker).consensus.clone();
+    let absent = || async {
+        let round = consensus.absence(0, &[own, remote, lost, u64::MAX]).await;
+        Vec::from_iter(round.confirmed_by(&round))
+    };
+    assert!(absent().await.is_empty(), "a member is silent");
+
+    cluster.start_one(behind).await.unwrap();
+    let responds = || async { ensure(absent().await == [lost], "other entries") };
+    eventually(LIMIT, Duration::from_millis(100), responds).await;
+
+    let state = consensus.member_state().unwrap();
+    let confirms = async |applied, members: &[u64]| {
+        let members = members.to_vec();
+        let query = AbsenceQuery { applied, members };
+        state
+            .local
+            .absent(state.group(0), &query, vec![lost])
+            .await
+            .is_ok()
+    };
+    assert!(confirms(lost, &[1, 2, 3]).await);
+    assert!(!confirms(u64::MAX, &[1, 2, 3]).await, "the member lags");
+    assert!(!confirms(lost, &[1, 2]).await, "a member was not asked");
     cluster.kill_all().await;
 }

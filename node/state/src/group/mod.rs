@@ -13,6 +13,7 @@
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
 //! - `memory`: the memory limit, and the growth that it rejects.
 //! - `moderation`: deleting events, and listing and lifting revocations.
+//! - `losses`: dropping events whose payloads are lost.
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
 //! - `queries`: all other reads, and the form in which a thin gateway sends reads to a replica.
 //! - `thin`: what a thin gateway receives and holds.
@@ -27,6 +28,7 @@ mod connect;
 mod detach;
 mod epochs;
 mod join_replay;
+mod losses;
 mod memory;
 mod moderation;
 pub mod queries;
@@ -683,6 +685,7 @@ impl GroupState {
             Kind::SetStatus(set) => self.set_status(ctx, &set),
             Kind::SetData(set) => self.set_data(ctx, &set),
             Kind::DeleteEvent(delete) => self.delete_event(&delete),
+            Kind::LoseEvent(lose) => self.lose_event(ctx, &lose, effects),
             Kind::LiftRevocation(lift) => self.lift_revocation(&lift),
             Kind::Revoke(revoke) => self.revoke(ctx, &revoke, effects),
         };

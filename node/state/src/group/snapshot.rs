@@ -8,11 +8,11 @@
 
 mod events;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_types::ids::{Incarnation, Pid, Position};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::events::{read_events, write_events};
@@ -26,7 +26,7 @@ use crate::encoding::{
 };
 use crate::footprint::SessionFootprint;
 use crate::lineage::Lineage;
-use crate::namespace::{EventMeta, Namespace};
+use crate::namespace::Namespace;
 use crate::records::Records;
 use crate::revocations::Revocations;
 use crate::room::{Room, Track};
@@ -403,61 +403,6 @@ impl GroupState {
         self.end_over_limit(ctx, &mut effects);
         (self.budget, self.work) = (Budget::default(), 0);
         self.commit_records();
-    }
-
-    /// Marks the events of entries that no log holds any more as dropped, so that no session
-    /// resumes with a gap in its events.
-    pub fn lose_entries(&mut self, entries: &BTreeSet<u64>) {
-        let names: Vec<Arc<str>> = self.namespaces.keys().cloned().collect();
-        for name in names {
-            self.lose_events(&name, entries);
-            self.count_sessions();
-        }
-        self.work = 0;
-    }
-
-    fn lose_events(&mut self, name: &str, entries: &BTreeSet<u64>) {
-        let is_lost =
-            |event: &EventMeta| !event.is_deleted && entries.contains(&event.position.index);
-        let Some(namespace) = self.namespaces.get(name) else {
-            return;
-        };
-        let lost = namespace.all_events().filter(|event| is_lost(event));
-        let lost: Vec<EventMeta> = lost.cloned().collect();
-        for event in &lost {
-            // The rooms record the drop for ordinary sessions. A durable subscriber relies on its
-            // pinned events instead, so the loss is recorded in its session.
-            for id in self.pending_subscribers(name, event) {
-                let session = self.session_mut(&id);
-                session.lost_through = session.lost_through.max(event.position);
-            }
-            self.record_later_drops(name, std::slice::from_ref(event));
-            self.unpin_everywhere(event);
-            self.backlog.unpinned.remove(&(name.into(), event.position));
-        }
-        if lost.is_empty() {
-            return;
-        }
-        self.change_namespace(name, |namespace| {
-            lost.iter().for_each(|event| namespace.lose(event));
-        });
-    }
-
-    /// Removes an event from the pinned list of every subscriber.
-    fn unpin_everywhere(&mut self, event: &EventMeta) {
-        let pinning: Vec<SocketId> = self.pinning.iter().copied().collect();
-        for id in pinning {
-            let Some(subscription) = &mut self.session_mut(&id).subscription else {
-                continue;
-            };
-            if subscription.pinned.remove(&event.position).is_none() {
-                continue;
-            }
-            subscription.pinned_bytes -= u64::from(event.bytes);
-            if subscription.pinned.is_empty() {
-                self.pinning.remove(&id);
-            }
-        }
     }
 }
 

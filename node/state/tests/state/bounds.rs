@@ -434,3 +434,21 @@ fn a_log_remembers_its_last_256_earlier_epochs() {
     assert!(!group.state.has_offset(7, 2) && group.state.has_offset(8, 2));
     assert_eq!(GroupState::decode(&group.state.encode()), Ok(group.state));
 }
+
+#[test]
+fn losing_the_events_of_many_subscribers_takes_several_entries() {
+    let mut group = Group::configured(9, "subscribers_max=1000");
+    for n in 1..=200 {
+        group.ops(&[&format!(
+            "connect s{n} pid=p{n} / name=n{n} manual=yes rooms=a"
+        )]);
+    }
+    group.ops(&["publish server / to=a x"; 503]);
+    let index = group.state.position().index;
+    // The stride removes events from the middle.
+    let lose = |n| script::operation(&format!("lose / at={index}.{}", n * 97 % 503));
+    let results = group.batch((0..500).map(lose).collect());
+    assert_eq!(results, vec![OpResult::Done; 500]);
+    assert!(group.state.position().index > index + 2);
+    assert_eq!(group.state.counts().events, 3);
+}

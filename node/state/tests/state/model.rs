@@ -35,6 +35,7 @@ pub(crate) struct ModelSession {
     /// Where it was attached or last listed as an exception. Reports up to here do not apply to it.
     pub(crate) held: Position,
     /// The last dropped event of a membership with further events, while events were pinned for it.
+    /// For a durable subscriber, also the last event that was lost before its acknowledgement.
     pub(crate) before_pinned: Position,
     /// Every membership that it ever had: room, from, to.
     pub(crate) intervals: Vec<(String, Position, Option<Position>)>,
@@ -549,7 +550,10 @@ impl Model {
 /// Whether an event that a durable subscriber has not acknowledged has left retention.
 fn has_pinned(events: &[ModelEvent], session: &ModelSession) -> bool {
     let is_pinned = |event: &ModelEvent| {
-        event.beyond && event.position > session.cursor && session.reached_by(event)
+        event.beyond
+            && !event.dropped
+            && event.position > session.cursor
+            && session.reached_by(event)
     };
     session.subscriber.is_some() && events.iter().any(is_pinned)
 }

@@ -42,6 +42,7 @@ impl Model {
                 })
             }
             Kind::DeleteEvent(delete) => self.delete(delete),
+            Kind::LoseEvent(lose) => self.lose(lose),
             Kind::LiftRevocation(lift) => self.lift(lift),
             Kind::Revoke(revoke) => self.revoke(at, revoke),
             Kind::Join(join) => self.join(incarnation, at, join),
@@ -322,6 +323,22 @@ impl Model {
         let event = events.find(|it| Some(it.position) == at && it.namespace == delete.namespace);
         event.ok_or(Refusal::Stale)?.deleted = true;
         self.release_aged();
+        Ok(OpResult::Done)
+    }
+
+    fn lose(&mut self, lose: &command::LoseEvent) -> Result<OpResult, Refusal> {
+        let at = lose.position.map(|at| Position::new(at.index, at.op));
+        let mut events = self.events.iter_mut().filter(|event| event.is_readable());
+        let event = events.find(|it| Some(it.position) == at && it.namespace == lose.namespace);
+        let event = event.ok_or(Refusal::Stale)?;
+        (event.beyond, event.dropped) = (true, true);
+        (event.early, event.pinned_by) = (false, None);
+        for session in self.sessions.values_mut() {
+            let waits = session.subscriber.is_some() && session.cursor < event.position;
+            if waits && session.reached_by(event) {
+                session.before_pinned = session.before_pinned.max(event.position);
+            }
+        }
         Ok(OpResult::Done)
     }
 

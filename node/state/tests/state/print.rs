@@ -41,6 +41,11 @@ pub(crate) fn positions(all: &[Position]) -> String {
 /// One effect, on one line.
 pub(crate) fn effect(effect: &Effect) -> String {
     match effect {
+        Effect::Lost {
+            position: at,
+            namespace,
+            rooms: names,
+        } => format!("{} lost in {namespace}: {}", position(*at), rooms(names)),
         Effect::Joined {
             position: at,
             socket: id,

@@ -290,6 +290,10 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
             namespace: words.word().to_owned(),
             offset: Some(offset(words.word())),
         }),
+        "lose" => Kind::LoseEvent(command::LoseEvent {
+            namespace: words.word().to_owned(),
+            position: named_position(words, "at"),
+        }),
         "lift" => {
             use command::lift_revocation::Whose;
             let identity = words.value("identity").map(|it| Whose::Identity(it.into()));

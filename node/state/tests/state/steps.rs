@@ -97,7 +97,7 @@ pub(crate) struct Act {
 pub(crate) fn act() -> impl Strategy<Value = Act> {
     let some = || prop::collection::vec(0..5usize, 1..3);
     (
-        0..29u8,
+        0..30u8,
         0..12usize,
         some(),
         some(),
@@ -205,6 +205,7 @@ impl World {
             27 if act.number < 250 => revoke(act),
             28 if act.number < 400 => lift(act),
             28 => self.delete(act),
+            29 => self.lose(act),
             24..=26 => sockets(act, namespace, (rooms, except), shared),
             14 => {
                 let epoch = self.some_epoch(act) + u64::from(act.number.is_multiple_of(50));
@@ -260,6 +261,19 @@ impl World {
             namespace: NAMESPACES[usize::from(act.odd)].to_owned(),
             offset: Some(command::Offset {
                 epoch: self.some_epoch(act),
+                index: at.index,
+                op: at.op,
+            }),
+        })
+    }
+
+    /// Loses one of the last events, which may have been dropped or deleted.
+    fn lose(&self, act: &Act) -> Kind {
+        let event = self.model.events.iter().rev().nth(act.pick);
+        let at = event.map(|event| event.position).unwrap_or_default();
+        Kind::LoseEvent(command::LoseEvent {
+            namespace: NAMESPACES[usize::from(act.odd)].to_owned(),
+            position: Some(command::Position {
                 index: at.index,
                 op: at.op,
             }),

@@ -267,6 +267,12 @@ pub const SNAPSHOT_LOW_SPACE_BYTES: u64 = 4 * 1024 * 1024;
 pub const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 1024 * 1024;
 /// Entries requested from other nodes in one step of a backfill.
 pub const BACKFILL_STEP_ENTRIES: usize = 64 * 1024;
+/// Lost events that one round of a backfill drops. The next round continues.
+pub const LOST_EVENTS_PER_ROUND_MAX: usize = 64 * 1024;
+/// Lost events of one group and alert that the server log names. Further ones are only counted.
+pub const LOST_EVENTS_LOGGED_MAX: usize = 1_000;
+/// Rooms with lost events that an alert names per group, and the server log per event.
+pub const LOST_ROOMS_LISTED_MAX: usize = 10;
 /// Bytes of log entries kept in memory, over all groups.
 pub const LOG_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes per preallocated log segment. Space is reclaimed in whole segments. A larger entry gets a

@@ -1,11 +1,14 @@
 //! Tests of restoring a state as a new log, and of losing log entries.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use prost::Message;
 use roomcast_proto::command::{
     Batch, Command, Connect, Founding, Offset, Op, Publish, Register, Resume, command::Body,
     op::Kind, resume,
 };
+use roomcast_types::ids::SocketId;
 
 use super::*;
 use crate::{
@@ -169,6 +172,7 @@ fn a_resume_fails_only_if_it_needs_a_lost_event() {
     let history = log.state.room_events("/", ROOM, HistoryFrom::Oldest, 10);
     assert_eq!(history.positions, [events[0], events[2]]);
     assert!(!history.complete);
+    assert_eq!(log.state.floor("/"), events[1], "streams report the gap");
     for number in [1, 2] {
         let resumed = log.resume(number, OLD_EPOCH, events[0]);
         assert_eq!(resumed, Err(ResumeRefusal::Dropped), "{number}");

@@ -102,6 +102,7 @@ wire_enum! {
         14 => Detached { position, node, incarnation },
         15 => Founded { epoch, group },
         16 => Suspended { incarnation, sequence },
+        17 => Lost { position, namespace, rooms },
     }
 }
 
@@ -278,6 +279,8 @@ impl Splitter<'_> {
             } => drop(self.send(*to, effect)),
             // The state no longer says whether the node is a gateway.
             Effect::Detached { node, .. } => self.draft(*node).add(&Item::Effect(effect.clone())),
+            // A gateway's readers learn of the gap from their queries.
+            Effect::Lost { .. } => {}
             // A gateway has seen its detach before its batches are rejected.
             Effect::UnknownProducer { .. } | Effect::Gap { .. } | Effect::Founded { .. } => {}
         }
