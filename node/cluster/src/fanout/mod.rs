@@ -308,11 +308,8 @@ impl<S: SocketHooks> Fanout<S> {
                 self.close_all(CloseReason::Fenced);
             }
             Effect::Detached { incarnation, .. } | Effect::UnknownProducer { incarnation, .. } => {
-                self.end_incarnation(
-                    incarnation,
-                    OperationError::Unavailable,
-                    CloseReason::Fenced,
-                );
+                let error = OperationError::Unavailable;
+                self.end_incarnation(incarnation, error, CloseReason::Fenced);
             }
             other => self.depart(other),
         }
