@@ -11,6 +11,7 @@ pub(crate) const BUGS: &[&str] = &[
     // Classic faults.
     "acknowledge-before-fsync",
     "log-without-fsync",
+    "granted-vote-not-stored",
     "snapshot-name-not-synced",
     "deliver-before-commit",
     "resume-without-fence",

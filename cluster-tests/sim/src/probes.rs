@@ -15,6 +15,7 @@ pub(crate) enum Source {
 #[rustfmt::skip]
 pub(crate) const PROBES: &[(&str, Source)] = &[
     ("power loss undid a change of a file name", Call),
+    ("vote granted", Call),
     ("log truncated by a new leader", Call),
     ("leader change during a membership change", Call),
     ("snapshot skipped because the log has its last entry", Call),

@@ -21,6 +21,7 @@ use crate::group::Group;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
 use crate::network::heartbeat::report_disk;
+use crate::network::promises;
 use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
@@ -99,6 +100,7 @@ impl RaftHandler for LocalNode {
         let (id, at_input) = (group.id, fault.clone());
         let (generations, follower) = (self.generations.clone(), group.clone());
         let heard = group.heard.clone();
+        let term = first.vote.map_or(0, |vote| vote.term);
         // Only a stream of entries allows the follower to omit responses.
         let (has_entries, reads_lag) = (first.only_news, first.reads_disk_lag);
         let mut last_ack = has_entries.then(LastAck::default);
@@ -133,7 +135,8 @@ impl RaftHandler for LocalNode {
         let responses =
             tokio_stream::StreamExt::filter_map(responses, move |response| match response {
                 Ok(outcome) => {
-                    if outcome.is_ok() {
+                    if let Ok(last) = outcome {
+                        promises::entries(id, term, last);
                         heard.now();
                     }
                     let is_due = last_ack
@@ -192,6 +195,9 @@ impl RaftHandler for LocalNode {
             false => group.raft.vote(request).await,
         };
         let response = response.map_err(|e| Status::unavailable(e.to_string()))?;
+        if response.vote_granted && !message.pre_vote {
+            promises::vote(group.id, &response.vote);
+        }
         Ok(vote_response_to_wire(&response, generations.for_peer(from)))
     }
 

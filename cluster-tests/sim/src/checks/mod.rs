@@ -1,5 +1,6 @@
 //! The checks that look at nodes. `clients` checks what clients receive.
 //!
+//! - `durability`: no response promises more than the disk has.
 //! - `end`: what must hold after all faults have ended.
 //! - `log`: what a node must never write to its log.
 //! - `majority`: the other members while one node has a fault.
@@ -8,6 +9,7 @@
 //! - `overload`: memory, leaders and bystanders under load.
 //! - `resources`: connections, tasks and memory at the end.
 
+pub(crate) mod durability;
 pub(crate) mod end;
 pub(crate) mod log;
 pub(crate) mod majority;

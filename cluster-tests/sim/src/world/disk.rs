@@ -244,6 +244,23 @@ impl Disk {
         image
     }
 
+    /// Visits what no power loss can take from the files of a directory, starting at the name
+    /// `first`. A file's trailing zeros may be missing.
+    pub(crate) fn read_durable(
+        &self,
+        directory: &str,
+        first: &str,
+        mut visit: impl FnMut(&str, &[u8]),
+    ) {
+        let (image, directory) = (self.image.borrow(), self.root.join(directory));
+        let names = image.durable_names.range(directory.join(first)..);
+        for (path, entry) in names.take_while(|(path, _)| path.starts_with(&directory)) {
+            if let (Entry::File(id), Some(name)) = (entry, path.file_name()) {
+                visit(&name.to_string_lossy(), &image.files[id].durable.bytes);
+            }
+        }
+    }
+
     /// Replaces the content of a disk that no process uses.
     pub(crate) fn write_image(&self, image: Image) {
         let written = files::unrecorded(|| -> std::io::Result<()> {

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use roomcast_platform::edge::{Pending, Simulator, TcpListener, TcpStream, Work};
+use roomcast_platform::edge::{Pending, Promise, Simulator, TcpListener, TcpStream, Work};
 use roomcast_platform::metrics::Metrics;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
 
 use super::process::{self, End, Process};
-use super::{network, plan, threads};
+use super::{heap, network, plan, threads};
 
 /// Small enough that a transfer has several chunks.
 const SNAPSHOT_CHUNK_BYTES: u64 = 512;
@@ -82,5 +82,11 @@ impl Simulator for Edge {
 
     fn reached(&self, name: &'static str) {
         super::reached(name);
+    }
+
+    fn promised(&self, group: u32, promise: Promise) {
+        if !process::has_ended() {
+            heap::uncounted(|| crate::checks::durability::check(&caller(), group, promise));
+        }
     }
 }

@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 
 use super::disk::Disk;
 use super::{clock, files, heap, network, observe, threads};
+use crate::checks::durability::DurableLog;
 use crate::plan::Machine;
 
 /// Why a process has ended.
@@ -62,6 +63,7 @@ pub(crate) struct Process {
     pub(crate) last_error: RefCell<String>,
     /// Whether a call to the disk has failed in this run.
     pub(crate) had_disk_error: Cell<bool>,
+    pub(crate) durable_log: RefCell<DurableLog>,
     /// Replaces the runtime's clock during a pause.
     pub(super) manual_clock: Cell<Option<Duration>>,
     pub(super) recorder: Box<dyn metrics::Recorder>,
@@ -119,6 +121,7 @@ impl Process {
             wall_offset_ms: Cell::default(),
             last_error: RefCell::default(),
             had_disk_error: Cell::default(),
+            durable_log: RefCell::default(),
             manual_clock: Cell::default(),
             recorder: Box::new(recorder),
             metrics,

@@ -20,6 +20,25 @@ pub use real::*;
 #[cfg(feature = "simulation")]
 pub use simulated::*;
 
+/// What a response tells another node about the sender's disk, for one Raft group.
+#[derive(Debug, Clone, Copy)]
+pub enum Promise {
+    /// The sender has granted its vote.
+    Vote {
+        /// The candidate's term.
+        term: u64,
+        /// The candidate's node ID.
+        candidate: u64,
+    },
+    /// The sender has a leader's entries, in its log or in a snapshot.
+    Entries {
+        /// The leader's term.
+        term: u64,
+        /// The term and the index of the last of these entries.
+        last: Option<(u64, u64)>,
+    },
+}
+
 /// Like `tokio::spawn`, for one more allocation. The compiler then generates tokio's task code once
 /// for each type of result, not for each future. Paths that run for every event use `tokio::spawn`.
 pub fn spawn<T: Send + 'static>(

@@ -120,3 +120,7 @@ pub const fn is_planted(_name: &'static str) -> bool {
 
 /// Called by [`crate::probe`].
 pub const fn reached(_name: &'static str) {}
+
+/// Called before a response is sent. The simulator checks that its promise is durable.
+#[inline(always)]
+pub const fn promised(_group: u32, _promise: super::Promise) {}

@@ -4,10 +4,12 @@
 //! - `lent`: takes a request stream back from a call that was given up.
 //! - `acks`: which appends are acknowledged, and when an acknowledgement is overdue.
 //! - `heartbeat`: pipelined heartbeats.
+//! - `promises`: tells the simulation what a response promises.
 //! - `survey`: `Identify` requests, which ask a node for its cluster and its logs.
 
 pub(crate) mod acks;
 pub(crate) mod client;
 pub(crate) mod heartbeat;
 mod lent;
+pub(crate) mod promises;
 pub(crate) mod survey;

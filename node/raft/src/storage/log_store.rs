@@ -427,6 +427,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             voted_for: vote.leader_id.voted_for,
             committed: vote.committed,
         };
+        if is_planted("granted-vote-not-stored") && !vote.committed {
+            return Ok(());
+        }
         self.durably(|done| self.log.save_vote(vote, done)).await?;
         self.votes.send_replace(());
         Ok(())

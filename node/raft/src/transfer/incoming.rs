@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::partial::{Offered, TransferId};
 use crate::convert::{check_leader, snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
 use crate::group::Group;
+use crate::network::promises;
 use crate::storage::space::has_room_for_snapshot;
 use crate::types::{LogId, Vote};
 
@@ -100,7 +101,7 @@ impl Incoming {
                 let vote = vote.ok_or_else(|| {
                     Status::aborted("the snapshot does not match this node's log")
                 })?;
-                return Ok(ResponseStep::Installed(vote_to_wire(&vote)));
+                return Ok(self.installed(vote, last));
             }
             Stage::Offered(transfer_id, received, length) => {
                 self.stage = Stage::Receiving(transfer_id, received, length);
@@ -129,9 +130,18 @@ impl Incoming {
         let partial_snapshot = self.group.partial_snapshot.clone();
         let complete = move || partial_snapshot.complete(transfer_id);
         let file = self.group.writes.run(complete).await.map_err(disk)?;
+        let last = file.meta.last_log_id;
         let response = self.group.install(self.vote, file).await;
         let response = response.map_err(Status::unavailable)?;
-        Ok(ResponseStep::Installed(vote_to_wire(&response)))
+        Ok(self.installed(response, last))
+    }
+
+    /// The last response. Any vote but the sender's rejects the snapshot.
+    fn installed(&self, vote: Vote, last: Option<LogId>) -> ResponseStep {
+        if vote == self.vote {
+            promises::entries(self.group.id, vote.leader_id.term, last);
+        }
+        ResponseStep::Installed(vote_to_wire(&vote))
     }
 }
 

@@ -21,7 +21,7 @@ pub use threads::*;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::Notify;
 
-use super::real;
+use super::{Promise, real};
 use crate::metrics::Metrics;
 
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -42,6 +42,7 @@ pub trait Simulator: Sync {
     fn tuned(&self, name: &'static str, value: u64) -> u64;
     fn is_planted(&self, name: &'static str) -> bool;
     fn reached(&self, name: &'static str);
+    fn promised(&self, group: u32, promise: Promise);
 }
 
 static SIMULATOR: OnceLock<&'static dyn Simulator> = OnceLock::new();
@@ -108,5 +109,11 @@ pub fn is_planted(name: &'static str) -> bool {
 pub fn reached(name: &'static str) {
     if let Some(simulator) = simulator() {
         simulator.reached(name);
+    }
+}
+
+pub fn promised(group: u32, promise: Promise) {
+    if let Some(simulator) = simulator() {
+        simulator.promised(group, promise);
     }
 }
