@@ -7,15 +7,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::checks;
 use crate::clients::Order;
 use crate::cluster::{CLIENTS, DISK_RESERVE_BYTES, Node};
-use crate::plan::{Action, Fault, Step};
+use crate::plan::{Action, Fault, Moment, Step};
 use crate::run::Run;
 use crate::world::disk::Trap;
 use crate::world::network::{self, Partition};
 use crate::world::process::End;
 use crate::world::{self, clock, fired, note, one_in, pick, random, random_ms};
+use crate::{checks, moments};
 
 type Directions = Vec<(IpAddr, IpAddr)>;
 
@@ -154,8 +154,24 @@ async fn of_nodes(run: &Run, fault: Fault, nodes: &[Rc<Node>], time: Duration) {
             sleep(time.min(Duration::from_secs(2))).await;
             change_links(&directions, |sim, from, to| sim.repair_oneway(from, to));
         }
+        Fault::SilenceUntilDetach => silence_until_detach(nodes, outgoing).await,
         _ => drop(join_all(nodes.iter().map(|node| of_node(fault, node, time))).await),
     }
+}
+
+/// The batches of these nodes then reach the leader just before or after their detach.
+async fn silence_until_detach(nodes: &[Rc<Node>], outgoing: Directions) {
+    let pauses = one_in(2);
+    let _partition = (!pauses).then(|| Partition::new(outgoing));
+    let paused = Vec::from_iter(
+        nodes
+            .iter()
+            .filter(|_| pauses)
+            .filter_map(|it| it.process()),
+    );
+    paused.iter().for_each(|process| process.pause());
+    moments::next(Moment::Detach).await;
+    paused.iter().for_each(|process| process.wake());
 }
 
 fn pairs(sources: &[IpAddr], targets: &[IpAddr]) -> Directions {

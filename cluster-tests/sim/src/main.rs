@@ -7,6 +7,7 @@
 //! - `commands`: the commands of this program.
 //! - `faults`: injects faults.
 //! - `load`: offers more work than the cluster has resources for.
+//! - `moments`: waits for the moments at which steps are aimed.
 //! - `operator`: operators who follow the manual.
 //! - `outcome`: the result of a run.
 //! - `plan`: what a run does.
@@ -24,6 +25,7 @@ mod cluster;
 mod commands;
 mod faults;
 mod load;
+mod moments;
 mod operator;
 mod outcome;
 mod plan;

@@ -16,6 +16,10 @@ pub(crate) enum Source {
 pub(crate) const PROBES: &[(&str, Source)] = &[
     ("power loss undid a change of a file name", Call),
     ("vote granted", Call),
+    ("received snapshot stored", Call),
+    ("step directly after a vote", Call),
+    ("step directly after a detach", Call),
+    ("step directly after a snapshot install", Call),
     ("log truncated by a new leader", Call),
     ("leader change during a membership change", Call),
     ("snapshot skipped because the log has its last entry", Call),

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::operator::Operator;
 use crate::outcome::Outcome;
 use crate::plan::{Action, Plan, Step, Who};
 use crate::world::{self, clock, fail, network, note};
-use crate::{api, checks, faults};
+use crate::{api, checks, faults, moments};
 
 /// How long anything may take while no fault is active.
 const LIVENESS_BOUND: Duration = Duration::from_secs(60);
@@ -40,6 +41,8 @@ pub(crate) struct Run {
     pub(crate) disk_pause: Cell<(Duration, Duration)>,
     pub(crate) steps_begun: Cell<u32>,
     pub(crate) steps_under_way: Cell<u32>,
+    /// The host of the moment that has last released a step.
+    involved: Cell<Option<IpAddr>>,
 }
 
 /// Runs a plan on a new thread, and sends the outcome. A process can do this only once.
@@ -84,6 +87,7 @@ fn simulate(plan: &'static Plan) {
         disk_pause: Cell::default(),
         steps_begun: Cell::new(0),
         steps_under_way: Cell::new(0),
+        involved: Cell::default(),
     }));
     network::add_host(CLIENTS);
     sim.host(CLIENTS, move || async move {
@@ -118,6 +122,13 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     run.clients.start.notify_one();
     join_all(steps.iter().map(|step| async move {
         sleep(Duration::from_millis(step.at_ms)).await;
+        if let Some(moment) = step.after {
+            let Some(host) = moments::next(moment).await else {
+                return;
+            };
+            note(format!("the next step follows the moment {moment:?}"));
+            run.involved.set(Some(host));
+        }
         run.steps_begun.update(|count| count + 1);
         run.steps_under_way.update(|count| count + 1);
         if !matches!(step.action, Action::Load(_)) {
@@ -196,6 +207,7 @@ impl Run {
             Who::Any => None,
             Who::First => members().next(),
             Who::Last => members().next_back(),
+            Who::Involved => members().find(|node| Some(node.host.get()) == self.involved.get()),
             Who::Leader => {
                 let leader = self.leader().await;
                 members().find(|node| Some(node.id.get()) == leader)

@@ -5,7 +5,9 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::{Action, Fault, NEWEST_FEATURE_LEVEL, Operation, Plan, Retention, Setup, Step, Who};
+use super::{
+    Action, Fault, Moment, NEWEST_FEATURE_LEVEL, Operation, Plan, Retention, Setup, Step, Who,
+};
 
 /// Every fourth seed has scarce resources.
 pub(crate) fn generate(seed: u64) -> Plan {
@@ -41,6 +43,9 @@ fn generate_ample(seed: u64) -> Plan {
         }
     }
     add_prerequisites(rng, &setup, &mut steps);
+    if setup.founders > 1 && rng.random_ratio(1, 3) {
+        aim_at_moment(rng, &mut setup, &mut steps);
+    }
     if rng.random_ratio(1, 12) {
         begin_with_outage(rng, &mut steps);
     } else if rng.random_ratio(1, 20) {
@@ -98,6 +103,7 @@ fn step(rng: &mut StdRng, action: Action, span_ms: u64) -> Step {
     let longest_ms = of(rng, &[300, 2_000, 8_000, 16_000]);
     Step {
         at_ms: rng.random_range(0..span_ms),
+        after: None,
         action,
         who: of(
             rng,
@@ -133,6 +139,55 @@ fn add_prerequisites(rng: &mut StdRng, setup: &Setup, steps: &mut Vec<Step>) {
     }
 }
 
+/// Provokes a moment, and adds crashes and delays that wait for it.
+fn aim_at_moment(rng: &mut StdRng, setup: &mut Setup, steps: &mut Vec<Step>) {
+    use Fault::{Delay, HungDisk, Kill, OneWayPartition, Partition, Pause, PowerLoss};
+    let moment = of(rng, Moment::ALL);
+    let (cause, who, for_ms) = match moment {
+        Moment::Vote => (of(rng, &[Kill, Partition, Pause]), Who::Leader, 2_500),
+        Moment::Detach => (of(rng, &[Kill, Fault::SilenceUntilDetach]), Who::Any, 7_000),
+        Moment::SnapshotInstall => {
+            (setup.snapshots_eagerly, setup.pace_ms) = (true, setup.pace_ms.min(400));
+            (of(rng, &[Kill, Partition]), Who::Last, 7_000)
+        }
+    };
+    let cause = Step {
+        who,
+        for_ms,
+        ..step(rng, Action::Fault(cause), 10_000)
+    };
+    for _ in 0..rng.random_range(1..4) {
+        let faults = [
+            Kill,
+            PowerLoss,
+            PowerLoss,
+            Pause,
+            Delay,
+            HungDisk,
+            OneWayPartition,
+        ];
+        steps.push(Step {
+            at_ms: cause.at_ms,
+            after: Some(moment),
+            action: Action::Fault(of(rng, &faults)),
+            who: of(
+                rng,
+                &[
+                    Who::Involved,
+                    Who::Involved,
+                    Who::Involved,
+                    Who::Leader,
+                    Who::All,
+                ],
+            ),
+            // After a short crash, a node returns within the same election.
+            for_ms: of(rng, &[0_u64, 300, 3_000]) + rng.random_range(10..100),
+            traffic: None,
+        });
+    }
+    steps.push(cause);
+}
+
 /// Adds slow readers that fill their buffers, which needs a heavy load and a long pause together.
 /// In most of these seeds, the retention is too short for them.
 fn let_readers_fall_behind(rng: &mut StdRng, setup: &mut Setup, steps: &mut Vec<Step>) {
@@ -150,6 +205,7 @@ fn begin_with_outage(rng: &mut StdRng, steps: &mut Vec<Step>) {
     steps.iter_mut().for_each(|step| step.at_ms += OUTAGE_MS);
     steps.push(Step {
         at_ms: 0,
+        after: None,
         action: Action::Fault(of(rng, &Fault::NEED_FAILOVER)),
         who: of(rng, &[Who::Leader, Who::Leader, Who::Any]),
         for_ms: OUTAGE_MS,

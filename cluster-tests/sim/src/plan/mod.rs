@@ -119,6 +119,9 @@ pub(crate) enum Retention {
 pub(crate) struct Step {
     /// The time after the cluster has first become ready.
     pub(crate) at_ms: u64,
+    /// Delays the step until directly after the next such moment. Without one, it is skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) after: Option<Moment>,
     pub(crate) action: Action,
     /// The nodes that the action concerns.
     #[serde(default)]
@@ -144,6 +147,8 @@ pub(crate) enum Who {
     First,
     /// The newest member.
     Last,
+    /// The node at which the step's moment occurred.
+    Involved,
     /// A random subset of the nodes.
     Some,
     All,
@@ -196,6 +201,8 @@ listed! {
         Delay,
         /// Loses packets without retransmission, so that connections hang permanently.
         HalfOpen,
+        /// Pauses a node or holds back what it sends, until the next detach. Ignores `for_ms`.
+        SilenceUntilDetach,
         SlowReader,
         ReconnectStorm,
         /// A client reconnects while its old connection stays open.
@@ -251,6 +258,18 @@ listed! {
         MassResume,
         /// No disk finishes a sync.
         DiskPause,
+    }
+}
+
+listed! {
+    /// The start of a short window, which a fault at a random time rarely hits.
+    Moment {
+        /// A node grants its vote.
+        Vote,
+        /// A leader proposes to detach a node.
+        Detach,
+        /// A node has stored a leader's snapshot, and has yet to load it and to purge its log.
+        SnapshotInstall,
     }
 }
 

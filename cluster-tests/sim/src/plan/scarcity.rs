@@ -86,6 +86,7 @@ pub(super) fn add_to(mut plan: Plan) -> Plan {
         let is_pause = load == Load::DiskPause;
         plan.steps.push(Step {
             at_ms: at_ms.saturating_sub(3_000),
+            after: None,
             action: Action::Load(load),
             who: Who::Any,
             for_ms: if is_pause {

@@ -30,7 +30,7 @@ pub(super) fn set(now: Duration) {
     NOW.set(now);
 }
 
-pub(super) fn tick() -> Duration {
+pub(crate) fn tick() -> Duration {
     Duration::from_millis(super::plan().setup.tick_ms)
 }
 

@@ -30,6 +30,7 @@ mod threads;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::thread::LocalKey;
 use std::time::Duration;
@@ -49,6 +50,7 @@ thread_local! {
     static RNG: RefCell<StdRng> = RefCell::new(StdRng::seed_from_u64(0));
     static TRACE: RefCell<Xxh3> = const { RefCell::new(Xxh3::new()) };
     static OUTCOME: RefCell<Outcome> = RefCell::default();
+    static LAST_REACHED: RefCell<BTreeMap<String, (Duration, IpAddr)>> = RefCell::default();
     static COMMANDS: RefCell<Vec<Command>> = const { RefCell::new(Vec::new()) };
     static PLAN: Cell<Option<&'static Plan>> = const { Cell::new(None) };
 }
@@ -151,6 +153,15 @@ pub(crate) fn fired(kind: &str) {
 pub(crate) fn reached(probe: &str) {
     assert!(crate::probes::exists(probe), "unknown probe: {probe}");
     OUTCOME.with_borrow_mut(|outcome| increment(&mut outcome.probes, probe));
+    if let Some(process) = process::current().filter(|_| !process::has_ended()) {
+        LAST_REACHED
+            .with_borrow_mut(|all| all.insert(probe.to_owned(), (clock::now(), process.host)));
+    }
+}
+
+/// When a node last reached a probe, and the node's host.
+pub(crate) fn last_reached(probe: &str) -> Option<(Duration, IpAddr)> {
+    LAST_REACHED.with_borrow(|all| all.get(probe).copied())
 }
 
 pub(crate) fn has_reached(probe: &str) -> bool {

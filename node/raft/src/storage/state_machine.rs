@@ -199,6 +199,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let snapshots = self.snapshots.clone();
         let (writes, kept) = (self.writes.clone(), file.clone());
         writes.run(move || snapshots.keep(&kept)).await?;
+        roomcast_platform::probe!("received snapshot stored");
         let load = Box::pin(async move {
             let state = writes.run(move || file.state()).await;
             state.map_err(|error| crate::api::RestoreError(error.to_string()))
