@@ -13,6 +13,7 @@ use roomcast_platform::logging::with_causes;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 
+use crate::backend;
 use crate::plan::{NEWEST_FEATURE_LEVEL, Retention, Setup};
 use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
@@ -371,12 +372,23 @@ fn fixed_flags(setup: &Setup) -> Flags {
         ("outbox-frames-max", &outbox_frames),
     ];
     let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
+    let (mut by_room, mut by_namespace) = (Vec::new(), Vec::new());
     // These rules make events leave retention out of order.
     if setup.retention == Retention::Short && setup.feature_level == NEWEST_FEATURE_LEVEL {
-        flags.push(("retention-by-room", ROOM_RULES.to_owned()));
+        by_room.push(ROOM_RULES.to_owned());
     }
     if setup.scarcity.is_some() {
-        flags.push(("retention-by-namespace", LOAD_RETENTION.to_owned()));
+        by_namespace.push(LOAD_RETENTION.to_owned());
+    }
+    if setup.has_backend {
+        by_room.extend(backend::room_rules());
+        by_namespace.push(backend::namespace_retention());
+    }
+    for (name, rules) in [
+        ("retention-by-room", by_room),
+        ("retention-by-namespace", by_namespace),
+    ] {
+        flags.extend((!rules.is_empty()).then(|| (name, rules.join(","))));
     }
     flags
 }

@@ -16,7 +16,8 @@ const REPEATED_SEEDS: u64 = 20;
 /// timing of the original run.
 const SCENARIO_SEEDS: u64 = 10;
 /// Bugs that the search finds within a few seeds.
-const QUICK_BUGS: [&str; 5] = [
+const QUICK_BUGS: [&str; 6] = [
+    "last-values-expire",
     "granted-vote-not-stored",
     "delivery-after-leave",
     "replay-starts-late",

@@ -1,6 +1,7 @@
 //! Deterministic simulation of Roomcast clusters (docs/internals/testing.md).
 //!
 //! - `api`: HTTP requests to a node.
+//! - `backend`: publishes, deletes and reads events in rooms with retention rules.
 //! - `checks`: the checks that look at nodes.
 //! - `clients`: the clients, and the checks of what they receive.
 //! - `cluster`: the nodes, their configuration and their supervisor.
@@ -19,6 +20,7 @@
 //! - `world`: the simulated machines.
 
 mod api;
+mod backend;
 mod checks;
 mod clients;
 mod cluster;

@@ -19,6 +19,7 @@ pub(crate) const BUGS: &[&str] = &[
     "replay-skips-dropped-events",
     "join-replay-restarts",
     "join-hides-gap",
+    "last-values-expire",
     "delivery-after-leave",
     "cursor-ahead-of-client",
     "idempotency-key-ignored",

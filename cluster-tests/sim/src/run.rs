@@ -120,6 +120,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
         checks::overload::start(run).await;
     }
     run.clients.start.notify_one();
+    let backend = tokio::task::spawn_local(crate::backend::work(run));
     join_all(steps.iter().map(|step| async move {
         sleep(Duration::from_millis(step.at_ms)).await;
         if let Some(moment) = step.after {
@@ -143,7 +144,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     }))
     .await;
     note("all faults have ended");
-    checks::end::check(run).await;
+    checks::end::check(run, backend).await;
 }
 
 impl Run {

@@ -1,5 +1,6 @@
 //! Parses and formats `retention-by-room`.
 
+use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::RoomRetention;
 use roomcast_state::is_namespace_pattern;
 use roomcast_types::limits;
@@ -55,6 +56,7 @@ fn parse_rule(name: &str, value: &str) -> Result<RoomRetention, Invalid> {
         None if value.starts_with("last") => (None, Some(value)),
         None => (Some(value), None),
     };
+    let time = time.or(is_planted("last-values-expire").then_some("5s"));
     let time = time.map(|time| duration(name, time, FORM)).transpose()?;
     let last = last.map(|last| count(name, last)).transpose()?;
     Ok(RoomRetention {

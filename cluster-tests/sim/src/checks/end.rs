@@ -7,9 +7,11 @@ use futures_util::future::join_all;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::payload;
 use serde_json::Value;
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::api;
+use crate::backend::Backend;
 use crate::clients::{Order, Phase, ROOMS};
 use crate::cluster::Node;
 use crate::plan::Retention;
@@ -19,7 +21,7 @@ use crate::world::{clock, fail, pick};
 /// A node can lose its lease this long after a fault has ended.
 const AFTERMATH: Duration = Duration::from_secs(5);
 
-pub(crate) async fn check(run: &'static Run) {
+pub(crate) async fn check(run: &'static Run, backend: JoinHandle<Option<Backend>>) {
     run.clients.phase.set(Phase::Finishing);
     if run.cluster.setup.scarcity.is_some() && has_lagged(run).await {
         sleep(AFTERMATH).await;
@@ -52,6 +54,17 @@ pub(crate) async fn check(run: &'static Run) {
         for book in 0..book_count {
             check_history(run, &node, book).await;
         }
+    }
+    let has_finished = async || {
+        backend
+            .is_finished()
+            .then_some(())
+            .ok_or("the backend's write fails".to_owned())
+    };
+    run.until("liveness", has_finished).await;
+    let backend = backend.await.expect("the backend does not panic");
+    if let Some(backend) = &backend {
+        backend.check_rooms().await;
     }
     run.clients.phase.set(Phase::Leaving);
     sleep(Duration::from_millis(500)).await;

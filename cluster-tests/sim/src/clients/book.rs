@@ -1,12 +1,16 @@
 //! The record of one namespace: the oracle of the cluster tests, and what restores add to it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::oracle::{EventId, Oracle, Outcome, Target};
 
 use super::phone::{PHONE_ROOMS, Stretch};
-use crate::world::fail;
+use crate::world::{clock, fail};
+
+/// The shortest `retention_min` of any plan.
+const RETENTION_MIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Book {
     pub(crate) namespace: String,
@@ -31,6 +35,8 @@ pub(crate) struct Book {
     /// All clients count as one publisher, so that the oracle checks real-time order across them.
     publisher: u32,
     events: BTreeMap<EventId, (Target, Outcome)>,
+    /// When each event was first sent, by [`clock::fastest`].
+    sent_at: BTreeMap<EventId, Duration>,
     subscribers: Vec<usize>,
     next_seq: u32,
 }
@@ -52,6 +58,7 @@ impl Book {
             is_starting: false,
             starting_epochs: BTreeSet::new(),
             events: BTreeMap::new(),
+            sent_at: BTreeMap::new(),
             subscribers: Vec::new(),
             next_seq: 0,
         }
@@ -110,6 +117,7 @@ impl Book {
         self.next_seq += 1;
         self.oracle.sent(id, target.clone());
         self.events.insert(id, (target, Outcome::Unknown));
+        self.sent_at.insert(id, clock::fastest());
         id
     }
 
@@ -118,6 +126,20 @@ impl Book {
         self.events.entry(id).and_modify(|event| event.1 = outcome);
         if let Outcome::Acked(offset) = outcome {
             self.newest_acknowledged = self.newest_acknowledged.max(offset.index);
+        }
+    }
+
+    /// Checks a gap that was reported after an offset. Some later event of the rooms must be old
+    /// enough to have been dropped, unless a restore explains the gap.
+    pub(super) fn check_gap(&self, reader: &str, rooms: &[&str], after: Offset) {
+        let may_be_dropped = |(id, (target, outcome)): (&EventId, &(Target, Outcome))| {
+            !matches!(outcome, Outcome::Acked(at) if *at <= Offset { epoch: 0, ..after })
+                && target.rooms.iter().any(|room| rooms.contains(&&**room))
+                && clock::age_max(self.sent_at[id]) >= RETENTION_MIN
+        };
+        if self.restored_through.is_none() && !self.events.iter().any(may_be_dropped) {
+            let detail = format!("{reader} was told of a gap after {after}, but all is retained");
+            fail("retention", detail);
         }
     }
 

@@ -167,6 +167,13 @@ impl Phone {
             .is_some_and(|last| last.through.is_none());
         if is_open && !is_complete {
             reached("join told of a gap");
+            // With scarce memory, an empty room can inherit the last dropped position of another.
+            if let Some(asked) = asked
+                && setup.has_join_replays()
+                && setup.scarcity.is_none()
+            {
+                book.check_gap("a phone", &PHONE_ROOMS, asked);
+            }
             if setup.retention == Retention::Everything && setup.has_join_replays() && book.is_exact
             {
                 fail(

@@ -161,6 +161,13 @@ impl Session {
                 format!("{} was not recovered: {}", self.seat.name, packet.data),
             );
         }
+        if packet.text("/resume/reason") == Some("dropped")
+            && setup.has_safe_resumes()
+            && setup.scarcity.is_none()
+            && let Some(last) = self.offset.as_deref().and_then(Offset::parse)
+        {
+            self.book().check_gap(&self.seat.name, &ROOMS, last);
+        }
         if !is_recovered {
             self.generation = self.book().oracle.fresh(number, &socket);
             self.joined.clear();

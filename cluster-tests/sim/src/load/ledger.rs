@@ -100,7 +100,7 @@ impl Ledger {
         for number in batch.clone() {
             let target = json!({ "rooms": rooms(number) });
             let arguments = [target, json!(self.name), json!(number), json!(self.padding)];
-            socket.emit(number as u64, "publish", &arguments);
+            socket.emit(Some(number as u64), "publish", &arguments);
         }
         for _ in batch {
             let ack = timeout(WAIT_MAX, socket.next('3')).await??;

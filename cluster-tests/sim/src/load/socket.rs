@@ -67,7 +67,7 @@ impl Socket {
     }
 
     /// Waits for a packet of this type, and responds to pings meanwhile.
-    pub(super) async fn next(&mut self, kind: char) -> Result<Packet, Failure> {
+    pub(crate) async fn next(&mut self, kind: char) -> Result<Packet, Failure> {
         loop {
             let text = timeout(SILENCE_MAX, self.link.incoming.recv()).await?;
             let text = text.ok_or("the transport has ended")??;
@@ -80,17 +80,17 @@ impl Socket {
         }
     }
 
-    pub(super) fn emit(&self, id: u64, name: &str, arguments: &[Value]) {
+    pub(crate) fn emit(&self, id: Option<u64>, name: &str, arguments: &[Value]) {
         self.link
-            .send(wire::event(&self.namespace, Some(id), name, arguments).0);
+            .send(wire::event(&self.namespace, id, name, arguments).0);
     }
 
-    /// Emits a request, and waits for its success.
-    pub(crate) async fn call(&mut self, name: &str, arguments: &[Value]) -> Result<(), Failure> {
-        self.emit(0, name, arguments);
+    /// Emits a request, and returns its successful response.
+    pub(crate) async fn call(&mut self, name: &str, arguments: &[Value]) -> Result<Value, Failure> {
+        self.emit(Some(0), name, arguments);
         let ack = timeout(SILENCE_MAX, self.next('3')).await??;
         match ack.data[0]["ok"] == true {
-            true => Ok(()),
+            true => Ok(ack.data[0].clone()),
             false => Err(ack.data.to_string().into()),
         }
     }

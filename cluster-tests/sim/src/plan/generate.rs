@@ -13,7 +13,7 @@ use super::{
 pub(crate) fn generate(seed: u64) -> Plan {
     match seed % 4 {
         3 => generate_scarce(seed),
-        _ => generate_ample(seed),
+        _ => add_long_retention(generate_ample(seed)),
     }
 }
 
@@ -61,6 +61,14 @@ fn generate_ample(seed: u64) -> Plan {
     }
 }
 
+/// Adds what only runs with ample resources can check.
+fn add_long_retention(mut plan: Plan) -> Plan {
+    let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6b65_7074);
+    let setup = &mut plan.setup;
+    setup.has_backend = setup.feature_level == NEWEST_FEATURE_LEVEL && rng.random_ratio(2, 3);
+    plan
+}
+
 pub(super) fn of<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
     *values.choose(rng).expect("there are values")
 }
@@ -88,6 +96,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         log_cache_bytes: of(rng, &[0, 16 << 10, 1 << 20]),
         outbox_frames: of(rng, &[16, 16, 4096]),
         clients: rng.random_range(3..8),
+        has_backend: false,
         pace_ms: of(rng, &[150, 400, 800, 1500]),
         tick_ms,
         latency_ms: of(rng, &[1, 10, 30]),

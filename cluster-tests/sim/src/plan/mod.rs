@@ -51,6 +51,9 @@ pub(crate) struct Setup {
     pub(crate) log_cache_bytes: u64,
     pub(crate) outbox_frames: u64,
     pub(crate) clients: usize,
+    /// Whether a backend uses rooms with retention rules. It needs the newest feature level and
+    /// ample memory.
+    pub(crate) has_backend: bool,
     /// The average time between two requests of a client.
     pub(crate) pace_ms: u64,
     /// The resolution of the network's time.
@@ -93,6 +96,7 @@ impl Default for Setup {
             log_cache_bytes: 1 << 20,
             outbox_frames: 64,
             clients: 4,
+            has_backend: false,
             pace_ms: 500,
             tick_ms: 5,
             latency_ms: 10,

@@ -14,6 +14,8 @@ const START_MS: i64 = 1_800_000_000_000;
 
 thread_local! {
     static NOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    /// The sum of the jumps of all monotonic clocks.
+    static GAINED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static ORIGIN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
@@ -24,6 +26,21 @@ pub(super) fn start() {
 /// The true time since the start, at the beginning of the current tick.
 pub(crate) fn now() -> Duration {
     NOW.get()
+}
+
+/// A clock that makes the jumps of all nodes. No group's log time advances faster.
+pub(crate) fn fastest() -> Duration {
+    now() + GAINED.get()
+}
+
+/// An upper bound for the log time since a reading of [`fastest`]. It allows for hosts that have
+/// already run in this tick, and for the rounding of a pause.
+pub(crate) fn age_max(since: Duration) -> Duration {
+    fastest() - since + 5 * tick()
+}
+
+pub(super) fn jumped(by: Duration) {
+    GAINED.set(GAINED.get() + by);
 }
 
 pub(super) fn set(now: Duration) {

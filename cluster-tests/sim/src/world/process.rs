@@ -249,7 +249,9 @@ impl Process {
                 }
                 // The first tick of the jump only brings the end of this tick closer.
                 Pause::No if !self.clock_jump.get().is_zero() => {
-                    tokio::time::advance(self.clock_jump.take() + clock::tick()).await;
+                    let jump = self.clock_jump.take() + clock::tick();
+                    clock::jumped(jump);
+                    tokio::time::advance(jump).await;
                 }
                 Pause::No | Pause::Frozen { .. } => {}
             }

@@ -1,0 +1,209 @@
+//! A backend that publishes, deletes and reads events in rooms with retention rules.
+//!
+//! It has a namespace to itself, and repeats each write until it knows the outcome. It therefore
+//! knows exactly what every read may return.
+//!
+//! - `model`: what the retention settings promise.
+//! - `reads`: history requests, and joins with a starting point.
+
+mod model;
+mod reads;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use self::model::{Event, NAMESPACE, Page, Query, ROOMS, Room};
+pub(crate) use self::model::{Model, namespace_retention, room_rules};
+use crate::api::{self, Failure};
+use crate::clients::Phase;
+use crate::cluster::Node;
+use crate::run::Run;
+use crate::world::{clock, fail, one_in, pick, random, random_ms, reached};
+
+/// With these limits, all events fit into one page of history.
+const EVENTS_MAX: usize = 300;
+const PADDING_BYTES_MAX: u64 = 700;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+
+pub(crate) struct Backend {
+    run: &'static Run,
+    pub(crate) model: Model,
+}
+
+/// Works until the steps are over. Returns `None` if the plan has no backend, or after a restore.
+pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
+    run.cluster.setup.has_backend.then_some(())?;
+    let mut backend = Backend {
+        run,
+        model: Model::default(),
+    };
+    backend.publish().await?;
+    while run.clients.phase.get() == Phase::Busy {
+        let is_full = backend.model.events.len() >= EVENTS_MAX;
+        match random(0..10) {
+            0..4 if !is_full => backend.publish().await?,
+            4 if !is_full => backend.delete().await?,
+            _ => backend.read().await.unwrap_or_default(),
+        }
+        sleep(random_ms(1..run.cluster.setup.pace_ms / 2 + 2)).await;
+    }
+    backend.is_valid().then_some(backend)
+}
+
+impl Backend {
+    /// A restore can undo writes, which the model does not describe.
+    fn is_valid(&self) -> bool {
+        self.run.cluster.restored_at.get().is_none()
+    }
+
+    /// Awaits requests to a node. They count only if one process of this cluster has served them.
+    async fn at<T>(
+        &self,
+        node: &Node,
+        requests: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, String> {
+        let is_served = || self.is_valid() && !node.is_hidden.get();
+        let process = node
+            .process()
+            .filter(|_| is_served())
+            .ok_or("the node does not serve")?;
+        let result = timeout(REQUEST_TIMEOUT, requests).await;
+        let is_same = node.process().is_some_and(|it| Rc::ptr_eq(&it, &process));
+        (is_same && is_served())
+            .then_some(())
+            .ok_or("the node has restarted")?;
+        result
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .map_err(|error| error.to_string())
+    }
+
+    /// Repeats a write until its outcome is known. The response `not_found` becomes null.
+    async fn write(&self, path: &str, body: Value) -> Option<Value> {
+        while self.is_valid() {
+            if let Some(node) = pick(&self.run.cluster.running()) {
+                match self.at(&node, api::post(&node, path, body.clone())).await {
+                    Ok(bytes) => return Some(serde_json::from_slice(&bytes).expect("it is JSON")),
+                    Err(error) if error.contains("not_found") => return Some(Value::Null),
+                    Err(error) => tracing::debug!(target: "clients", "{path} fails: {error}"),
+                }
+            }
+            sleep(random_ms(50..400)).await;
+        }
+        None
+    }
+
+    async fn publish(&mut self) -> Option<()> {
+        // The last rooms are the quietest.
+        let room = || ROOMS[random(0..random(3..ROOMS.len() as u64 + 1)) as usize];
+        let mut rooms = vec![room()];
+        rooms.extend(one_in(4).then(room));
+        rooms.dedup();
+        let (key, sent_at) = (self.model.events.len().to_string(), clock::fastest());
+        let text = format!(
+            "kept-{key}-{}",
+            "x".repeat(random(0..PADDING_BYTES_MAX) as usize)
+        );
+        let names = Vec::from_iter(rooms.iter().map(|room| room.name));
+        let body = json!({
+            "namespace": NAMESPACE, "rooms": names, "event": "value", "args": [text], "key": key,
+        });
+        let response = self.write("/v1/publish", body).await?;
+        let offset = response["offset"]
+            .as_str()
+            .expect("a publish has an offset")
+            .to_owned();
+        tracing::debug!(target: "clients", "the backend's event {key} for {names:?} is {offset}");
+        self.model.events.push(Event {
+            text,
+            offset,
+            rooms,
+            sent_at,
+            is_deleted: false,
+        });
+        Some(())
+    }
+
+    async fn delete(&mut self) -> Option<()> {
+        let number = self.some_event();
+        let event = &mut self.model.events[number];
+        event.is_deleted = true;
+        let body = json!({ "namespace": NAMESPACE, "offset": event.offset });
+        let response = self.write("/v1/delete-event", body).await?;
+        tracing::debug!(target: "clients", "the backend deletes event {number}: {response}");
+        if !response.is_null() {
+            reached("event deleted");
+        } else if self.model.must_retain(number) {
+            fail(
+                "retention",
+                format!("a deletion does not find event {number}, which must be retained"),
+            );
+        }
+        // A node that has applied this event has applied the deletion.
+        self.publish().await
+    }
+
+    /// Prefers recent events.
+    fn some_event(&self) -> usize {
+        let total = self.model.events.len() as u64;
+        random(
+            if one_in(2) {
+                0
+            } else {
+                total.saturating_sub(8)
+            }..total,
+        ) as usize
+    }
+
+    async fn read(&self) -> Option<()> {
+        let (node, room) = (pick(&self.run.cluster.running())?, pick(&ROOMS)?);
+        let (event, count) = (self.some_event(), random(1..5) as usize);
+        let before = Query::Before { end: event, count };
+        let query = pick(&[Query::All, Query::After(event), Query::Last(count), before])?;
+        let options = match query {
+            Query::After(_) if one_in(3) => json!({ "after": self.model.events[event].offset }),
+            Query::Last(_) if one_in(2) => json!({ "last": count }),
+            _ => return self.history(&node, room, query).await.ok().map(drop),
+        };
+        let page = self
+            .at(&node, reads::replay(self.run, &node, room, options))
+            .await;
+        self.check("a join", &node, (room, query), &page.ok()?);
+        reached("join checked against the room rules");
+        Some(())
+    }
+
+    async fn history(&self, node: &Node, room: Room, query: Query) -> Result<Page, String> {
+        let page = self
+            .at(node, reads::history(node, &self.model, room, query))
+            .await?;
+        self.check("the history", node, (room, query), &page);
+        if page.has_more {
+            reached("history scrolled back");
+        }
+        Ok(page)
+    }
+
+    fn check(&self, what: &str, node: &Node, (room, query): (Room, Query), page: &Page) {
+        if let Err(error) = self.model.check(room, query, page) {
+            let (room, node) = (room.name, &node.name);
+            fail(
+                "retention",
+                format!("{what} of {room} at {node}, {query:?}: {error}"),
+            );
+        }
+    }
+
+    /// Reads every room on every node.
+    pub(crate) async fn check_rooms(&self) {
+        let reads = self.run.cluster.nodes().into_iter().map(async |node| {
+            for room in ROOMS {
+                let read = async || self.history(&node, room, Query::All).await;
+                self.run.until("retention", read).await;
+            }
+        });
+        futures_util::future::join_all(reads).await;
+    }
+}

@@ -1,0 +1,165 @@
+//! What the retention settings promise for the backend's events, as the manual states it.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::world::{clock, reached};
+
+pub(super) const NAMESPACE: &str = "/kept";
+/// No session holds events back for long, so most events leave at this age.
+const RETENTION_MIN: Duration = Duration::from_secs(2);
+
+/// A room with its rule. Without a time and a count, it has no rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Room {
+    pub(super) name: &'static str,
+    seconds: Option<u64>,
+    last: Option<usize>,
+}
+
+#[rustfmt::skip]
+pub(super) const ROOMS: [Room; 7] = [
+    Room { name: "plain", seconds: None, last: None },
+    Room { name: "gauge", seconds: None, last: Some(1) },
+    Room { name: "inbox", seconds: Some(12), last: None },
+    Room { name: "archive", seconds: Some(3_600), last: None },
+    Room { name: "chat", seconds: Some(12), last: Some(3) },
+    Room { name: "scores", seconds: None, last: Some(3) },
+    Room { name: "status", seconds: None, last: Some(1) },
+];
+
+/// The backend's part of `retention-by-namespace`.
+pub(crate) fn namespace_retention() -> String {
+    let seconds = RETENTION_MIN.as_secs();
+    format!("{NAMESPACE}={}s/{seconds}s", 2 * seconds)
+}
+
+/// The backend's parts of `retention-by-room`.
+pub(crate) fn room_rules() -> impl Iterator<Item = String> {
+    ROOMS.into_iter().filter_map(|room| {
+        let rule = match (room.seconds, room.last) {
+            (None, None) => return None,
+            (Some(seconds), None) => format!("{seconds}s"),
+            (None, Some(last)) => format!("last:{last}"),
+            (Some(seconds), Some(last)) => format!("{seconds}s/last:{last}"),
+        };
+        Some(format!("{NAMESPACE}#{}={rule}", room.name))
+    })
+}
+
+#[derive(Debug)]
+pub(crate) struct Event {
+    /// The only argument. No other event contains it.
+    pub(crate) text: String,
+    pub(crate) offset: String,
+    pub(super) rooms: Vec<Room>,
+    /// The time of the first attempt, by [`clock::fastest`].
+    pub(super) sent_at: Duration,
+    /// Whether the backend has requested its deletion.
+    pub(crate) is_deleted: bool,
+}
+
+/// A read of one room. Events are named by their numbers.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Query {
+    All,
+    After(usize),
+    Last(usize),
+    Before { end: usize, count: usize },
+}
+
+#[derive(Debug)]
+pub(super) struct Page {
+    pub(super) texts: Vec<String>,
+    pub(super) is_complete: bool,
+    pub(super) has_more: bool,
+}
+
+/// All events of the namespace, in the order of the log.
+#[derive(Default)]
+pub(crate) struct Model {
+    pub(crate) events: Vec<Event>,
+}
+
+impl Model {
+    fn of_room(&self, room: Room, numbers: Range<usize>) -> impl DoubleEndedIterator<Item = usize> {
+        numbers.filter(move |number| self.events[*number].rooms.contains(&room))
+    }
+
+    /// Whether the settings forbid that an event has been dropped by now.
+    pub(crate) fn must_retain(&self, number: usize) -> bool {
+        let event = &self.events[number];
+        let age = clock::age_max(event.sent_at);
+        let covers = |room: &Room| {
+            let is_young = match room.seconds {
+                Some(seconds) => age.as_secs() < seconds,
+                None => room.last.is_some() && !event.is_deleted,
+            };
+            // A deleted event may have displaced this one before its deletion.
+            let mut later = self.of_room(*room, number + 1..self.events.len());
+            is_young && room.last.is_none_or(|last| later.nth(last - 1).is_none())
+        };
+        age < RETENTION_MIN || event.rooms.iter().any(covers)
+    }
+
+    /// Checks a page from a node that has applied all publishes and deletions.
+    pub(super) fn check(&self, room: Room, query: Query, page: &Page) -> Result<(), String> {
+        let total = self.events.len();
+        let (range, count) = match query {
+            Query::All => (0..total, usize::MAX),
+            Query::After(start) => (start + 1..total, usize::MAX),
+            Query::Last(count) => (0..total, count),
+            Query::Before { end, count } => (0..end, count),
+        };
+        let mut readable = Vec::from_iter(self.of_room(room, range.clone()));
+        readable.retain(|number| !self.events[*number].is_deleted);
+        let listed = self.identify(page, &readable)?;
+        if listed.len() > count || page.has_more && listed.len() < count {
+            return Err(format!("the page {listed:?} has the wrong size"));
+        }
+        // Such a page says nothing about older events.
+        let is_cut = page.has_more || matches!(query, Query::Last(_)) && listed.len() == count;
+        let start = if is_cut { listed[0] } else { range.start };
+        // A join does not replace an event that is dropped during its replay with an older one.
+        let newest = if matches!(query, Query::Last(_)) {
+            count
+        } else {
+            total
+        };
+        let due = readable.into_iter().rev().take(newest);
+        for absent in due.filter(|it| *it >= start && !listed.contains(it)) {
+            let what = self.describe(absent);
+            if self.must_retain(absent) {
+                return Err(format!("{listed:?} lacks {what}, which must be retained"));
+            } else if page.is_complete {
+                return Err(format!("{listed:?} lacks {what}, but is complete"));
+            }
+        }
+        if !page.is_complete {
+            self.of_room(room, start..total)
+                .find(|it| !listed.contains(it) && !self.must_retain(*it))
+                .ok_or_else(|| format!("{listed:?} has a gap, but no event can have expired"))?;
+            reached("gap allowed by the retention settings");
+        }
+        Ok(())
+    }
+
+    /// Returns the numbers of a page's events, which must be a subsequence of `readable`.
+    fn identify(&self, page: &Page, readable: &[usize]) -> Result<Vec<usize>, String> {
+        let mut rest = readable.iter().copied();
+        let numbers = page.texts.iter().map(|text| {
+            rest.find(|number| self.events[*number].text == *text)
+                .ok_or_else(|| {
+                    format!("{text:.12} is deleted, misplaced or corrupted; expected {readable:?}")
+                })
+        });
+        numbers.collect()
+    }
+
+    fn describe(&self, number: usize) -> String {
+        let event = &self.events[number];
+        let rooms = Vec::from_iter(event.rooms.iter().map(|room| room.name));
+        let (offset, age) = (&event.offset, clock::age_max(event.sent_at));
+        format!("event {number} at {offset} for {rooms:?}, at most {age:?} old")
+    }
+}
