@@ -15,7 +15,7 @@ use crate::clients::Clients;
 use crate::cluster::{CLIENTS, Cluster, Node, OPERATOR};
 use crate::operator::Operator;
 use crate::outcome::Outcome;
-use crate::plan::{Action, Plan, Step, Who};
+use crate::plan::{Action, Pace, Plan, Step, Who};
 use crate::world::{self, clock, fail, network, note};
 use crate::{api, checks, faults, moments};
 
@@ -137,6 +137,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
         }
         match step.action {
             Action::Load(load) => crate::load::offer(run, load, step).await,
+            Action::Pace(Pace::Idle) => run.clients.idle(Duration::from_millis(step.for_ms)).await,
             Action::Fault(fault) => faults::inject(run, fault, step).await,
             Action::Operation(operation) => crate::operator::perform(run, operation, step).await,
         }

@@ -44,6 +44,7 @@ pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
     while run.clients.phase.get() == Phase::Busy {
         let is_full = backend.model.events.len() >= EVENTS_MAX;
         match random(0..10) {
+            _ if run.clients.are_idle() => {}
             0..4 if !is_full => backend.publish().await?,
             4 if !is_full => backend.delete().await?,
             _ => backend.read().await.unwrap_or_default(),

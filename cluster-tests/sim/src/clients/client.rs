@@ -102,7 +102,9 @@ impl Client {
             }
             if Instant::now() >= next_request {
                 next_request = Instant::now() + random_ms(1..2 * self.run.cluster.setup.pace_ms);
-                self.session.make_request(&link);
+                if !self.run.clients.are_idle() {
+                    self.session.make_request(&link);
+                }
             }
             let has_orders = !self.seat.orders.borrow().is_empty();
             self.seat

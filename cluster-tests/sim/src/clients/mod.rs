@@ -24,7 +24,7 @@ use self::book::Book;
 pub(crate) use self::client::SILENCE_MAX;
 use crate::api;
 use crate::run::Run;
-use crate::world::{one_in, pick};
+use crate::world::{clock, fired, note, one_in, pick};
 
 /// Every client is in the first room, and joins and leaves the others.
 pub(crate) const ROOMS: [&str; 3] = ["all", "a", "b"];
@@ -79,6 +79,7 @@ pub(crate) struct Clients {
     groups: RefCell<Vec<usize>>,
     /// The number of restores.
     pub(crate) era: Cell<u32>,
+    idle_until: Cell<Duration>,
 }
 
 impl Clients {
@@ -98,6 +99,18 @@ impl Clients {
             seat.idle_as.take();
         }
         seats.iter().map(|seat| seat.name.clone()).collect()
+    }
+
+    /// Suspends all requests for this time.
+    pub(crate) async fn idle(&self, time: Duration) {
+        note(format!("the clients are idle for {} s", time.as_secs()));
+        fired("idle period");
+        self.idle_until.set(clock::now() + time);
+        tokio::time::sleep(time).await;
+    }
+
+    pub(crate) fn are_idle(&self) -> bool {
+        clock::now() < self.idle_until.get()
     }
 
     pub(crate) fn namespaces(&self) -> Vec<String> {

@@ -81,7 +81,7 @@ impl Phone {
     }
 
     fn is_busy(&self) -> bool {
-        self.run.clients.phase.get() == Phase::Busy
+        self.run.clients.phase.get() == Phase::Busy && !self.run.clients.are_idle()
     }
 
     async fn connection(&mut self, mut link: Link) {

@@ -6,7 +6,7 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::{
-    Action, Fault, Moment, NEWEST_FEATURE_LEVEL, Operation, Plan, Retention, Setup, Step, Who,
+    Action, Fault, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan, Retention, Setup, Step, Who,
 };
 
 /// Every fourth seed has scarce resources.
@@ -66,7 +66,24 @@ fn add_long_retention(mut plan: Plan) -> Plan {
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6b65_7074);
     let setup = &mut plan.setup;
     setup.has_backend = setup.feature_level == NEWEST_FEATURE_LEVEL && rng.random_ratio(2, 3);
+    if rng.random_ratio(1, 10) {
+        insert_idle_period(rng, &mut plan.steps);
+    }
     plan
+}
+
+/// Postpones the later steps, so that the first of them can meet a cluster that has long been idle.
+fn insert_idle_period(rng: &mut StdRng, steps: &mut Vec<Step>) {
+    let idle = Step {
+        for_ms: of(rng, &[20_000, 80_000]),
+        ..step(rng, Action::Pace(Pace::Idle), 15_000)
+    };
+    let later = steps.partition_point(|step| step.at_ms < idle.at_ms);
+    let by_ms = idle.for_ms - rng.random_range(0..5_000);
+    steps[later..]
+        .iter_mut()
+        .for_each(|step| step.at_ms += by_ms);
+    steps.insert(later, idle);
 }
 
 pub(super) fn of<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {

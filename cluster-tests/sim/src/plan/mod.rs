@@ -164,6 +164,15 @@ pub(crate) enum Action {
     Fault(Fault),
     Operation(Operation),
     Load(Load),
+    Pace(Pace),
+}
+
+/// A change of what the clients and the backend do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Pace {
+    /// They stay connected, but make no requests.
+    Idle,
 }
 
 /// Declares an enum and the list of its variants.
