@@ -45,6 +45,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("join checked against the room rules", Call),
     ("history scrolled back", Call),
     ("event deleted", Call),
+    ("disks checked at rest", Call),
     ("majority served during a fault", Call),
     ("isolated node not ready", Call),
     ("status reported a problem that the checker saw", Call),

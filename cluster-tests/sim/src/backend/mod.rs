@@ -9,14 +9,15 @@
 mod model;
 mod reads;
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use self::model::{Event, NAMESPACE, Page, Query, ROOMS, Room};
-pub(crate) use self::model::{Model, namespace_retention, room_rules};
+pub(crate) use self::model::{EXPIRY, events_in, namespace_retention, room_rules};
+use self::model::{Event, Model, NAMESPACE, PREFIX, Page, Query, ROOMS, Room};
 use crate::api::{self, Failure};
 use crate::clients::Phase;
 use crate::cluster::Node;
@@ -30,7 +31,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) struct Backend {
     run: &'static Run,
-    pub(crate) model: Model,
+    model: Model,
 }
 
 /// Works until the steps are over. Returns `None` if the plan has no backend, or after a restore.
@@ -104,7 +105,7 @@ impl Backend {
         rooms.dedup();
         let (key, sent_at) = (self.model.events.len().to_string(), clock::fastest());
         let text = format!(
-            "kept-{key}-{}",
+            "{PREFIX}{key}-{}",
             "x".repeat(random(0..PADDING_BYTES_MAX) as usize)
         );
         let names = Vec::from_iter(rooms.iter().map(|room| room.name));
@@ -197,14 +198,26 @@ impl Backend {
         }
     }
 
+    async fn read_rooms(&self, node: &Node) -> Vec<(Room, Page)> {
+        let mut pages = Vec::new();
+        for room in ROOMS {
+            let read = async || self.history(node, room, Query::All).await;
+            pages.push((room, self.run.until("retention", read).await));
+        }
+        pages
+    }
+
     /// Reads every room on every node.
     pub(crate) async fn check_rooms(&self) {
-        let reads = self.run.cluster.nodes().into_iter().map(async |node| {
-            for room in ROOMS {
-                let read = async || self.history(&node, room, Query::All).await;
-                self.run.until("retention", read).await;
-            }
-        });
-        futures_util::future::join_all(reads).await;
+        let nodes = self.run.cluster.nodes();
+        futures_util::future::join_all(nodes.iter().map(|node| self.read_rooms(node))).await;
+    }
+
+    /// Checks the rooms after [`EXPIRY`], and returns the numbers of the retained events.
+    pub(crate) async fn check_expired(&self) -> BTreeSet<usize> {
+        let pages = self.read_rooms(&self.run.cluster.members()[0]).await;
+        model::check_expired(&pages)
+            .inspect_err(|error| fail("retention", error))
+            .unwrap_or_default()
     }
 }

@@ -1,5 +1,6 @@
 //! What the retention settings promise for the backend's events, as the manual states it.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -8,6 +9,10 @@ use crate::world::{clock, reached};
 pub(super) const NAMESPACE: &str = "/kept";
 /// No session holds events back for long, so most events leave at this age.
 const RETENTION_MIN: Duration = Duration::from_secs(2);
+/// After this time without a publish, only the archive and the last values remain.
+pub(crate) const EXPIRY: Duration = Duration::from_secs(15);
+/// An event's text has this prefix, its number, a hyphen and padding.
+pub(super) const PREFIX: &str = "kept-";
 
 /// A room with its rule. Without a time and a count, it has no rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,16 +52,51 @@ pub(crate) fn room_rules() -> impl Iterator<Item = String> {
     })
 }
 
+/// The numbers of the events whose text begins within these bytes.
+pub(crate) fn events_in(bytes: &[u8]) -> impl Iterator<Item = usize> {
+    (0..bytes.len()).filter_map(move |start| {
+        let rest = bytes[start..].strip_prefix(PREFIX.as_bytes())?;
+        let digits = rest.split(|byte| *byte == b'-').next()?;
+        str::from_utf8(digits).ok()?.parse().ok()
+    })
+}
+
+/// Checks that a rule covers every event that is still listed after [`EXPIRY`], and returns them.
+pub(super) fn check_expired(pages: &[(Room, Page)]) -> Result<BTreeSet<usize>, String> {
+    let (mut listed, mut covered) = (BTreeSet::new(), BTreeSet::new());
+    for (room, page) in pages {
+        let newest = || {
+            page.texts
+                .iter()
+                .rev()
+                .flat_map(|it| events_in(it.as_bytes()))
+        };
+        listed.extend(newest());
+        if room
+            .seconds
+            .map_or(room.last.is_some(), |it| it > EXPIRY.as_secs())
+        {
+            covered.extend(newest().take(room.last.unwrap_or(usize::MAX)));
+        }
+    }
+    match listed.difference(&covered).next() {
+        Some(number) => Err(format!(
+            "event {number} has not expired, but no rule covers it"
+        )),
+        None => Ok(listed),
+    }
+}
+
 #[derive(Debug)]
-pub(crate) struct Event {
+pub(super) struct Event {
     /// The only argument. No other event contains it.
-    pub(crate) text: String,
-    pub(crate) offset: String,
+    pub(super) text: String,
+    pub(super) offset: String,
     pub(super) rooms: Vec<Room>,
     /// The time of the first attempt, by [`clock::fastest`].
     pub(super) sent_at: Duration,
     /// Whether the backend has requested its deletion.
-    pub(crate) is_deleted: bool,
+    pub(super) is_deleted: bool,
 }
 
 /// A read of one room. Events are named by their numbers.
@@ -77,8 +117,8 @@ pub(super) struct Page {
 
 /// All events of the namespace, in the order of the log.
 #[derive(Default)]
-pub(crate) struct Model {
-    pub(crate) events: Vec<Event>,
+pub(super) struct Model {
+    pub(super) events: Vec<Event>,
 }
 
 impl Model {
@@ -87,7 +127,7 @@ impl Model {
     }
 
     /// Whether the settings forbid that an event has been dropped by now.
-    pub(crate) fn must_retain(&self, number: usize) -> bool {
+    pub(super) fn must_retain(&self, number: usize) -> bool {
         let event = &self.events[number];
         let age = clock::age_max(event.sent_at);
         let covers = |room: &Room| {

@@ -71,6 +71,9 @@ pub(crate) async fn check(run: &'static Run, backend: JoinHandle<Option<Backend>
     run.until("equal replicas", async || replicas_agree(run).await)
         .await;
     super::resources::check(run).await;
+    if let Some(backend) = backend.filter(|_| run.cluster.setup.rests) {
+        super::rest::check(run, &backend).await;
+    }
 }
 
 /// Waits until the slower nodes have caught up. Returns whether that took long.

@@ -8,6 +8,7 @@
 //! - `monitor`: replicas and `status`, throughout the run.
 //! - `overload`: memory, leaders and bystanders under load.
 //! - `resources`: connections, tasks and memory at the end.
+//! - `rest`: expiry, erasure and disk use in a cluster without clients.
 
 pub(crate) mod durability;
 pub(crate) mod end;
@@ -17,3 +18,4 @@ pub(crate) mod minority;
 pub(crate) mod monitor;
 pub(crate) mod overload;
 mod resources;
+mod rest;

@@ -66,6 +66,7 @@ fn add_long_retention(mut plan: Plan) -> Plan {
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6b65_7074);
     let setup = &mut plan.setup;
     setup.has_backend = setup.feature_level == NEWEST_FEATURE_LEVEL && rng.random_ratio(2, 3);
+    setup.rests = setup.has_backend && setup.snapshots_eagerly;
     if rng.random_ratio(1, 10) {
         insert_idle_period(rng, &mut plan.steps);
     }
@@ -114,6 +115,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         outbox_frames: of(rng, &[16, 16, 4096]),
         clients: rng.random_range(3..8),
         has_backend: false,
+        rests: false,
         pace_ms: of(rng, &[150, 400, 800, 1500]),
         tick_ms,
         latency_ms: of(rng, &[1, 10, 30]),

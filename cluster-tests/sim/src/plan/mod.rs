@@ -54,6 +54,9 @@ pub(crate) struct Setup {
     /// Whether a backend uses rooms with retention rules. It needs the newest feature level and
     /// ample memory.
     pub(crate) has_backend: bool,
+    /// Whether the run ends with a check of the disks at rest. That needs `has_backend`, and the
+    /// frequent erasures of `snapshots_eagerly`.
+    pub(crate) rests: bool,
     /// The average time between two requests of a client.
     pub(crate) pace_ms: u64,
     /// The resolution of the network's time.
@@ -97,6 +100,7 @@ impl Default for Setup {
             outbox_frames: 64,
             clients: 4,
             has_backend: false,
+            rests: false,
             pace_ms: 500,
             tick_ms: 5,
             latency_ms: 10,

@@ -69,6 +69,12 @@ pub(crate) struct Image {
     files: BTreeMap<FileId, File>,
 }
 
+/// A file as a reader of the disk finds it.
+pub(crate) struct StoredFile {
+    pub(crate) path: String,
+    pub(crate) bytes: Vec<u8>,
+}
+
 /// What happens at a later call to the disk.
 #[derive(Debug, Clone)]
 pub(crate) enum Trap {
@@ -242,6 +248,15 @@ impl Disk {
         let mut image = self.image.borrow().clone();
         image.sync_all();
         image
+    }
+
+    /// Reads all files, including what has not been synced.
+    pub(crate) fn files(&self) -> Vec<StoredFile> {
+        let read = |(path, _): (&PathBuf, &File)| StoredFile {
+            path: path.display().to_string(),
+            bytes: files::unrecorded(|| fs::read(path)).expect("a recorded file exists"),
+        };
+        self.image.borrow().named_files().map(read).collect()
     }
 
     /// Visits what no power loss can take from the files of a directory, starting at the name
