@@ -80,7 +80,7 @@ include .ci/release.mk
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo "  PORT=$(PORT) and MODE=$(MODE) for run; MINUTES=$(MINUTES) for soak and page-polling; SECONDS=$(SECONDS) for fuzz; EXAMPLES=$(EXAMPLES) for api-fuzz;"
-	@echo "  SEED, SEEDS, PLAN, BUG, GATEWAYS, SCARCE, KEEP_GOING and LOG for sim (docs/internals/testing.md);"
+	@echo "  SEED, SEEDS, PLAN, BUG, GATEWAYS, SCARCE, DAMAGE, KEEP_GOING and LOG for sim (docs/internals/testing.md);"
 	@echo "  CLUSTER_THREADS=$(CLUSTER_THREADS) for the tests; KINDS=kill,pause for a soak with only these failures; PAGES and TIMES=$(TIMES) for examples"
 
 run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production runs a chat with tokens
@@ -226,7 +226,7 @@ guard: ## Count the instructions of hot paths; none may grow by 10%. WRITE=1 rec
 	@.ci/guard $(CARGO) test --workspace --lib
 
 sim: sim-program ## Simulate a cluster with faults: SEED=7 runs one seed, SEEDS=1000 searches (docs/internals/testing.md)
-	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(GATEWAYS:%=--gateways %) $(SCARCE:%=--scarce) $(KEEP_GOING:%=--keep-going)
+	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(GATEWAYS:%=--gateways %) $(SCARCE:%=--scarce) $(DAMAGE:%=--damage) $(KEEP_GOING:%=--keep-going)
 
 sim-planted: sim-program ## Plant known bugs one at a time, and count the seeds that find each; BUG=name selects one
 	@$(SIM_BIN) planted $(SEEDS:%=--seeds %) $(BUG)

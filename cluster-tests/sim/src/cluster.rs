@@ -127,7 +127,12 @@ impl Node {
         let is_old_gateway =
             !self.is_member() && cluster.restored_at.get() >= Some(process.started_at);
         let is_expected = self.may_end.get() && !matches!(end, End::Exited(_));
-        let is_excused = process.had_disk_error.get() || is_expected || is_old_gateway;
+        // Only a start repairs an entry that is damaged before it is applied and has no copy.
+        let is_damaged = self.disk().is_some_and(|it| it.damaged_file().is_some());
+        let needs_start = is_damaged && process.last_error.borrow().contains("damaged");
+        let needs_start = needs_start && matches!(end, End::Exited(_));
+        let is_excused =
+            process.had_disk_error.get() || needs_start || is_expected || is_old_gateway;
         let name = &self.name;
         let complaint = match &end {
             End::Killed | End::PowerLost => None,

@@ -42,6 +42,8 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
     let first = first.unwrap_or_else(|| rand::random_range(1_000_000..1_000_000_000));
     let generate = if args.scarce {
         plan::generate_scarce
+    } else if args.damage {
+        plan::generate_damaged
     } else {
         plan::generate
     };
@@ -62,6 +64,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
     options.extend(args.bug.iter().map(|bug| format!(" BUG={bug}")));
     options.extend(args.gateways.map(|count| format!(" GATEWAYS={count}")));
     options.extend(args.scarce.then_some(" SCARCE=1"));
+    options.extend(args.damage.then_some(" DAMAGE=1"));
     let Some(count) = args.seeds else {
         let (plan, outcome) = (plan_of(first), runner::run(&plan_of(first)));
         let (passed, trace) = (outcome.violation.is_none(), outcome.trace.clone());

@@ -6,6 +6,7 @@
 //! - `clients`: the clients, and the checks of what they receive.
 //! - `cluster`: the nodes, their configuration and their supervisor.
 //! - `commands`: the commands of this program.
+//! - `damage`: damages stored data, and checks its repair.
 //! - `faults`: injects faults.
 //! - `load`: offers more work than the cluster has resources for.
 //! - `moments`: waits for the moments at which steps are aimed.
@@ -25,6 +26,7 @@ mod checks;
 mod clients;
 mod cluster;
 mod commands;
+mod damage;
 mod faults;
 mod load;
 mod moments;
@@ -87,6 +89,9 @@ struct RunArgs {
     /// Give every seed scarce resources and a load
     #[arg(long, conflicts_with = "plan")]
     scarce: bool,
+    /// Give every seed damaged files
+    #[arg(long, conflicts_with_all = ["plan", "scarce"])]
+    damage: bool,
     /// List all failing seeds instead of explaining the first one
     #[arg(long)]
     keep_going: bool,

@@ -138,6 +138,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
         match step.action {
             Action::Load(load) => crate::load::offer(run, load, step).await,
             Action::Pace(Pace::Idle) => run.clients.idle(Duration::from_millis(step.for_ms)).await,
+            Action::Damage(damage) => crate::damage::inject(run, damage, step).await,
             Action::Fault(fault) => faults::inject(run, fault, step).await,
             Action::Operation(operation) => crate::operator::perform(run, operation, step).await,
         }

@@ -34,6 +34,7 @@ use crate::peers::{
     Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
 };
 use crate::progress;
+use crate::repair;
 use crate::safety::{catch_up, other_cluster};
 use crate::startup::seeds::{Seeds, set_aside};
 use crate::startup::{self, bootstrap};
@@ -230,9 +231,6 @@ impl Consensus {
         let wal = progress::with_progress(&peers.waits, reading, opened).await;
         members::check_removed(&local, wal.as_ref().ok(), &responses).await?;
         let wal = wal?;
-        if wal.has_loss() {
-            local.generations.barrier.close();
-        }
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
         catch_up::allow_elections(&local.generations.barrier, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
@@ -772,6 +770,7 @@ fn spawn_tasks(local: &Arc<LocalNode>, wal: &Wal, timings: Timings, stop: &Cance
     edge::spawn(other_cluster::watch(local.clone(), stop.clone()));
     edge::spawn(space::watch(wal.clone(), writes, stop.clone()));
     edge::spawn(catch_up::watch(local.clone(), wal.clone(), stop.clone()));
+    edge::spawn(repair::watch(local.clone(), wal.clone(), stop.clone()));
     edge::spawn(members::watch(local.clone(), stop.clone()));
     edge::spawn(ticker::run(local.started().to_vec(), timings, stop.clone()));
 }
@@ -785,20 +784,23 @@ async fn start_groups(
     machine: NewMachine<'_>,
 ) -> Result<Vec<Arc<Group>>, StartError> {
     let mut groups = Vec::new();
-    for id in 0..identity.groups {
-        let (generations, peers) = (local.generations.clone(), local.peers.clone());
-        let writes = local.writes.clone();
-        match Group::start(id, config, wal, writes, generations, peers, machine(id)).await {
-            Ok(group) => groups.push(Arc::new(group)),
-            Err(e) => {
-                stop_groups(&groups, wal).await;
-                return Err(e);
-            }
+    let started = async {
+        let states = Vec::from_iter((0..identity.groups).map(machine));
+        let mut repair = repair::AtStart::open(local, wal, identity.groups).await?;
+        while let Some(files) = repair.next_complete().await? {
+            let (generations, peers) = (local.generations.clone(), local.peers.clone());
+            let (writes, state) = (local.writes.clone(), states[files.id as usize].clone());
+            let group = Group::start(files, config, wal, writes, generations, peers, state);
+            let group = Arc::new(group.await?);
+            local.loaded.lock().insert(group.id, Arc::downgrade(&group));
+            groups.push(group);
         }
-    }
-    let writing = || "the log to be written".to_owned();
-    let initialized = startup::initialize(&local.files, identity, wal, &groups);
-    if let Err(e) = progress::with_progress(&local.peers.waits, writing, initialized).await {
+        groups.sort_by_key(|group| group.id);
+        let writing = || "the log to be written".to_owned();
+        let initialized = startup::initialize(&local.files, identity, wal, &groups);
+        progress::with_progress(&local.peers.waits, writing, initialized).await
+    };
+    if let Err(e) = started.await {
         stop_groups(&groups, wal).await;
         return Err(e);
     }

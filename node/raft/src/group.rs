@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -35,7 +34,7 @@ use crate::safety::generation::Generations;
 use crate::settings::{ENTRY_BYTES_MAX, raft_config, vote_timeout};
 use crate::status::{StatusPublisher, lease_end};
 use crate::storage::blocking::blocking;
-use crate::storage::identity::{create_durably, group_dir};
+use crate::storage::group_files::GroupFiles;
 use crate::storage::log_store::LogStore;
 use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
@@ -88,32 +87,15 @@ pub(crate) struct Group {
     transfers: Arc<OutgoingSnapshots>,
 }
 
-fn start_error(group: GroupId, error: &dyn Display) -> StartError {
+pub(crate) fn start_error(group: GroupId, error: &dyn Display) -> StartError {
     let reason = error.to_string();
     StartError::Group { group, reason }
-}
-
-/// Opens a group's snapshots, and makes its log continue after the newest one.
-async fn open_snapshots(
-    data_dir: PathBuf,
-    id: GroupId,
-    log: &mut LogStore,
-) -> io::Result<Arc<SnapshotStore>> {
-    let dir = group_dir(&data_dir, id).join("snapshots");
-    let opened = blocking(move || {
-        create_durably(&data_dir, &dir)?;
-        SnapshotStore::open(dir).map(Arc::new)
-    });
-    let snapshots = opened.await?;
-    let newest = snapshots.current().and_then(|file| file.meta.last_log_id);
-    log.start_after(newest).await?;
-    Ok(snapshots)
 }
 
 impl Group {
     /// Restores the newest snapshot, replays the log and starts.
     pub(crate) async fn start(
-        id: GroupId,
+        files: GroupFiles,
         config: &Config,
         wal: &Wal,
         writes: DirectoryWrites,
@@ -121,12 +103,11 @@ impl Group {
         peers: Arc<Peers>,
         state: Arc<dyn StateMachine>,
     ) -> Result<Self, StartError> {
+        let newest = files.snapshot_end();
+        let (id, mut log, snapshots) = (files.id, files.log, files.snapshots);
         let failed = |error: &dyn Display| start_error(id, error);
-        let divergence = Arc::<Divergence>::default();
-        let mut log = LogStore::new(wal.group(id), divergence.clone());
-        log.page_bytes = peers.memory.stream_page_bytes();
-        let snapshots = open_snapshots(config.data_dir.clone(), id, &mut log).await;
-        let snapshots = snapshots.map_err(|e| failed(&e))?;
+        let divergence = log.divergence.clone();
+        log.start_after(newest).await.map_err(|e| failed(&e))?;
         let transfers = Arc::new(OutgoingSnapshots::default());
         let machine = Machine::new(
             state.clone(),
@@ -144,6 +125,7 @@ impl Group {
             transfers: transfers.clone(),
             generations: generations.clone(),
             lagging_disks: Arc::default(),
+            unreadable: log.unreadable.clone(),
         };
         let lagging_disks = network.lagging_disks.clone();
         let raft_config = raft_config(&config.timings)?;
@@ -392,6 +374,18 @@ impl Group {
         };
         let purge = self.raft.trigger().purge_log(upto).await;
         purge.map_err(|_| SnapshotError::Stopped)
+    }
+
+    /// Starts to replace the newest snapshot if it is damaged. The state in memory is intact.
+    pub(crate) async fn replace_damaged_snapshot(&self) {
+        if self
+            .snapshots
+            .current()
+            .is_some_and(|file| file.is_damaged())
+        {
+            // This fails only while the node stops.
+            self.raft.trigger().snapshot().await.ok();
+        }
     }
 
     /// The match index of each node, if this node is the leader.

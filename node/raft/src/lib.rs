@@ -19,6 +19,7 @@
 //! - `transfer`: resumable snapshot transfers.
 //! - `members`: membership changes.
 //! - `safety`: protection against old disks and a second cluster.
+//! - `repair`: finds damaged files, and replaces their contents from other members.
 //! - `divergence`: detects that replicas have different states.
 //! - `rules`: the pure decisions behind `startup`, `members` and `safety`.
 //! - `gateways`: replication to gateways.
@@ -51,6 +52,7 @@ mod network;
 pub mod offline;
 pub mod peers;
 mod progress;
+mod repair;
 mod rules;
 mod safety;
 mod service;

@@ -1,10 +1,10 @@
 //! This node's identity and shared state, and its response to `Identify` requests. Those requests
 //! can arrive before the node has a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,6 +25,7 @@ use crate::rules::bootstrap::canonical;
 use crate::rules::rejoin::Disk;
 use crate::safety::generation::Generations;
 use crate::safety::other_cluster::{self, Meeting};
+use crate::storage::group_files::GroupFiles;
 use crate::storage::identity::{Identity, Stage};
 use crate::storage::space;
 
@@ -54,6 +55,10 @@ pub(crate) struct LocalNode {
     timings: Timings,
     /// When the peer port was opened.
     listens_since: Instant,
+    /// Set before the groups start, so that damaged nodes can repair each other.
+    pub(crate) group_files: OnceLock<Vec<GroupFiles>>,
+    /// The groups that have loaded their state. Each can create a snapshot for a damaged node.
+    pub(crate) loaded: Mutex<BTreeMap<GroupId, Weak<Group>>>,
     /// Set once all groups have started.
     pub(crate) groups: OnceLock<Vec<Arc<Group>>>,
     /// Detects that this node runs on an old disk.
@@ -99,6 +104,8 @@ impl LocalNode {
             bootstrap_groups: config.groups,
             timings: config.timings,
             listens_since: Instant::now(),
+            group_files: OnceLock::new(),
+            loaded: Mutex::default(),
             groups: OnceLock::new(),
             generations,
             meeting: Mutex::default(),

@@ -22,7 +22,8 @@ use crate::local::LocalNode;
 use crate::network::acks::LastAck;
 use crate::network::heartbeat::report_disk;
 use crate::network::promises;
-use crate::peers::{AppendStream, FollowStream, RaftHandler, SnapshotStream};
+use crate::peers::{AppendStream, CopyStream, FollowStream, RaftHandler, SnapshotStream};
+use crate::repair;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
 use crate::transfer::Incoming;
@@ -268,6 +269,20 @@ impl RaftHandler for LocalNode {
             looked_at: u32::try_from(looked_at).unwrap_or(u32::MAX),
             absent: Vec::new(),
         })
+    }
+
+    async fn on_copy_entries(
+        &self,
+        request: pb::CopyEntriesRequest,
+    ) -> Result<pb::CopyEntriesResponse, Status> {
+        repair::serve::entries(self, request).await
+    }
+
+    async fn on_copy_snapshot(
+        &self,
+        request: pb::CopySnapshotRequest,
+    ) -> Result<CopyStream, Status> {
+        repair::serve::snapshot(self, request).await
     }
 
     async fn on_follow(

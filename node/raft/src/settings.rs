@@ -43,6 +43,8 @@ pub(crate) const SNAPSHOT_HOLD: Duration = Duration::from_secs(180);
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for a page of entries that a reader waits for. Pings detect a hung peer sooner.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a reader of Raft's log waits for another replica's copy of a damaged entry.
+pub(crate) const SUBSTITUTE_WAIT: Duration = Duration::from_secs(2);
 /// The timeout of a backfill request. The peer responds at its bulk rate limit.
 pub(crate) const BACKFILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of entries in a backfill request.

@@ -14,6 +14,9 @@ use parking_lot::Mutex;
 use roomcast_types::ids::NodeId;
 use tokio::sync::oneshot;
 
+/// An id that no node has. A vote for it only fences off the leaders of earlier terms.
+pub(crate) const NO_NODE: NodeId = 0;
+
 openraft::declare_raft_types!(
     /// Standard Raft (one leader per term), so that a log id is (term, index).
     pub(crate) TypeConfig:

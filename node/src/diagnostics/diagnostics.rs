@@ -172,6 +172,7 @@ impl Diagnostics {
         match problem.name.as_str() {
             "Overloaded" => super::overload::details(cluster, &problem.what),
             "NotReady" => Vec::from_iter(cluster.ready().err()),
+            "DiskDamaged" => cluster.consensus().damaged_files(),
             "DiskInDoubt" => Vec::from_iter(cluster.consensus().doubt()),
             "OtherCluster" | "OtherClusterIsOlder" => {
                 Vec::from_iter(cluster.consensus().other_cluster())

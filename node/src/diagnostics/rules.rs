@@ -182,6 +182,30 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        what: "a file in the data directory is damaged and not repaired yet",
+        help: "a repair normally takes less than a minute; it needs a quorum and free disk space",
+        see: "guides/disks.md#damaged-files",
+        minutes: 5,
+        local_effects: &["DamageFound"],
+        ..rule(
+            "DiskDamaged",
+            "roomcast_damaged_files",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
+        what: "this node has found damaged data on its disk",
+        help: "the node repairs its files from the other nodes; check the disk's health, and \
+             replace the node if the damage recurs",
+        see: "guides/disks.md#damaged-files",
+        ..rule(
+            "DamageFound",
+            "roomcast_damage_found_total",
+            Condition::Increased(0.0),
+        )
+    },
+    Rule {
         level: Level::Warning,
         what: "round trips between nodes exceed the peer-round-trip setting: elections may fail",
         help: "raise peer-round-trip on all nodes, or fix the network between them",

@@ -12,18 +12,18 @@ use crate::world::process::Process;
 use crate::world::{fail, reached};
 
 /// The size of a segment's header, and of a frame's.
-const HEADER_BYTES: usize = 32;
+pub(crate) const HEADER_BYTES: usize = 32;
 /// The size of each of the four fields of a checkpoint.
 const FIELD_BYTES: usize = 18;
 
 // The kinds of frames.
 const UNWRITTEN: u8 = 0;
-const ENTRY: u8 = 1;
+pub(crate) const ENTRY: u8 = 1;
 const TRUNCATE: u8 = 2;
 const PURGE: u8 = 3;
 const VOTE: u8 = 4;
 const SEAL: u8 = 6;
-const CHECKPOINT: u8 = 8;
+pub(crate) const CHECKPOINT: u8 = 8;
 
 /// What a process's log would hold after a power loss, as far as it has been read.
 #[derive(Default)]
@@ -80,7 +80,7 @@ fn has_snapshot(disk: &Disk, group: u32, index: u64) -> bool {
     newest >= Some(index)
 }
 
-fn number(bytes: &[u8]) -> u64 {
+pub(crate) fn number(bytes: &[u8]) -> u64 {
     bytes
         .iter()
         .rfold(0, |sum, byte| (sum << 8) | u64::from(*byte))

@@ -5,16 +5,25 @@ use crate::world::process::{self, Process};
 
 pub(crate) fn check(process: &Process, line: &str) {
     let name = &process.name;
+    let is_damaged = process.disk.as_ref().is_some_and(|it| it.was_damaged.get());
+    let has_cause = is_damaged || process.had_disk_error.get();
+    if !has_cause && (line.contains("log is damaged") || line.contains("snapshot is damaged")) {
+        fail(
+            "no false alarm",
+            format!("the disk of {name} is intact, but it logs: {line}"),
+        );
+    }
     let is_current = process.disk.as_ref().is_some_and(|disk| {
         // A leader sends an entry before its own sync ends, so its peers can have a membership that
         // a crash took from it. A sole voter cannot tell that from an old copy.
         let lost_membership = disk.has_crashed.get() && line.contains("a later membership");
-        !disk.was_put_back.get() && !lost_membership
+        let lost_end = is_damaged && line.contains("entries may be missing");
+        !disk.was_put_back.get() && !lost_membership && !lost_end
     });
     let doubts = [
         "disk is out of date",
         "directory is a copy",
-        "acknowledged entries are missing",
+        "acknowledged entries may be missing",
     ];
     if is_current && doubts.iter().any(|doubt| line.contains(doubt)) {
         fail(

@@ -38,8 +38,8 @@ const PATIENCE: Duration = Duration::from_secs(15);
 pub(crate) struct Operator {
     /// Operations on the whole cluster hold the write lock, and all others a read lock.
     cluster: RwLock<()>,
-    /// Held while a disk is lost. The cluster need not survive the loss of a second one.
-    lost_disk: Mutex<()>,
+    /// Held while a disk is lost or damaged. The cluster need not survive the loss of a second one.
+    pub(crate) lost_disk: Mutex<()>,
     /// The number of removals that have not finished. No disk is destroyed meanwhile.
     removals: Cell<u32>,
     /// The addresses that members have moved away from.

@@ -6,19 +6,57 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::{
-    Action, Fault, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan, Retention, Setup, Step, Who,
+    Action, Damage, Fault, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan, Retention, Setup,
+    Step, Who,
 };
 
-/// Every fourth seed has scarce resources.
+/// Every fourth seed has scarce resources, and every eighth has damaged files.
 pub(crate) fn generate(seed: u64) -> Plan {
-    match seed % 4 {
-        3 => generate_scarce(seed),
+    match seed % 8 {
+        3 | 7 => generate_scarce(seed),
+        6 => generate_damaged(seed),
         _ => add_long_retention(generate_ample(seed)),
     }
 }
 
 pub(crate) fn generate_scarce(seed: u64) -> Plan {
     super::scarcity::add_to(generate_ample(seed))
+}
+
+pub(crate) fn generate_damaged(seed: u64) -> Plan {
+    use Operation::{
+        AddNode, ChangeSettings, Drain, MoveNode, Snapshot, StartGateway, StopGateway,
+        TransferLeader, Upgrade,
+    };
+    let mut plan = add_long_retention(generate_ample(seed));
+    let rng = &mut StdRng::seed_from_u64(seed ^ 0x666c_6970);
+    plan.setup.founders = plan.setup.founders.max(3);
+    // The other operations remove copies, so the damaged one could be the last.
+    plan.steps.retain(|step| match step.action {
+        Action::Operation(it) => matches!(
+            it,
+            AddNode
+                | ChangeSettings
+                | Drain
+                | MoveNode
+                | Snapshot
+                | StartGateway
+                | StopGateway
+                | TransferLeader
+                | Upgrade
+        ),
+        _ => true,
+    });
+    for _ in 0..rng.random_range(1..4) {
+        let damage = Action::Damage(of(rng, Damage::ALL));
+        let for_ms = of(rng, &[0, 0, 500, 4_000]);
+        plan.steps.push(Step {
+            for_ms,
+            ..step(rng, damage, 15_000)
+        });
+    }
+    plan.steps.sort_by_key(|step| step.at_ms);
+    plan
 }
 
 fn generate_ample(seed: u64) -> Plan {

@@ -6,7 +6,7 @@
 mod generate;
 mod scarcity;
 
-pub(crate) use generate::{generate, generate_scarce};
+pub(crate) use generate::{generate, generate_damaged, generate_scarce};
 pub(crate) use scarcity::{Machine, Scarcity, Traffic};
 use serde::{Deserialize, Serialize};
 
@@ -169,6 +169,7 @@ pub(crate) enum Action {
     Operation(Operation),
     Load(Load),
     Pace(Pace),
+    Damage(Damage),
 }
 
 /// A change of what the clients and the backend do.
@@ -265,6 +266,17 @@ listed! {
 }
 
 listed! {
+    /// A change of durable bytes. In half of the cases, the nodes are down for `for_ms`.
+    Damage {
+        FlippedBit,
+        ZeroedSectors,
+        GarbledSectors,
+        /// Each member loses different entries.
+        EntriesOnAllNodes,
+    }
+}
+
+listed! {
     /// Pressure on a healthy cluster. It is not a fault, so all of P13 must hold.
     Load {
         /// Backends publish batches as fast as they can.
@@ -301,6 +313,14 @@ impl Fault {
         Self::Partition,
         Self::OneWayPartition,
     ];
+}
+
+impl Plan {
+    pub(crate) fn has_damage(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|it| matches!(it.action, Action::Damage(_)))
+    }
 }
 
 impl Action {

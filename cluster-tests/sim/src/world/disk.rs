@@ -6,6 +6,8 @@
 //! - Changes of names survive in their order, up to a random one. Syncing a directory makes its
 //!   changes and all earlier ones durable. Syncing a file does not make its name durable.
 
+mod damage;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +19,7 @@ use std::time::Duration;
 use super::process::{self, End};
 use super::{clock, fail, files, fired, heap, note, one_in, random, random_ms, reached, threads};
 
-const SECTOR_BYTES: u64 = 512;
+pub(crate) const SECTOR_BYTES: u64 = 512;
 /// The free space of a disk without a fault.
 const FREE_BYTES: u64 = 100 << 30;
 
@@ -48,6 +50,8 @@ pub(super) enum Change {
 struct Content {
     bytes: Vec<u8>,
     len: u64,
+    /// The written values of the damaged bytes.
+    originals: BTreeMap<usize, u8>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -87,6 +91,7 @@ pub(crate) struct Disk {
     pub(crate) root: PathBuf,
     /// Whether the operator has put back an earlier state.
     pub(crate) was_put_back: Cell<bool>,
+    pub(crate) was_damaged: Cell<bool>,
     /// Whether a crash or a power loss may have discarded entries that were not synced yet.
     pub(crate) has_crashed: Cell<bool>,
     /// Whether the operator removes its node, which may then run without being a member.
@@ -126,12 +131,14 @@ impl Content {
         match change {
             Change::Resize(len) => {
                 self.bytes.truncate(*len as usize);
+                self.originals.retain(|at, _| *at < *len as usize);
                 self.len = *len;
             }
             Change::Write(offset, bytes) => {
                 let (start, end) = (*offset as usize, *offset as usize + bytes.len());
                 heap::uncounted(|| self.bytes.resize(self.bytes.len().max(end), 0));
                 self.bytes[start..end].copy_from_slice(bytes);
+                self.originals.retain(|at, _| !(start..end).contains(at));
                 self.len = self.len.max(end as u64);
             }
         }
@@ -271,7 +278,10 @@ impl Disk {
         let names = image.durable_names.range(directory.join(first)..);
         for (path, entry) in names.take_while(|(path, _)| path.starts_with(&directory)) {
             if let (Entry::File(id), Some(name)) = (entry, path.file_name()) {
-                visit(&name.to_string_lossy(), &image.files[id].durable.bytes);
+                visit(
+                    &name.to_string_lossy(),
+                    &image.files[id].durable.undamaged(),
+                );
             }
         }
     }

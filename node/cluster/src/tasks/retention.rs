@@ -90,7 +90,7 @@ struct Facts {
     every_bytes: u64,
     /// The size of the newest snapshots of all groups.
     snapshot_bytes: u64,
-    /// An erasure waits for the purge of this entry.
+    /// An erasure or a repair waits for the purge of this entry.
     erased_index: u64,
     /// The disk is low on space.
     is_low: bool,
@@ -161,6 +161,7 @@ pub(crate) async fn run(
                 every.reset_after(CHECK_INTERVAL_LOW);
             }
             erasures.begin_if_due(&consensus).await;
+            let repaired_index = begin_repair(&consensus, group).await;
             activity.sample(&replicas, Instant::now());
             let now = Facts {
                 applied: Mark {
@@ -170,7 +171,7 @@ pub(crate) async fn run(
                 every_entries,
                 every_bytes: every_bytes(&replicas),
                 snapshot_bytes: consensus.snapshot_bytes(),
-                erased_index: erasures.purge_index(group),
+                erased_index: erasures.purge_index(group).max(repaired_index),
                 is_low: !consensus.has_space(),
                 is_idle: activity.is_idle(Instant::now()),
             };
@@ -178,8 +179,22 @@ pub(crate) async fn run(
             if has_more || group + 1 == consensus.group_count() {
                 has_more = reclaim(&consensus, &replicas, &pinned, &mut erasures).await;
             }
+            if consensus.take_repaired() {
+                replicas.iter().for_each(WholeReplica::recheck_entries);
+            }
+            let damaged = u32::try_from(consensus.damaged_files().len()).unwrap_or(u32::MAX);
+            roomcast_platform::metrics::damaged_files().set(damaged);
         }
     }
+}
+
+/// Starts to replace damaged files. Returns how far the group must be purged for that.
+async fn begin_repair(consensus: &Consensus, group: GroupId) -> u64 {
+    let indexes = consensus.begin_repair().await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot replace a damaged file");
+        Vec::new()
+    });
+    indexes.get(group as usize).copied().unwrap_or(0)
 }
 
 async fn check(consensus: &Consensus, group: GroupId, snapshots: &mut Snapshots, now: &Facts) {

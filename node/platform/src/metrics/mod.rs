@@ -325,6 +325,14 @@ metrics_table! {
     Gauge disk_in_doubt() "roomcast_disk_in_doubt"
         "1 while this node's data may be out of date; the node does not vote until it has caught \
          up";
+    Gauge damaged_files() "roomcast_damaged_files"
+        "Files in this node's data directory that are damaged and not repaired yet";
+    Counter damage_found(kind) "roomcast_damage_found_total"
+        "Damaged files that this node has found, by kind: log, snapshot or metadata";
+    Counter damage_repaired(kind) "roomcast_damage_repaired_total"
+        "Damaged files that this node has replaced, by kind";
+    Counter verifications() "roomcast_verifications_total"
+        "Completed background verifications of all files in the data directory";
     Gauge replicas_differ() "roomcast_replicas_differ"
         "1 once this node's state of a group is found to differ from the other replicas', or two \
          replicas differ and no majority shows which is correct";

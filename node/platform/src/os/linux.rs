@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, fallocate};
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise};
 
 use super::{cgroup, portable};
 
@@ -16,6 +16,13 @@ const LIMITS: [&str; 2] = ["memory.max", "memory.limit_in_bytes"];
 pub(super) fn is_disabled() -> bool {
     cfg!(any(test, feature = "testing"))
         && std::env::var_os("FORCE_PORTABLE").is_some_and(|value| value == "1")
+}
+
+pub(super) fn uncache(file: &File, offset: u64, len: u64) {
+    if let (Ok(offset), Ok(len)) = (offset.try_into(), len.try_into()) {
+        // A file system may ignore or reject the advice.
+        posix_fadvise(file, offset, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED).ok();
+    }
 }
 
 pub(super) fn preallocate(file: &File, len: u64) -> io::Result<()> {

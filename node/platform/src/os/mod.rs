@@ -36,6 +36,11 @@ pub fn preallocate(file: &File, len: u64) -> io::Result<()> {
     dispatch!(preallocate(file, len))
 }
 
+/// Drops a range of a file from the page cache, where that is possible. The cache hides damage.
+pub fn uncache(file: &File, offset: u64, len: u64) {
+    dispatch!(uncache(file, offset, len));
+}
+
 /// Returns the bytes that can still be written to the file system of `file`.
 ///
 /// # Errors

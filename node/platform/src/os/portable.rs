@@ -42,3 +42,5 @@ pub(super) fn is_running(pid: u32) -> bool {
     let state = output.expect("ps is installed").stdout;
     !matches!(state.trim_ascii_start().first(), None | Some(b'Z'))
 }
+
+pub(super) fn uncache(_file: &File, _offset: u64, _len: u64) {}

@@ -106,6 +106,9 @@ impl Feed {
                 self.sent_bytes.increment(bytes as u64);
                 return Ok(Step::Entries(entries));
             }
+            if self.group.log.holds(self.sent + 1) {
+                return Err(Status::unavailable("the next entry is damaged"));
+            }
             if self.is_new {
                 return Err(Status::unavailable("the log after the snapshot was purged"));
             }
@@ -137,6 +140,7 @@ impl Feed {
         }
         let newest = snapshots.current();
         let newest = newest.ok_or_else(|| Status::unavailable("there is no snapshot"))?;
+        newest.verify_for_peer().await?;
         (self.state, self.is_new) = (Some((newest, 0)), true);
         Ok(())
     }

@@ -18,8 +18,8 @@ use super::replaced;
 use crate::api::{Config, StartError, StateMachine};
 use crate::network::survey::identify_one;
 use crate::peers::{
-    AppendStream, Class, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
-    PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
+    AppendStream, Class, CopyStream, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort,
+    Peers, PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
 };
 use crate::progress::{self, ROUND};
 use crate::rules::bootstrap::canonical;
@@ -250,6 +250,20 @@ impl RaftHandler for GatewayHandler {
         &self,
         _request: pb::ReadEntriesRequest,
     ) -> Result<pb::ReadEntriesResponse, Status> {
+        Err(no_log())
+    }
+
+    async fn on_copy_entries(
+        &self,
+        _request: pb::CopyEntriesRequest,
+    ) -> Result<pb::CopyEntriesResponse, Status> {
+        Err(no_log())
+    }
+
+    async fn on_copy_snapshot(
+        &self,
+        _request: pb::CopySnapshotRequest,
+    ) -> Result<CopyStream, Status> {
         Err(no_log())
     }
 

@@ -21,7 +21,7 @@ use crate::storage::identity::group_dir;
 use crate::storage::log_store::LogStore;
 use crate::storage::snapshot;
 use crate::types::{Content, LogId, RaftMembership};
-use crate::wal::Wal;
+use crate::wal::{Wal, is_damage};
 
 /// A leader sends several heartbeats per second, so this is a long silence.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
@@ -72,13 +72,16 @@ pub(crate) async fn check_removed(
 }
 
 /// The newest membership of group 0, before the group has started. Blocks.
-fn last_membership(wal: &Wal, dir: &Path) -> io::Result<pb::LogEnd> {
+pub(crate) fn last_membership(wal: &Wal, dir: &Path) -> io::Result<pb::LogEnd> {
     let report = |id: Option<&LogId>, membership: &RaftMembership| pb::LogEnd {
         membership: Some(membership_to_wire(membership)),
         membership_log_id: id.map(log_id_to_wire),
         ..pb::LogEnd::default()
     };
-    let snapshot = snapshot::newest(&group_dir(dir, 0).join("snapshots"))?.map(|file| file.meta);
+    let snapshot = match snapshot::newest(&group_dir(dir, 0).join("snapshots")) {
+        Err(error) if is_damage(&error) => None,
+        newest => newest?.map(|file| file.meta),
+    };
     let covered = snapshot.as_ref().and_then(|meta| meta.last_log_id);
     let log = LogStore::new(wal.group(0), Arc::default());
     let first = covered.map_or(log.first(), |id| log.first().max(id.index + 1));

@@ -5,6 +5,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
@@ -38,6 +39,7 @@ use crate::settings::APPEND_TIMEOUT;
 use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::MachineSnapshot;
+use crate::storage::unreadable::Unreadable;
 use crate::transfer::Outgoing;
 use crate::types::{PeerNode, RpcError, TypeConfig, Vote};
 
@@ -51,6 +53,7 @@ pub(crate) struct Network {
     /// The disk generations, which are sent with every vote request.
     pub(crate) generations: Arc<Generations>,
     pub(crate) lagging_disks: Arc<LaggingDisks>,
+    pub(crate) unreadable: Unreadable,
 }
 
 /// One group's client for one peer.
@@ -65,6 +68,7 @@ pub(crate) struct GroupClient {
     vote_timeout: Duration,
     transfers: Arc<OutgoingSnapshots>,
     generations: Arc<Generations>,
+    unreadable: Unreadable,
 }
 
 /// openraft keeps a snapshot's client across retries, and drops it to cancel the transfer.
@@ -89,6 +93,7 @@ impl Network {
             vote_timeout: self.vote_timeout,
             transfers: self.transfers.clone(),
             generations: self.generations.clone(),
+            unreadable: self.unreadable.clone(),
         }
     }
 }
@@ -239,10 +244,24 @@ impl GroupClient {
     {
         let pending = Arc::new(PendingAcks::new());
         let (header, group) = (self.peers.header(self.target), self.group);
+        // openraft purges nothing that an open stream needs. A stream that cannot pass a damaged
+        // entry therefore fails, and the follower receives a snapshot after the purge.
+        let (unreadable, blocked) = (self.unreadable.clone(), Arc::new(AtomicBool::new(false)));
+        let at_input = blocked.clone();
+        let input = tokio_stream::StreamExt::take_while(input, move |request| {
+            let next = request.prev_log_id.map_or(0, |id| id.index + 1);
+            let is_blocked = request.entries.is_empty() && unreadable.contains(next);
+            at_input.store(is_blocked, Ordering::Relaxed);
+            !is_blocked
+        });
+        let end = stream::iter([blocked]).filter_map(|blocked| {
+            let failure = || Err(unreachable("the next entry is damaged"));
+            std::future::ready(blocked.load(Ordering::Relaxed).then(failure))
+        });
         // A stream can end before its first request, and a follower rejects an empty call.
         let mut input = input.peekable();
         if Pin::new(&mut input).peek().await.is_none() {
-            return Ok(stream::empty().boxed());
+            return Ok(end.boxed());
         }
         let (loan, input) = lend(input);
         let requests = pending
@@ -270,7 +289,7 @@ impl GroupClient {
                 Some((response, rest))
             }
         });
-        Ok(responses.boxed())
+        Ok(responses.chain(end).boxed())
     }
 
     /// Sends a heartbeat and waits for the outcome. The future is boxed because the compiler cannot

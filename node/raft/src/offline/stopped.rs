@@ -14,7 +14,7 @@ use crate::api::StartError;
 use crate::peers::PeerAddress;
 use crate::safety::generation;
 use crate::storage::identity::{self, Identity, Stage, group_dir, log_dir};
-use crate::storage::log_store::LogStore;
+use crate::storage::log_store::{LogStore, missing};
 use crate::storage::snapshot;
 use crate::types::Content;
 use crate::wal::{self, Wal};
@@ -25,6 +25,8 @@ pub struct StoppedNode {
     dir: PathBuf,
     identity: Identity,
     wal: Wal,
+    /// The first damaged entry after each group's snapshot. The usable log ends before it.
+    holes: Vec<Option<u64>>,
     /// Keeps the node from starting while the directory is read.
     lock: Arc<File>,
 }
@@ -54,7 +56,9 @@ impl StoppedNode {
             dir: log_dir,
             reason: error.to_string(),
         })?;
+        let holes = (0..identity.groups).map(|group| first_hole(dir, &wal, group));
         Ok(Self {
+            holes: holes.collect(),
             dir: dir.to_owned(),
             identity,
             wal,
@@ -82,7 +86,9 @@ impl StoppedNode {
     /// Whether the disk may be out of date: the log has lost durable data, or the directory is a
     /// copy.
     pub fn may_be_old(&self) -> bool {
-        self.wal.has_loss() || generation::is_in_doubt(&self.dir)
+        self.wal.has_loss()
+            || self.holes.iter().any(Option::is_some)
+            || generation::is_in_doubt(&self.dir)
     }
 
     /// The directory's lock, for a caller that replaces its content.
@@ -92,7 +98,9 @@ impl StoppedNode {
 
     /// Where a group's log ends, or `None` if it was never written.
     pub fn end(&self, group: GroupId) -> Option<LogEnd> {
-        let last = self.wal.group(group).marks().last?;
+        let index = self.next(group).checked_sub(1)?;
+        let last = self.wal.group(group).next_known(index);
+        let last = last.filter(|last| last.index == index)?;
         Some(LogEnd {
             term: last.term,
             index: last.index,
@@ -102,7 +110,13 @@ impl StoppedNode {
     /// The last entry of a group that the log records as committed. After a crash, the record may
     /// lack the commits of the last second.
     pub fn committed(&self, group: GroupId) -> Option<u64> {
-        Some(self.wal.group(group).marks().committed?.index)
+        let committed = self.wal.group(group).marks().committed?.index;
+        Some(committed.min(self.next(group).checked_sub(1)?))
+    }
+
+    /// The index after the usable entries of a group.
+    fn next(&self, group: GroupId) -> u64 {
+        self.holes[group as usize].unwrap_or_else(|| self.wal.group(group).marks().next())
     }
 
     /// A group's newest snapshot. Blocks.
@@ -136,15 +150,15 @@ impl StoppedNode {
         snapshot: Option<LogEnd>,
     ) -> Result<std::ops::Range<u64>, OfflineError> {
         let log = self.wal.group(group);
-        let (first, next) = (log.marks().first(), log.marks().next());
+        let (first, next) = (log.marks().first(), self.next(group));
         let Some(snapshot) = snapshot else {
             return self.whole(group, first, 0, next);
         };
         let from = snapshot.index + 1;
         // After a snapshot from another node, the log may still have a former leader's tail.
         let is_other = log
-            .term(snapshot.index)
-            .is_some_and(|of| of != snapshot.term);
+            .next_known(snapshot.index)
+            .is_some_and(|id| id.index == snapshot.index && id.term != snapshot.term);
         if next <= from || is_other {
             return Ok(from..from);
         }
@@ -178,7 +192,12 @@ impl StoppedNode {
     /// missing or is not a command. Blocks.
     pub fn command(&self, group: GroupId, index: u64) -> Result<Option<Bytes>, OfflineError> {
         let log = LogStore::new(self.wal.group(group), Arc::default());
-        let entry = log.entry(index).map_err(|source| OfflineError::Disk {
+        // Skipping an entry that was intact at the start would produce a wrong state.
+        let entry = log.entry(index).and_then(|entry| match entry {
+            None if self.lacking(group, &[index]).is_empty() => Err(missing(index)),
+            entry => Ok(entry),
+        });
+        let entry = entry.map_err(|source| OfflineError::Disk {
             dir: log_dir(&self.dir),
             source,
         })?;
@@ -187,4 +206,13 @@ impl StoppedNode {
             Content::Blank | Content::Membership(_) | Content::Queued => None,
         }))
     }
+}
+
+/// Returns the first damaged entry that a group's snapshot does not cover.
+fn first_hole(dir: &Path, wal: &Wal, group: GroupId) -> Option<u64> {
+    let log = wal.group(group);
+    log.first_hole(0)?;
+    let snapshot = snapshot::newest(&group_dir(dir, group).join("snapshots"));
+    let end = snapshot.ok().flatten().and_then(|it| it.meta.last_log_id);
+    log.first_hole(end.map_or(0, |end| end.index + 1))
 }

@@ -18,6 +18,9 @@ pub(crate) type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse,
 /// The replication stream that a gateway receives in place of a local log.
 pub(crate) type FollowStream = BoxStream<'static, Result<pb::FollowResponse, Status>>;
 
+/// The chunks of a snapshot for a damaged replica.
+pub(crate) type CopyStream = BoxStream<'static, Result<pb::CopySnapshotResponse, Status>>;
+
 /// Handles the Raft RPCs. Except for `on_identify`, the request is verified to come from this
 /// cluster and to be addressed to this node.
 #[async_trait]
@@ -56,6 +59,16 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
         &self,
         request: pb::ReadEntriesRequest,
     ) -> Result<pb::ReadEntriesResponse, Status>;
+    /// Returns entries that are damaged on another replica.
+    async fn on_copy_entries(
+        &self,
+        request: pb::CopyEntriesRequest,
+    ) -> Result<pb::CopyEntriesResponse, Status>;
+    /// Returns a snapshot for a damaged replica.
+    async fn on_copy_snapshot(
+        &self,
+        request: pb::CopySnapshotRequest,
+    ) -> Result<CopyStream, Status>;
     /// Starts replicating a group to a gateway.
     async fn on_follow(
         &self,

@@ -8,8 +8,8 @@ use roomcast_proto::peer::peer_server::Peer;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handlers::{
-    AppendStream, BackendStream, BackendsStream, EffectsStream, FollowStream, PieceStream,
-    ProposeStream, SnapshotStream, UpgradeStream,
+    AppendStream, BackendStream, BackendsStream, CopyStream, EffectsStream, FollowStream,
+    PieceStream, ProposeStream, SnapshotStream, UpgradeStream,
 };
 use super::port::PeerPort;
 
@@ -33,6 +33,7 @@ fn prepend<M: Send + 'static>(
 impl Peer for PeerPort {
     type AppendStream = AppendStream;
     type SnapshotStream = SnapshotStream;
+    type CopySnapshotStream = CopyStream;
     type FollowStream = FollowStream;
     type FollowEffectsStream = EffectsStream;
     type ReadEventsStream = PieceStream;
@@ -137,6 +138,24 @@ impl Peer for PeerPort {
         self.peers.check(request.header.as_ref())?;
         let response = self.raft.on_read_entries(request).await;
         response.map(Response::new)
+    }
+
+    async fn copy_entries(
+        &self,
+        request: Request<pb::CopyEntriesRequest>,
+    ) -> Result<Response<pb::CopyEntriesResponse>, Status> {
+        let request = request.into_inner();
+        self.peers.check(request.header.as_ref())?;
+        self.raft.on_copy_entries(request).await.map(Response::new)
+    }
+
+    async fn copy_snapshot(
+        &self,
+        request: Request<pb::CopySnapshotRequest>,
+    ) -> Result<Response<CopyStream>, Status> {
+        let request = request.into_inner();
+        self.peers.check(request.header.as_ref())?;
+        self.raft.on_copy_snapshot(request).await.map(Response::new)
     }
 
     async fn read_events(

@@ -22,15 +22,13 @@ use crate::rules::PeerResponses;
 use crate::rules::rejoin::{self, Disk, Needs, SoleVoter};
 use crate::safety::barrier::VoteBarrier;
 use crate::safety::other_cluster;
-use crate::types::{LeaderId, LogId, Vote, log_id};
+use crate::types::{LeaderId, LogId, NO_NODE, Vote, log_id};
 use crate::wal::Wal;
 
 /// How often the disk generation is incremented and sent to the peers.
 const ADVANCE_EVERY: Duration = Duration::from_secs(60);
 /// How soon the generation is incremented after the log has grown. Earlier copies are then old.
 const ADVANCE_ON_GROWTH_EVERY: Duration = Duration::from_secs(5);
-/// An id that no node has. A vote for it only fences off the leaders of earlier terms.
-const NO_NODE: u64 = 0;
 
 /// The highest term and the furthest log end that the peers report for a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -21,9 +21,10 @@ use tokio::sync::{oneshot, watch};
 use crate::api::ReadError;
 use crate::convert::{membership_from_wire, membership_to_wire};
 use crate::divergence::Divergence;
-use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES, PAGE_ENTRY_COUNT_MAX};
+use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES, PAGE_ENTRY_COUNT_MAX, SUBSTITUTE_WAIT};
 use crate::storage::blocking::blocking;
-use crate::types::{Content, LeaderId, LogEntry, LogId, TypeConfig, Vote, log_id};
+use crate::storage::unreadable::Unreadable;
+use crate::types::{Content, LeaderId, LogEntry, LogId, NO_NODE, TypeConfig, Vote, log_id};
 use crate::wal::{EntryId, GroupLog, OnDurable, Record, SavedVote};
 
 /// The kind of a record without a payload: a new leader's first entry.
@@ -36,9 +37,10 @@ const KIND_MEMBERSHIP: u8 = 2;
 /// A group's log; clones share it.
 #[derive(Clone)]
 pub(crate) struct LogStore {
-    log: GroupLog,
+    pub(crate) log: GroupLog,
+    pub(crate) unreadable: Unreadable,
     /// Notified when a leader replaces applied entries.
-    divergence: Arc<Divergence>,
+    pub(crate) divergence: Arc<Divergence>,
     /// The number of appends that were started.
     started_appends: Arc<AtomicU64>,
     /// The number of appends that the disk has finished.
@@ -54,6 +56,7 @@ impl LogStore {
     pub(crate) fn new(log: GroupLog, divergence: Arc<Divergence>) -> Self {
         Self {
             log,
+            unreadable: Unreadable::default(),
             divergence,
             started_appends: Arc::default(),
             finished_appends: watch::Sender::new(0),
@@ -93,8 +96,10 @@ impl LogStore {
         };
         let term = vote.leader_id.term;
         // A node saves its vote for a term's leader before it stores an entry of that term.
-        let other =
-            saved.term == term && last.term == term && saved.voted_for != vote.leader_id.voted_for;
+        // After a repair, it may no longer know which node that was.
+        let other = saved.term == term
+            && last.term == term
+            && ![NO_NODE, vote.leader_id.voted_for].contains(&saved.voted_for);
         if vote.committed && other && !self.divergence.has_diverged() {
             self.divergence.mark_diverged(self.log.id(), last.index);
         }
@@ -114,6 +119,7 @@ impl LogStore {
         }
         if let Some(term) = self.log.term(snapshot.index)
             && term != snapshot.leader_id.term
+            && self.log.marks().purged != Some(from_log_id(&snapshot))
         {
             self.divergence.mark_diverged(self.log.id(), snapshot.index);
         }
@@ -187,7 +193,7 @@ impl LogStore {
             let entry = self.entry(index)?;
             match entry.map(|entry| entry.content) {
                 Some(Content::Command(command)) => commands.push((index, command)),
-                None if index < self.first() => {
+                None if index < self.next() => {
                     return Err(ReadError::Hole {
                         first: self.first(),
                     });
@@ -198,7 +204,7 @@ impl LogStore {
         Ok(commands)
     }
 
-    /// Reads an entry, if it is present. Blocks if it is not cached.
+    /// Reads an entry, if it is present and intact. Blocks if it is not cached.
     pub(crate) fn entry(&self, index: u64) -> io::Result<Option<LogEntry>> {
         self.log.read(index)?.map(to_entry).transpose()
     }
@@ -242,12 +248,28 @@ impl LogStore {
         Ok(page)
     }
 
-    /// Reads one page, on a blocking thread if it is not cached.
+    /// Whether Raft may read this entry.
+    pub(crate) fn holds(&self, index: u64) -> bool {
+        (self.first()..self.next()).contains(&index)
+    }
+
+    /// Reads one page, on a blocking thread if it is not cached. If its first entry is damaged, this
+    /// waits for another replica's copy. The page is empty if none arrives in time.
     pub(crate) async fn read_page(&self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
         // Apply always ends with a request for an empty range, which must not wake another thread.
         if from >= to || self.log.is_cached(from) {
             return self.page(from, to, self.page_bytes);
         }
+        let page = self.read_intact(from, to).await?;
+        let is_damaged = page.is_empty() && self.holds(from);
+        match is_damaged && self.unreadable.wait_for(from, SUBSTITUTE_WAIT).await {
+            true => self.read_intact(from, to).await,
+            false => Ok(page),
+        }
+    }
+
+    /// Reads one page on a blocking thread. The page ends before a damaged entry.
+    pub(crate) async fn read_intact(&self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
         let store = self.clone();
         blocking(move || store.page(from, to, store.page_bytes)).await
     }
@@ -298,8 +320,10 @@ fn without_command(mut entry: LogEntry) -> LogEntry {
     entry
 }
 
-pub(super) fn missing(index: u64) -> io::Error {
-    io::Error::other(format!("entry {index} is missing from the log"))
+pub(crate) fn missing(index: u64) -> io::Error {
+    io::Error::other(format!(
+        "entry {index} is missing from the log, or is damaged"
+    ))
 }
 
 fn to_entry(record: Record) -> io::Result<LogEntry> {
@@ -338,11 +362,11 @@ pub(crate) fn to_record(entry: LogEntry) -> Record {
     }
 }
 
-fn to_log_id(id: EntryId) -> LogId {
+pub(crate) fn to_log_id(id: EntryId) -> LogId {
     log_id(id.term, id.index)
 }
 
-fn from_log_id(id: &LogId) -> EntryId {
+pub(crate) fn from_log_id(id: &LogId) -> EntryId {
     EntryId {
         term: id.leader_id.term,
         index: id.index,

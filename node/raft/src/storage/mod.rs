@@ -2,6 +2,8 @@
 //!
 //! - `identity`: the directory's layout, lock and `node.json`.
 //! - `small_files`: verifies and repairs the small files.
+//! - `unreadable`: the damaged entries that readers wait for.
+//! - `group_files`: opens a group's log and snapshots.
 //! - `log_store`: a group's Raft log, on top of `wal`.
 //! - `state_machine`: applies committed entries.
 //! - `snapshot`: the snapshot files.
@@ -10,6 +12,7 @@
 //! - `blocking`: runs disk I/O on a blocking thread.
 
 pub(crate) mod blocking;
+pub(crate) mod group_files;
 pub(crate) mod identity;
 pub(crate) mod log_store;
 pub(crate) mod outgoing;
@@ -17,3 +20,4 @@ pub(crate) mod small_files;
 pub(crate) mod snapshot;
 pub(crate) mod space;
 pub(crate) mod state_machine;
+pub(crate) mod unreadable;

@@ -35,7 +35,9 @@ impl OutgoingSnapshots {
     pub(crate) fn began(&self, to: NodeId, file: &SnapshotFile) {
         let mut transfers = self.by_receiver.lock();
         let transfer = transfers.get(&to).filter(|transfer| !transfer.installed);
-        if transfer.is_none_or(|transfer| transfer.file.meta != file.meta) {
+        if transfer
+            .is_none_or(|transfer| transfer.file.meta != file.meta || transfer.file.is_damaged())
+        {
             let transfer = Transfer {
                 file: file.clone(),
                 installed: false,
@@ -102,7 +104,7 @@ impl OutgoingSnapshots {
 
 impl Transfer {
     fn is_moving(&self) -> bool {
-        self.moved.elapsed() < SNAPSHOT_HOLD
+        self.moved.elapsed() < SNAPSHOT_HOLD && (self.installed || !self.file.is_damaged())
     }
 }
 

@@ -11,20 +11,23 @@ use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use nix::errno::Errno;
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_platform::edge::{is_planted, lock_for_io};
+use roomcast_platform::metrics;
 use roomcast_proto::peer as pb;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::api::FrozenState;
 use crate::convert::{snapshot_meta_from_wire, snapshot_meta_to_wire};
 use crate::types::SnapshotMeta;
-use crate::wal::Shortage;
+use crate::wal::{Shortage, is_damage};
+
+mod verify;
 
 const MAGIC: &[u8; 8] = b"RCSNAP01";
 const CHECKSUM_BYTES: u64 = 8;
@@ -46,6 +49,8 @@ pub(crate) struct SnapshotStore {
     empty: SnapshotFile,
     /// How many snapshots were skipped for lack of disk space or file descriptors.
     skipped: AtomicU64,
+    /// The last index in the name of the snapshot that was damaged at start-up.
+    pub(crate) damaged_at_start: Option<u64>,
 }
 
 /// A complete snapshot file; clones share it. It stays readable when a newer one replaces it.
@@ -59,6 +64,8 @@ pub(crate) struct SnapshotFile {
     pub(crate) state_len: u64,
     /// XXH3-64 of the state.
     pub(crate) state_checksum: u64,
+    /// Set when a verification fails.
+    damaged: Arc<AtomicBool>,
 }
 
 /// A file that is removed with its last handle unless it was given its final name.
@@ -97,7 +104,13 @@ impl SnapshotStore {
             }
         }
         // Older snapshots are deleted when the next one is stored.
-        let current = newest(&dir)?;
+        let (current, damaged_at_start) = match newest(&dir) {
+            Err(error) if is_damage(&error) => {
+                verify::report(&error);
+                (None, files(&dir)?.into_iter().filter_map(|it| it.0).max())
+            }
+            current => (current?, None),
+        };
         let empty = FileHandle {
             file: File::open(&dir)?,
             path: Mutex::new(dir.clone()),
@@ -113,8 +126,10 @@ impl SnapshotStore {
                 state_offset: 0,
                 state_len: 0,
                 state_checksum: 0,
+                damaged: Arc::default(),
             },
             skipped: AtomicU64::new(0),
+            damaged_at_start,
         })
     }
 
@@ -190,9 +205,14 @@ impl SnapshotStore {
         if known > file.meta.last_log_id {
             return Ok(());
         }
-        *current = Some(file.clone());
+        if current
+            .replace(file.clone())
+            .is_some_and(|old| old.is_damaged())
+        {
+            metrics::damage_repaired("snapshot").increment(1);
+        }
         drop(current);
-        if let Err(error) = self.remove_before(index) {
+        if let Err(error) = self.remove(|other| other < index) {
             tracing::warn!(%error, "cannot delete older snapshots; retrying after the next one");
         }
         Ok(())
@@ -218,9 +238,18 @@ impl SnapshotStore {
         self.empty.handle.file.sync_all()
     }
 
-    fn remove_before(&self, index: u64) -> io::Result<()> {
+    /// Deletes the snapshot that was damaged at start-up, after the group can start without it.
+    /// Blocks.
+    pub(crate) fn remove_damaged(&self) -> io::Result<()> {
+        let current = self.current().and_then(|file| file.meta.last_log_id);
+        self.remove(|other| current.is_none_or(|id| id.index != other))?;
+        metrics::damage_repaired("snapshot").increment(1);
+        self.empty.handle.file.sync_all()
+    }
+
+    fn remove(&self, is_obsolete: impl Fn(u64) -> bool) -> io::Result<()> {
         for (number, path) in files(&self.dir)? {
-            if number.is_some_and(|number| number < index) {
+            if number.is_some_and(&is_obsolete) {
                 fs::remove_file(path)?;
             }
         }
@@ -303,6 +332,7 @@ impl SnapshotFile {
             state_offset,
             state_len,
             state_checksum,
+            damaged: Arc::default(),
         })
     }
 
@@ -318,10 +348,14 @@ impl SnapshotFile {
 
     /// Reads the whole state. Blocks.
     pub(crate) fn state(&self) -> io::Result<Bytes> {
-        self.read(
+        let state = self.read(
             0,
             usize::try_from(self.state_len).map_err(io::Error::other)?,
-        )
+        )?;
+        match xxh3_64(&state) == self.state_checksum {
+            true => Ok(state),
+            false => Err(self.wrong_checksum()),
+        }
     }
 }
 
@@ -412,6 +446,7 @@ impl SnapshotWriter {
             state_offset: self.state_offset,
             state_len: self.state_len,
             state_checksum,
+            damaged: Arc::default(),
         })
     }
 }
@@ -509,8 +544,10 @@ mod tests {
         let middle = bytes.len() - 12;
         bytes[middle] ^= 1;
         fs::write(&path, bytes).unwrap();
-        let skipped = SnapshotStore::open(dir.path().to_owned()).unwrap_err();
-        assert_eq!(skipped.kind(), io::ErrorKind::InvalidData);
+        assert!(store.current().unwrap().state().is_err());
+        let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
+        assert!(store.current().is_none());
+        assert_eq!(store.damaged_at_start, Some(5));
     }
 
     const NAME: &str = "snap-00000000000000000005";

@@ -15,6 +15,7 @@ mod offline;
 mod old_disk;
 mod partition;
 mod recovery;
+mod repair;
 mod small_files;
 mod suite;
 mod transfer;

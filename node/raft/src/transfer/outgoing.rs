@@ -52,6 +52,7 @@ impl Outgoing {
             ResponseStep::Received(at) => (at, at),
             ResponseStep::Installed(vote) => return self.installed(vote),
         };
+        self.file.verify_for_peer().await?;
         if received > 0 {
             roomcast_platform::metrics::snapshots_resumed().increment(1);
             tracing::info!(

@@ -41,16 +41,7 @@ impl Wal {
         let first = log.marks().first();
         let is_hole = |index: &u64| *index < first && lacking.binary_search(index).is_ok();
         let holes = records.iter().filter(|record| is_hole(&record.id.index));
-        let frames = holes.map(|record| {
-            let head = Header {
-                kind: Kind::Entry,
-                detail: record.kind,
-                group,
-                term: record.id.term,
-                index: record.id.index,
-            };
-            Ok((head, record.payload.clone()))
-        });
+        let frames = holes.map(|record| Ok((record.header(group), record.payload.clone())));
         let mut frames = frames.peekable();
         let (mut count, mut bytes) = (0, 0);
         let mut id = self.next_archive();
@@ -69,8 +60,7 @@ impl Wal {
 
     /// Returns the next unused archive ID. The caller must be the only creator of archives.
     pub(super) fn next_archive(&self) -> SegmentId {
-        let tail = self.shared.tail.lock();
-        let newest = tail.segments.iter().rev().find(|id| id.is_archive());
+        let newest = self.shared.tail.lock().catalog.last_archive;
         newest.map_or(SegmentId::archive(0), |id| id.next())
     }
 

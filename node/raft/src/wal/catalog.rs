@@ -12,6 +12,8 @@ use super::segment_id::SegmentId;
 #[derive(Debug, Default)]
 pub(super) struct Catalog {
     pub(super) segments: BTreeMap<SegmentId, Contents>,
+    /// The newest archive of this run, even if it is deleted. Readers may still know its ID.
+    pub(super) last_archive: Option<SegmentId>,
 }
 
 #[derive(Debug, Default, Clone)]
@@ -48,6 +50,9 @@ impl Catalog {
     /// Records that a segment was sealed.
     pub(super) fn sealed(&mut self, segment: SegmentId, bytes: u64) {
         self.segments.entry(segment).or_default().bytes = bytes;
+        self.last_archive = self
+            .last_archive
+            .max(segment.is_archive().then_some(segment));
     }
 
     /// Whether the active segment contains an entry.

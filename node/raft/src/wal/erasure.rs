@@ -98,11 +98,11 @@ impl Wal {
             return Ok(false);
         }
         for (entry, parts) in file.with_parts() {
-            let (_, payload) = self.read_retained(entry)?;
-            if history.trim(&payload, parts).is_some() {
+            let stored = self.read_retained(entry)?;
+            if stored.is_none_or(|(_, payload)| history.trim(&payload, parts).is_some()) {
                 return Ok(false);
             }
         }
-        Ok(true)
+        Ok(!self.shared.damaged.ids().contains(&file.id))
     }
 }

@@ -43,7 +43,7 @@ pub(super) enum Kind {
     Seal = 6,
     /// All bytes of this segment before offset `index` were durable when this frame was written.
     Mark = 7,
-    /// At the start of a segment: a checkpoint of one group's marks.
+    /// A checkpoint of one group's marks. Each segment starts with one per group.
     State = 8,
     /// At the start of a segment: the list of all segments, including this one.
     Segments = 9,

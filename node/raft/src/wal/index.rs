@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use roomcast_types::ids::GroupId;
 
-use super::frame::Position;
+use super::frame::{Header, Kind, Position};
 use super::segment_id::SegmentId;
 
 /// Minimum number of purged slots before the dense index is compacted.
@@ -51,6 +52,11 @@ impl Marks {
     pub(crate) fn first(&self) -> u64 {
         self.purged.map_or(0, |purged| purged.index + 1)
     }
+
+    /// The index after the entries that are known to be committed, which include the purged ones.
+    pub(crate) fn settled_next(&self) -> u64 {
+        self.committed.max(self.purged).map_or(0, |id| id.index + 1)
+    }
 }
 
 /// A stored entry. The caller defines the meaning of `kind` and `payload`.
@@ -59,6 +65,18 @@ pub(crate) struct Record {
     pub(crate) id: EntryId,
     pub(crate) kind: u8,
     pub(crate) payload: Bytes,
+}
+
+impl Record {
+    pub(super) fn header(&self, group: GroupId) -> Header {
+        Header {
+            kind: Kind::Entry,
+            detail: self.kind,
+            group,
+            term: self.id.term,
+            index: self.id.index,
+        }
+    }
 }
 
 /// The position of an entry's frame and the length of its payload.
@@ -100,6 +118,8 @@ pub(super) struct Index {
     /// The newest entries, ending with the last one.
     cache: VecDeque<Record>,
     cache_bytes: usize,
+    /// Copies of damaged entries from other replicas. They are kept until Raft purges them.
+    pub(super) substitutes: BTreeMap<u64, Record>,
 }
 
 impl Index {
@@ -150,6 +170,7 @@ impl Index {
 
     /// Removes the entries from `next` onward.
     pub(super) fn truncate(&mut self, next: u64) {
+        let last = self.entry_before(next);
         while self
             .cache
             .back()
@@ -163,18 +184,21 @@ impl Index {
         self.empty_slots -= removed.filter(|slot| **slot == Slot::NONE).count();
         self.slots.truncate(keep);
         self.sparse.split_off(&next);
+        self.substitutes.split_off(&next);
         while self.terms.back().is_some_and(|(from, _)| *from >= next) {
             self.terms.pop_back();
         }
-        let before = next.checked_sub(1);
-        let last = before.and_then(|index| {
-            Some(EntryId {
-                term: self.term(index)?,
-                index,
-            })
-        });
         self.marks.last = last.max(self.marks.purged);
-        self.marks.committed = self.marks.committed.min(self.marks.last);
+        if self.marks.committed.is_some_and(|id| id.index >= next) {
+            self.marks.committed = self.marks.committed.min(self.marks.last);
+        }
+    }
+
+    /// Returns the entry before `next`. If it is a hole, only a mark has its true term.
+    pub(super) fn entry_before(&self, next: u64) -> Option<EntryId> {
+        let index = next.checked_sub(1)?;
+        let known = self.next_known(index).filter(|id| id.index == index);
+        known.or_else(|| self.term(index).map(|term| EntryId { term, index }))
     }
 
     /// Replays a truncation during recovery. The frame supplies the `term` of the entry before
@@ -193,10 +217,9 @@ impl Index {
     /// Purges the entries up to `upto`. If `upto` is beyond the last entry (a snapshot was
     /// installed), only entries known to be committed are retained.
     pub(super) fn purge(&mut self, upto: EntryId) {
-        // Entries purged earlier are also committed. Some of them may have been backfilled.
-        let committed = self.marks.committed.max(self.marks.purged);
-        let committed = committed.map_or(0, |id| id.index + 1);
+        let committed = self.marks.settled_next();
         self.marks.purged = self.marks.purged.max(Some(upto));
+        self.substitutes.retain(|index, _| *index > upto.index);
         // Compare indexes only: an uncommitted entry with a higher term may precede `upto`.
         if self.marks.last.map(|last| last.index) >= Some(upto.index) {
             return;
@@ -216,6 +239,55 @@ impl Index {
                 .extend(marks.last.map(|last| (last.index, last.term)));
         }
         self.marks = marks;
+    }
+
+    /// Makes `next` the next index during recovery. Skipped entries become holes. Their terms are
+    /// unknown, so the following frame must set the last entry.
+    pub(super) fn continue_at(&mut self, next: u64) {
+        if next < self.marks.next() {
+            self.truncate(next);
+        } else if next > self.marks.next() {
+            self.start_after_gap();
+            let (term, index) = (self.marks.last.map_or(0, |last| last.term), next - 1);
+            self.marks.last = Some(EntryId { term, index });
+        }
+    }
+
+    /// Stores another replica's copy of a damaged entry. Adjacent holes must be filled in order.
+    pub(super) fn substitute(&mut self, record: Record) {
+        let EntryId { term, index } = record.id;
+        if self.term(index) != Some(term) {
+            let at = self.terms.partition_point(|(from, _)| *from <= index);
+            self.terms.insert(at, (index, term));
+        }
+        self.substitutes.insert(index, record);
+    }
+
+    /// Returns the first entry from `from` onward whose term is certain. That of a hole is not.
+    pub(super) fn next_known(&self, from: u64) -> Option<EntryId> {
+        let stored = self.next_stored(from.max(self.marks.first()));
+        let substitute = self.substitutes.range(from..).next();
+        let stored = stored.and_then(|index| {
+            let term = self.term(index)?;
+            Some(EntryId { term, index })
+        });
+        let substitute = substitute.map(|(_, record)| record.id);
+        let known = [
+            self.marks.purged,
+            self.marks.committed,
+            self.marks.last,
+            stored,
+            substitute,
+        ];
+        let later = known.into_iter().flatten().filter(|id| id.index >= from);
+        later.min_by_key(|id| id.index)
+    }
+
+    /// Whether this log is certainly equal to any log that contains `id`, up to that entry or to
+    /// its own end. Two logs with entries of one term are both prefixes of that leader's log.
+    pub(super) fn agrees_with(&self, id: EntryId) -> bool {
+        let own = self.next_known(id.index).or(self.marks.last);
+        own.is_some_and(|own| own.term == id.term)
     }
 
     /// Empties the dense index and the cache, because the next entry follows a gap.

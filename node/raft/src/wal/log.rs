@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, Condvar};
 use roomcast_types::ids::GroupId;
@@ -16,10 +17,11 @@ use tokio::sync::Notify;
 
 use super::catalog::ReclaimCursor;
 use super::commit_mark::COMMIT_MARK_DELAY;
+use super::damage::{DamagedFiles, is_damage};
 use super::disk::{Disk, ReadOnlyDisk, RealDisk};
 use super::file_cache::FileCache;
 use super::frame::{Header, Kind, Position};
-use super::index::{EntryId, Index, Marks, Record, SavedVote};
+use super::index::{EntryId, Index, Marks, Record, SavedVote, Slot};
 use super::options::Options;
 use super::recovery::{self, OpenError};
 use super::segment_id::SegmentId;
@@ -48,6 +50,7 @@ pub(super) struct Shared {
     /// Notified when the writer has taken the queued frames.
     pub(super) taken: Notify,
     pub(super) files: FileCache,
+    pub(super) damaged: DamagedFiles,
     pub(super) space: SpaceGauge,
     /// Serializes reclaiming and backfilling, and holds the reclaim cursor.
     pub(super) reclaiming: Mutex<ReclaimCursor>,
@@ -71,6 +74,7 @@ impl Shared {
         loop {
             if Instant::now() >= *marks_due {
                 *marks_due = Instant::now() + COMMIT_MARK_DELAY;
+                self.tail.lock().is_checkpoint_due = true;
                 self.put_commit_marks();
             }
             let mut tail = self.tail.lock();
@@ -84,6 +88,30 @@ impl Shared {
                 return None;
             }
             self.wake.wait_until(&mut tail, *marks_due);
+        }
+    }
+
+    /// Records damage that a read has found, unless the file has left the log in the meantime.
+    pub(super) fn report_damage(&self, position: Position) {
+        let tail = self.tail.lock();
+        if tail.segments.contains(&position.segment) {
+            self.damaged.found(position);
+        }
+    }
+
+    /// Reads an entry's frame. Returns `None` if it is damaged, and records the damage.
+    pub(super) fn read(
+        &self,
+        group: GroupId,
+        index: u64,
+        slot: Slot,
+    ) -> io::Result<Option<(Header, Bytes)>> {
+        match self.files.read(&*self.disk, group, index, slot) {
+            Err(error) if is_damage(&error) => {
+                self.report_damage(slot.position);
+                Ok(None)
+            }
+            read => read.map(Some),
         }
     }
 
@@ -178,6 +206,7 @@ impl WriterThread {
                 // Mark the last batch as synced, so that recovery does not mistake corruption in it
                 // for a torn write.
                 tail.mark_synced();
+                tail.put_checkpoint();
             }
             tail.closed = true;
         }
@@ -255,6 +284,7 @@ impl Wal {
             wake: Condvar::new(),
             taken: Notify::new(),
             files: FileCache::default(),
+            damaged: recovered.damaged,
             space: SpaceGauge::default(),
             reclaiming: Mutex::default(),
             written: AtomicU64::new(0),
@@ -297,6 +327,16 @@ impl Wal {
     /// Whether this or an earlier startup found that durable entries are missing.
     pub(crate) fn has_loss(&self) -> bool {
         self.shared.sync_marker.loss()
+    }
+
+    /// Stops the node, because only its next start can repair the log.
+    pub(crate) fn fail(&self, reason: &str) {
+        (self.shared.on_fatal)(reason);
+    }
+
+    /// Durably records that acknowledged entries may be missing. Blocks.
+    pub(crate) fn record_loss(&self) -> io::Result<()> {
+        self.shared.sync_marker.record_loss()
     }
 
     /// Syncs the log and clears the loss flag, after the missing entries are restored. Blocks.
@@ -367,16 +407,19 @@ impl GroupLog {
         self.index().lock().cached(index).is_some()
     }
 
-    /// Reads an entry from the cache or the disk. Returns `None` if it is not stored.
+    /// Reads an entry from the cache or the disk. Returns `None` if it is missing or damaged.
     ///
     /// # Errors
-    /// An I/O error or corruption.
+    /// An I/O error.
     pub(crate) fn read(&self, index: u64) -> io::Result<Option<Record>> {
         // Retry once: the entry may move to an archive between the lookup and the read.
         for _ in 0..2 {
             let slot = {
                 let entries = self.index().lock();
-                if let Some(record) = entries.cached(index) {
+                if let Some(record) = entries
+                    .cached(index)
+                    .or_else(|| entries.substitutes.get(&index))
+                {
                     return Ok(Some(record.clone()));
                 }
                 entries.slot(index)
@@ -384,14 +427,11 @@ impl GroupLog {
             let Some(slot) = slot else {
                 return Ok(None);
             };
-            match self
-                .shared
-                .files
-                .read(&*self.shared.disk, self.id, index, slot)
-            {
+            match self.shared.read(self.id, index, slot) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
-                Ok((head, payload)) => {
+                Ok(None) => break,
+                Ok(Some((head, payload))) => {
                     let (term, kind) = (head.term, head.detail);
                     return Ok(Some(Record {
                         id: EntryId { term, index },
@@ -439,14 +479,7 @@ impl GroupLog {
         }
         tail.put_commit_mark(self.id, index.marks);
         for record in records {
-            let head = Header {
-                kind: Kind::Entry,
-                detail: record.kind,
-                group: self.id,
-                term: record.id.term,
-                index: record.id.index,
-            };
-            let slot = tail.put(head, &record.payload);
+            let slot = tail.put(record.header(self.id), &record.payload);
             index.push(record.id, slot);
             index.cache(record);
             tail.marks[self.id as usize] = index.marks;
@@ -467,9 +500,9 @@ impl GroupLog {
     /// # Errors
     /// The log is closed.
     pub(crate) fn truncate(&self, next: u64, done: OnDurable) -> io::Result<()> {
-        let before = next.checked_sub(1).and_then(|before| self.term(before));
+        let before = self.index().lock().entry_before(next);
         let head = Header {
-            term: before.unwrap_or_default(),
+            term: before.map_or(0, |id| id.term),
             ..Header::of(Kind::Truncate, next)
         };
         self.change(head, done, |index| index.truncate(next))

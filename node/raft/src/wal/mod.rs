@@ -12,6 +12,9 @@
 //! - `log`: the handles [`Wal`] and [`GroupLog`].
 //! - `file_cache`: open segment files, from which entries are read.
 //! - `recovery`: replays and verifies the log at startup.
+//! - `gap`: continues the replay after damaged bytes.
+//! - `holes`: entries that damage has removed, and their substitutes.
+//! - `damage`: the list of damaged files, and the verification of a running node's files.
 //! - `sync_marker`: the file that records how far the log was synced.
 //! - `reclaim`: deletes and compacts old segments.
 //! - `erasure`: rewrites files so that only retained data remains.
@@ -41,6 +44,9 @@ mod file_cache;
 mod log;
 mod options;
 
+mod damage;
+mod gap;
+mod holes;
 mod recovery;
 
 mod sync_marker;
@@ -68,6 +74,7 @@ pub(crate) const RECOVERY_ADVICE: &str = "Replace the data directory with a comp
      cluster: `roomcast restore` uses a backup, and `roomcast recover` uses the best remaining \
      disk";
 
+pub(crate) use damage::{VerifyCursor, is_damage};
 pub(crate) use index::{EntryId, Record, SavedVote};
 pub(crate) use log::{GroupLog, OnDurable, Wal, is_empty};
 pub(crate) use options::Options;

@@ -236,7 +236,12 @@ impl Wal {
     /// Whether Raft needs one of these entries of a file. Their indexes alone do not decide that:
     /// they may have been truncated, and a quiet group never purges that far.
     fn has_unpurged(&self, id: SegmentId, group: GroupId, (first, last): (u64, u64)) -> bool {
+        let is_damaged = self.shared.damaged.ids().contains(&id);
         let index = self.shared.groups[group as usize].lock();
+        // Without the damaged file, the next start could not explain the holes.
+        if is_damaged && index.marks.first() < index.marks.next().min(last + 1) {
+            return true;
+        }
         let first = index.next_stored(first.max(index.marks.first()));
         std::iter::successors(first, |at| index.next_stored(at + 1))
             .take_while(|at| *at <= last)
@@ -309,9 +314,23 @@ impl Wal {
         true
     }
 
-    pub(super) fn read_retained(&self, entry: &RetainedEntry) -> io::Result<(Header, Bytes)> {
-        let (files, disk) = (&self.shared.files, &*self.shared.disk);
-        files.read(disk, entry.group, entry.index, entry.slot)
+    /// Returns `None` if the entry is damaged. The caller of [`Self::reclaim`] backfills it.
+    pub(super) fn read_retained(
+        &self,
+        entry: &RetainedEntry,
+    ) -> io::Result<Option<(Header, Bytes)>> {
+        let file = entry.slot.position.segment;
+        let was_damaged = self.shared.damaged.ids().contains(&file);
+        let stored = self.shared.read(entry.group, entry.index, entry.slot)?;
+        if stored.is_none() && !was_damaged {
+            // A single failed read must not cost what may be the only copy.
+            return Err(io::Error::other(format!("{} is damaged", file.name())));
+        }
+        Ok(stored.or_else(|| {
+            let index = self.shared.groups[entry.group as usize].lock();
+            let record = index.cached(entry.index)?;
+            Some((record.header(entry.group), record.payload.clone()))
+        }))
     }
 
     /// Copies the retained entries of these segments to new archives, and returns their size.
@@ -320,24 +339,24 @@ impl Wal {
         let mut rest: Vec<_> = segments.iter().flat_map(Removable::with_parts).collect();
         // Archive entries in log order, regardless of their source segment.
         rest.sort_by_key(|(retained, _)| (retained.group, retained.index));
-        let frames = rest.iter().map(|(retained, parts)| {
-            let (head, payload) = self.read_retained(retained)?;
-            let trimmed = history.trim(&payload, parts);
-            Ok((head, trimmed.unwrap_or(payload)))
+        let frames = rest.iter().filter_map(|(retained, parts)| {
+            let trim = |(head, payload)| (head, history.trim(&payload, parts).unwrap_or(payload));
+            Some(self.read_retained(retained).transpose()?.map(trim))
         });
         let mut frames = frames.peekable();
-        let mut retained = rest.iter().map(|(retained, _)| retained);
+        let mut sources = rest.iter().map(|(retained, _)| retained);
         let mut id = self.next_archive();
         let mut copied = 0;
         while frames.peek().is_some() {
             let archived = self.write_archive(id, &mut frames)?;
             copied += archived.bytes;
-            for ((_, slot), retained) in archived.entries.into_iter().zip(&mut retained) {
-                let mut index = shared.groups[retained.group as usize].lock();
-                if index.slot(retained.index) == Some(retained.slot) {
-                    index.put(retained.index, slot);
+            for (head, slot) in archived.entries {
+                let source = sources.find(|it| (it.group, it.index) == (head.group, head.index));
+                let mut index = shared.groups[head.group as usize].lock();
+                if index.slot(head.index) == source.map(|it| it.slot) {
+                    index.put(head.index, slot);
                     // The cache would give the untrimmed entry to a node that backfills.
-                    index.evict_upto(retained.index);
+                    index.evict_upto(head.index);
                 }
             }
             id = id.next();
@@ -378,6 +397,7 @@ impl Wal {
                 );
                 tail.segments.remove(&segment.id);
                 tail.catalog.segments.remove(&segment.id);
+                shared.damaged.removed(segment.id);
             }
         })?;
         for segment in removed {

@@ -1,7 +1,8 @@
 //! Replays and verifies the log at startup.
 //!
-//! Recovery is strict. If data that was once durable is missing or corrupt, it fails with the file
-//! name and offset. Only the end of the newest segment may be torn, and that end is truncated.
+//! A torn end of the newest segment is truncated. Damaged bytes are skipped and reported, and the
+//! entries in them become holes. A missing file, or valid frames that contradict each other, are
+//! an error.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,11 +12,13 @@ use roomcast_types::limits::COUNTER_MAX;
 
 use super::RECOVERY_ADVICE;
 use super::catalog::Catalog;
+use super::damage::DamagedFiles;
 use super::disk::Disk;
 use super::frame::{Frame, HEADER_BYTES, Header, Kind, Position};
+use super::gap::Gap;
 use super::index::{EntryId, Index, Marks, SavedVote, Slot};
 use super::options::Options;
-use super::segment::{End, SegmentError, SegmentReader, UNFINISHED};
+use super::segment::{End, Scanned, SegmentError, SegmentReader, UNFINISHED};
 use super::segment_id::SegmentId;
 use super::sync_marker::{COPY_NAME, SyncMarker};
 use super::tail::decode_marks;
@@ -67,6 +70,7 @@ pub(super) struct Recovered {
     pub(super) next: SegmentId,
     /// The contents of the sealed segments.
     pub(super) catalog: Catalog,
+    pub(super) damaged: DamagedFiles,
 }
 
 /// Recovers the log from disk. Afterwards every existing segment is sealed.
@@ -95,6 +99,8 @@ pub(super) fn recover(
         next: newest.map_or(SegmentId(0), SegmentId::next),
         before: None,
         early_checkpoint: None,
+        gaps: vec![Gap::default(); options.groups as usize],
+        damaged: DamagedFiles::default(),
     };
     for id in segments.iter().filter(|id| !id.is_archive()) {
         replay.log_segment(*id, Some(*id) == newest)?;
@@ -103,6 +109,7 @@ pub(super) fn recover(
         replay.archive(*id)?;
     }
     replay.check()?;
+    replay.record_damage().map_err(OpenError::Disk)?;
     // Delete only after verification, so that a corrupt segment list cannot cause data loss.
     remove(disk, present.difference(&segments)).map_err(OpenError::Disk)?;
     let next = replay.next;
@@ -111,6 +118,7 @@ pub(super) fn recover(
         segments: segments.into_iter().chain([next]).collect(),
         next,
         catalog: replay.catalog,
+        damaged: replay.damaged,
     })
 }
 
@@ -147,7 +155,7 @@ fn live_segments(
         if !present.contains(&id) {
             break;
         }
-        let listed = listed_segments(disk, options, id)?;
+        let listed = listed_segments(disk, options, id, id != newest, present)?;
         if !listed.is_empty() {
             live_segments.extend(listed);
             break;
@@ -160,21 +168,28 @@ fn live_segments(
     Ok(live_segments)
 }
 
-/// Returns the segment list as of the end of segment `id`, or an empty set if it has none.
+/// Returns the segment list as of the end of segment `id`, or an empty set if it has none. Damage
+/// may hide changes of the list, so the `present` files replace what was known before it.
 fn listed_segments(
     disk: &dyn Disk,
     options: &Options,
     id: SegmentId,
+    is_sealed: bool,
+    present: &BTreeSet<SegmentId>,
 ) -> Result<BTreeSet<SegmentId>, OpenError> {
     let mut reader = SegmentReader::open(disk, id, options.owner)?;
     let mut segments = BTreeSet::new();
     loop {
-        let (_, frame) = match reader.next()? {
-            Ok(found) => found,
-            Err(end) => {
-                check_torn_end(&mut reader, &end)?;
-                return Ok(segments);
+        let frame = match reader.scan(is_sealed)? {
+            Scanned::Frame(frame) => frame,
+            Scanned::Damage { may_truncate } => {
+                if may_truncate || segments.is_empty() {
+                    segments.clone_from(present);
+                }
+                continue;
             }
+            Scanned::End(_) if is_sealed => return Ok(present.clone()),
+            Scanned::End(_) => return Ok(segments),
         };
         let named = u32::try_from(frame.head.index).map(SegmentId);
         match (frame.head.kind, named) {
@@ -189,25 +204,6 @@ fn listed_segments(
             (Kind::Seal, _) => return Ok(segments),
             _ => {}
         }
-    }
-}
-
-/// Fails if a later frame shows that the apparently torn data was once durable.
-fn check_torn_end(reader: &mut SegmentReader, end: &End) -> Result<(), SegmentError> {
-    let position = reader.position();
-    if *end == End::Torn && reader.was_durable(position)? {
-        let what = "a frame that was already durable is corrupt";
-        return Err(reader.damaged(u64::from(position.offset), what));
-    }
-    Ok(())
-}
-
-/// Fails if a segment ends without a seal.
-fn check_sealed(reader: &SegmentReader, end: Option<End>) -> Result<(), SegmentError> {
-    let at = u64::from(reader.position().offset);
-    match end {
-        Some(_) => Err(reader.damaged(at, "a frame is corrupt or missing")),
-        None => Ok(()),
     }
 }
 
@@ -258,6 +254,9 @@ struct Replay<'a> {
     /// A group's checkpoint that differs from the replayed marks. In the logs of version 0.1.0, it
     /// may already include the change in the frame that follows the checkpoints.
     early_checkpoint: Option<(usize, Marks)>,
+    /// The effect of damage on each group.
+    gaps: Vec<Gap>,
+    damaged: DamagedFiles,
 }
 
 impl Replay<'_> {
@@ -267,7 +266,7 @@ impl Replay<'_> {
         let is_first = self.before.is_none();
         self.before = Some(id);
         let known = follows && !is_first;
-        let end = self.read(&mut reader, |replay, position, frame| {
+        let end = self.read(&mut reader, !is_newest, |replay, position, frame| {
             replay.frame(position, frame, known)
         })?;
         self.check_early_checkpoint()
@@ -278,23 +277,39 @@ impl Replay<'_> {
                 .map_err(OpenError::Disk)?;
         }
         match end {
-            Some(end) if is_newest => self.seal_newest(&mut reader, &end),
+            Some(end) => self.seal_newest(&mut reader, &end),
             // A process that was killed may have written the seal without syncing it.
             None if is_newest => reader.file().sync().map_err(OpenError::Disk),
-            end => Ok(check_sealed(&reader, end)?),
+            None => Ok(()),
         }
     }
 
-    /// Passes each frame of a segment to `take`. Returns `None` at a seal, or how the frames end.
+    /// Passes each valid frame of a segment to `take`. Returns how the frames end, if the segment
+    /// still has to be sealed.
     fn read(
         &mut self,
         reader: &mut SegmentReader,
+        is_sealed: bool,
         mut take: impl FnMut(&mut Self, Position, &Frame) -> Result<(), String>,
     ) -> Result<Option<End>, SegmentError> {
+        if !reader.has_valid_header {
+            let (segment, offset) = (reader.id, 0);
+            self.damaged.found(Position { segment, offset });
+        }
         loop {
-            let (position, frame) = match reader.next()? {
-                Ok(found) => found,
-                Err(end) => return Ok(Some(end)),
+            let position = reader.position();
+            let frame = match reader.scan(is_sealed)? {
+                Scanned::Frame(frame) => frame,
+                Scanned::Damage { may_truncate } => {
+                    self.skipped(position, may_truncate);
+                    continue;
+                }
+                Scanned::End(_) if is_sealed => {
+                    self.skipped(position, true);
+                    self.sealed(position);
+                    return Ok(None);
+                }
+                Scanned::End(end) => return Ok(Some(end)),
             };
             if frame.head.kind == Kind::Seal {
                 self.sealed(position);
@@ -303,6 +318,23 @@ impl Replay<'_> {
             check_counters(&frame)
                 .and_then(|()| take(self, position, &frame))
                 .map_err(|what| reader.damaged(u64::from(position.offset), what))?;
+        }
+    }
+
+    /// Records that damaged bytes were skipped.
+    fn skipped(&mut self, position: Position, may_truncate: bool) {
+        self.damaged.found(position);
+        if position.segment.is_archive() {
+            return;
+        }
+        self.early_checkpoint = None;
+        self.gaps.iter_mut().for_each(|gap| gap.widen(may_truncate));
+        if may_truncate {
+            for group in 0..self.options.groups {
+                let head = Header::of(Kind::Truncate, 0);
+                self.catalog
+                    .wrote(position.segment, &Header { group, ..head });
+            }
         }
     }
 
@@ -316,8 +348,10 @@ impl Replay<'_> {
     /// so stale data after a torn write cannot later be mistaken for valid frames.
     fn seal_newest(&mut self, reader: &mut SegmentReader, end: &End) -> Result<(), OpenError> {
         let position = reader.position();
-        check_torn_end(reader, end)?;
-        if *end == End::Torn {
+        if reader.may_end_early(end) {
+            self.damaged.found(position);
+            self.sync_marker.record_loss().map_err(OpenError::Disk)?;
+        } else if *end == End::Torn {
             tracing::warn!(file = %reader.id.name(), offset = position.offset,
                 "truncated a torn write at the end of the log");
         }
@@ -356,6 +390,11 @@ impl Replay<'_> {
         }
         let group = self.groups.get_mut(head.group as usize);
         let group = group.ok_or_else(|| format!("group {} is unknown", head.group))?;
+        let gap = &mut self.gaps[head.group as usize];
+        let known = known && !gap.hides_marks;
+        if !gap.bridge(group, frame) {
+            return Ok(());
+        }
         match head.kind {
             Kind::Entry => {
                 let before = group.marks.last.map(|last| last.index);
@@ -417,11 +456,31 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Checks that every entry that Raft has not purged is present.
+    /// Keeps each damaged segment until Raft has purged every entry that it may have held. Records
+    /// a loss unless a checkpoint of every group follows the damage.
+    fn record_damage(&mut self) -> io::Result<()> {
+        for id in self.damaged.ids().into_iter().filter(|id| !id.is_archive()) {
+            for (group, index) in (0..).zip(&self.groups) {
+                if let Some(last) = index.marks.last {
+                    let head = Header::of(Kind::Entry, last.index);
+                    self.catalog.wrote(id, &Header { group, ..head });
+                }
+            }
+        }
+        match self.gaps.iter().any(|gap| gap.hides_marks) {
+            true => self.sync_marker.record_loss(),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that every entry that Raft has not purged is present, unless damage explains a hole.
     fn check(&self) -> Result<(), OpenError> {
+        let is_intact = self.damaged.ids().iter().all(|id| id.is_archive());
         for (group, index) in self.groups.iter().enumerate() {
             let marks = index.marks;
-            if let Some(index) = (marks.first()..marks.next()).find(|at| index.slot(*at).is_none())
+            if is_intact
+                && let Some(index) =
+                    (marks.first()..marks.next()).find(|at| index.slot(*at).is_none())
             {
                 return Err(OpenError::MissingEntry { group, index });
             }
@@ -434,7 +493,7 @@ impl Replay<'_> {
 
     fn archive(&mut self, id: SegmentId) -> Result<(), OpenError> {
         let mut reader = SegmentReader::open(self.disk, id, self.options.owner)?;
-        let end = self.read(&mut reader, |replay, position, frame| {
+        self.read(&mut reader, true, |replay, position, frame| {
             let (group, index) = (frame.head.group, frame.head.index);
             let len = u32::try_from(frame.payload.len()).unwrap_or(u32::MAX);
             if let Some(entries) = replay.groups.get_mut(group as usize) {
@@ -443,6 +502,6 @@ impl Replay<'_> {
             }
             Ok(())
         })?;
-        Ok(check_sealed(&reader, end)?)
+        Ok(())
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::RECOVERY_ADVICE;
+use super::damage::is_damage;
 use super::disk::{Disk, DiskFile};
 use super::frame::{Frame, HEADER_BYTES, Kind, Position, UnverifiedHeader};
 use super::segment_id::SegmentId;
@@ -22,6 +23,8 @@ const VERSION: u32 = 1;
 pub(super) const SEGMENT_HEADER_BYTES: u32 = 32;
 /// Buffer size for scanning a segment.
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
+/// The unit in which a disk fails to read.
+const SECTOR_BYTES: u64 = 4096;
 /// File name suffix of a segment that has no header yet. Recovery deletes such files.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
@@ -80,7 +83,7 @@ pub(crate) enum SegmentError {
         /// The file name.
         file: String,
     },
-    /// The file is corrupt.
+    /// The file has valid checksums, but contradicts the rest of the log.
     #[error(
         "{file} is damaged at byte {offset}: {what}. This node's log cannot be trusted. \
          {RECOVERY_ADVICE}"
@@ -98,6 +101,10 @@ pub(crate) enum SegmentError {
 /// Reads the frames of a segment in order.
 pub(super) struct SegmentReader {
     pub(super) id: SegmentId,
+    /// False if the header is damaged. The frames can still be read.
+    pub(super) has_valid_header: bool,
+    /// Whether a read has failed at a sector.
+    has_read_error: bool,
     file: Arc<dyn DiskFile>,
     len: u64,
     /// Offset of the next frame.
@@ -116,6 +123,17 @@ pub(super) enum End {
     Torn,
 }
 
+/// One step of [`SegmentReader::scan`].
+pub(super) enum Scanned {
+    Frame(Frame),
+    /// Durable bytes that are not valid frames. The reader has skipped them.
+    Damage {
+        /// False if they were a single frame with a payload, which never removes entries.
+        may_truncate: bool,
+    },
+    End(End),
+}
+
 impl SegmentReader {
     /// Opens a segment and checks its header.
     pub(super) fn open(disk: &dyn Disk, id: SegmentId, owner: u64) -> Result<Self, SegmentError> {
@@ -127,6 +145,8 @@ impl SegmentReader {
         let len = file.len().map_err(failed)?;
         let mut reader = Self {
             id,
+            has_valid_header: true,
+            has_read_error: false,
             file,
             len,
             offset: u64::from(SEGMENT_HEADER_BYTES),
@@ -159,7 +179,8 @@ impl SegmentReader {
             || header[..8] != *MAGIC
             || crc32fast::hash(&header[..size - 4]) != u32_at(size - 4)
         {
-            return Err(self.damaged(0, "the segment header is invalid"));
+            self.has_valid_header = false;
+            return Ok(());
         }
         if u32_at(8) != VERSION {
             let version = u32_at(8);
@@ -174,14 +195,65 @@ impl SegmentReader {
         Ok(())
     }
 
-    /// Returns the next frame, or what follows the last valid frame.
-    pub(super) fn next(&mut self) -> Result<Result<(Position, Frame), End>, SegmentError> {
-        let position = self.position();
-        let Some((frame, len)) = self.frame_at(position)? else {
-            return Ok(Err(self.end()?));
+    /// Continues at the frame with this offset, or at the first frame for an offset of 0.
+    pub(super) fn seek(&mut self, offset: u32) {
+        self.offset = offset.max(SEGMENT_HEADER_BYTES).into();
+    }
+
+    /// Returns the next frame, if it is valid.
+    pub(super) fn next_frame(&mut self) -> Result<Option<Frame>, SegmentError> {
+        let found = self.frame_at(self.position())?;
+        Ok(found.map(|(frame, len)| {
+            self.offset += len as u64;
+            frame
+        }))
+    }
+
+    /// Returns the next frame, skips damage, or reports the end. If the file `is_sealed`, all of it
+    /// was durable. Otherwise it may end with a torn write.
+    pub(super) fn scan(&mut self, is_sealed: bool) -> Result<Scanned, SegmentError> {
+        if let Some(frame) = self.next_frame()? {
+            return Ok(Scanned::Frame(frame));
+        }
+        let (bad, end) = (self.position(), self.end()?);
+        if end == End::Clean || !(is_sealed || self.was_durable(bad)?) {
+            return Ok(Scanned::End(end));
+        }
+        let Some(found) = self.next_valid(bad)? else {
+            return Ok(Scanned::End(end));
         };
-        self.offset += len as u64;
-        Ok(Ok((position, frame)))
+        let header = self.bytes(self.offset, HEADER_BYTES)?.first_chunk();
+        let len = header.map_or(0, |header| UnverifiedHeader::read(header).len);
+        let declared = u32::try_from(self.offset + (HEADER_BYTES + len) as u64).unwrap_or(0);
+        // The declared end is preferred, because a client's payload can imitate a frame.
+        let declared = Position {
+            offset: declared,
+            ..bad
+        };
+        let next = if declared > found && self.frame_at(declared)?.is_some() {
+            declared
+        } else {
+            found
+        };
+        self.seek(next.offset);
+        let may_truncate = declared != found || len == 0;
+        Ok(Scanned::Damage { may_truncate })
+    }
+
+    /// Returns the first valid frame that can follow a damaged one.
+    fn next_valid(&mut self, bad: Position) -> Result<Option<Position>, SegmentError> {
+        let first = bad.offset.saturating_add(HEADER_BYTES as u32);
+        for offset in first..u32::try_from(self.len).unwrap_or(u32::MAX) {
+            let position = Position { offset, ..bad };
+            // A cheap filter: a kind, a detail and two zeros.
+            let header = self.bytes(offset.into(), HEADER_BYTES)?;
+            if matches!(header.get(8..12), Some([1..=u8::MAX, _, 0, 0]))
+                && self.frame_at(position)?.is_some()
+            {
+                return Ok(Some(position));
+            }
+        }
+        Ok(None)
     }
 
     fn frame_at(&mut self, position: Position) -> Result<Option<(Frame, usize)>, SegmentError> {
@@ -204,6 +276,13 @@ impl SegmentReader {
         )))
     }
 
+    /// Whether damage may have caused this end. A crash leaves the header and readable sectors.
+    pub(super) fn may_end_early(&self, end: &End) -> bool {
+        let is_empty = self.offset == u64::from(SEGMENT_HEADER_BYTES);
+        let is_torn = *end == End::Torn;
+        (is_torn && self.has_read_error) || (!self.has_valid_header && (is_torn || is_empty))
+    }
+
     /// Classifies the bytes after the last valid frame.
     fn end(&mut self) -> Result<End, SegmentError> {
         // Comparing slices is much faster than testing each byte of a preallocated segment.
@@ -222,7 +301,7 @@ impl SegmentReader {
 
     /// Whether a later [`Kind::Mark`] shows that `bad` was durable. If so, the invalid data there
     /// is corruption and not a torn write.
-    pub(super) fn was_durable(&mut self, bad: Position) -> Result<bool, SegmentError> {
+    fn was_durable(&mut self, bad: Position) -> Result<bool, SegmentError> {
         for offset in bad.offset + 1..u32::try_from(self.len).unwrap_or(u32::MAX) {
             let position = Position { offset, ..bad };
             // A cheap filter: few arbitrary bytes equal this kind.
@@ -244,8 +323,16 @@ impl SegmentReader {
         let buffered = self.buffered_at..self.buffered_at + self.buffer.len() as u64;
         if !(buffered.contains(&offset) && offset + len as u64 <= buffered.end) {
             let rest = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
-            self.buffer.resize(rest.min(len.max(READ_BUFFER_BYTES)), 0);
-            let read = self.file.read_at(offset, &mut self.buffer);
+            // A reader that seeks needs only the header of the file's start.
+            let ahead = if offset == 0 { 0 } else { READ_BUFFER_BYTES };
+            self.buffer.resize(rest.min(len.max(ahead)), 0);
+            let read = match self.file.read_at(offset, &mut self.buffer) {
+                Err(error) if is_damage(&error) => {
+                    self.has_read_error = true;
+                    read_sectors(&*self.file, offset, &mut self.buffer)
+                }
+                read => read,
+            };
             let read = read.map_err(|source| SegmentError::Io {
                 file: self.id.name(),
                 source,
@@ -266,4 +353,20 @@ impl SegmentReader {
             what: what.into(),
         }
     }
+}
+
+/// Fills the buffer sector by sector. An unreadable sector becomes bytes that are no valid frame.
+fn read_sectors(file: &dyn DiskFile, mut offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+    let len = buffer.len();
+    let (first, rest) =
+        buffer.split_at_mut(len.min((SECTOR_BYTES - offset % SECTOR_BYTES) as usize));
+    for sector in std::iter::once(first).chain(rest.chunks_mut(SECTOR_BYTES as usize)) {
+        match file.read_at(offset, sector) {
+            Ok(read) => sector[read..].fill(0),
+            Err(error) if is_damage(&error) => sector.fill(u8::MAX),
+            Err(error) => return Err(error),
+        }
+        offset += sector.len() as u64;
+    }
+    Ok(len)
 }

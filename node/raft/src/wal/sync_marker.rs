@@ -108,21 +108,23 @@ impl SyncMarker {
     /// Compares the recovered `end` of the log with the recorded position, and records any loss.
     /// Must be called before anything is written to the log.
     pub(super) fn check(&self, end: Position) -> io::Result<()> {
+        let is_short = end < lock_for_io(&self.files).position;
+        if is_short { self.record_loss() } else { Ok(()) }
+    }
+
+    /// Records a loss durably, because the log will look intact at the next startup.
+    pub(super) fn record_loss(&self) -> io::Result<()> {
         let mut files = lock_for_io(&self.files);
-        let is_short = end < files.position;
-        if is_short {
-            tracing::warn!(
-                "the log ends before its last synced position: acknowledged entries are missing; \
-                 this node will fetch them from its peers before it votes"
-            );
-            files.position = LOSS;
-            // Sync the flag, because the log will look intact at the next startup.
-            for file in files.open.iter().flatten() {
-                file.write_at(0, &[encode(LOSS)])?;
-                file.sync()?;
-            }
+        tracing::warn!(
+            "the log has lost durable data: acknowledged entries may be missing; this node will \
+             fetch them from its peers before it votes"
+        );
+        files.position = LOSS;
+        self.loss.store(true, Ordering::Release);
+        for file in files.open.iter().flatten() {
+            file.write_at(0, &[encode(LOSS)])?;
+            file.sync()?;
         }
-        self.loss.store(is_short, Ordering::Release);
         Ok(())
     }
 

@@ -96,6 +96,8 @@ pub(super) struct Tail {
     pub(super) synced: Position,
     /// The position recorded by the last [`Kind::Mark`].
     marked: Position,
+    /// Whether the next batch starts with a checkpoint. It is set about once a second.
+    pub(super) is_checkpoint_due: bool,
     /// Set when the log accepts no more frames.
     pub(super) closed: bool,
 }
@@ -128,6 +130,7 @@ impl Tail {
             catalog,
             synced: next,
             marked: next,
+            is_checkpoint_due: false,
             closed: false,
         };
         tail.begin_segment();
@@ -139,6 +142,9 @@ impl Tail {
         let len = u32::try_from(HEADER_BYTES + payload.len()).unwrap_or(u32::MAX);
         if self.batch.chunks.is_empty() {
             self.mark_synced();
+            if self.is_checkpoint_due {
+                self.put_checkpoint();
+            }
         }
         self.make_room(len);
         let slot = self.write(head, payload);
@@ -197,7 +203,10 @@ impl Tail {
             self.marked = self.synced;
             let offset = u64::from(self.synced.offset);
             self.make_room(HEADER_BYTES as u32);
-            self.write(Header::of(Kind::Mark, offset), &Bytes::new());
+            // The offset means nothing in the next segment.
+            if self.synced.segment == self.next.segment {
+                self.write(Header::of(Kind::Mark, offset), &Bytes::new());
+            }
         }
     }
 
@@ -245,6 +254,20 @@ impl Tail {
             .for_each(|segment| segments.put_u32_le(segment.0));
         let segments = segments.freeze();
         self.write(Header::of(Kind::Segments, 0), &segments);
+        self.write_marks();
+    }
+
+    /// Queues the marks of all groups. Damage to earlier frames then hides no vote and no log end.
+    pub(super) fn put_checkpoint(&mut self) {
+        self.is_checkpoint_due = false;
+        let segment = self.next.segment;
+        self.make_room(self.checkpoint_bytes());
+        if self.next.segment == segment {
+            self.write_marks();
+        }
+    }
+
+    fn write_marks(&mut self) {
         for group in 0..self.marks.len() {
             let state = encode_marks(&self.marks[group]);
             let head = Header {

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use roomcast_platform::edge;
 
+use super::commit_mark::COMMIT_MARK_DELAY;
 use super::disk::DiskFile;
 use super::frame::Position;
 use super::log::Shared;
@@ -45,7 +46,7 @@ impl Writer {
 
     /// Runs until the log is closed, or the disk fails.
     pub(super) fn run(mut self) {
-        let mut marks_due = Instant::now();
+        let mut marks_due = Instant::now() + COMMIT_MARK_DELAY;
         while let Some(batch) = self.shared.next_batch(&mut marks_due) {
             if self.step(batch).is_err() {
                 return;

@@ -273,6 +273,10 @@ pub const LOST_EVENTS_PER_ROUND_MAX: usize = 64 * 1024;
 pub const LOST_EVENTS_LOGGED_MAX: usize = 1_000;
 /// Rooms with lost events that an alert names per group, and the server log per event.
 pub const LOST_ROOMS_LISTED_MAX: usize = 10;
+/// The rate at which a member reads its files in the background to find damage.
+pub const VERIFY_BYTES_PER_SECOND: u64 = 4 * 1024 * 1024;
+/// The pause between two verifications of all files.
+pub const VERIFY_PAUSE: Duration = Duration::from_secs(600);
 /// Bytes of log entries kept in memory, over all groups.
 pub const LOG_CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes per preallocated log segment. Space is reclaimed in whole segments. A larger entry gets a

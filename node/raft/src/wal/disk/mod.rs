@@ -49,4 +49,6 @@ pub(crate) trait DiskFile: Send + Sync + Debug {
     fn sync(&self) -> io::Result<()>;
     /// Truncates the file to `len` bytes.
     fn truncate(&self, len: u64) -> io::Result<()>;
+    /// Asks the system to serve the next read of this range from the device.
+    fn uncache(&self, _offset: u64, _len: u64) {}
 }

@@ -176,6 +176,10 @@ impl DiskFile for RealFile {
         *self.unwritten.lock() = 0..0;
         self.file.set_len(len)
     }
+
+    fn uncache(&self, offset: u64, len: u64) {
+        os::uncache(&self.file, offset, len);
+    }
 }
 
 #[cfg(test)]

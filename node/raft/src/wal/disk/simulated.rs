@@ -56,6 +56,8 @@ struct State {
     capacity: Option<u64>,
     /// Simulates the limit of open files.
     no_files: bool,
+    /// A file and a byte of it that cannot be read.
+    bad_byte: Option<(usize, u64)>,
 }
 
 #[derive(Debug, Clone)]
@@ -257,6 +259,12 @@ impl SimulatedDisk {
             .collect()
     }
 
+    /// Makes every read of a byte fail.
+    pub(crate) fn make_unreadable(&self, name: &str, byte: u64) {
+        let mut state = self.0.lock();
+        state.bad_byte = Some((state.names[name], byte));
+    }
+
     /// Flips one bit of a file.
     pub(crate) fn flip(&self, name: &str, byte: usize, bit: u8) {
         let mut state = self.0.lock();
@@ -387,6 +395,13 @@ impl DiskFile for SimulatedFile {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let state = self.0.0.lock();
+        let range = offset..offset + buffer.len() as u64;
+        if state
+            .bad_byte
+            .is_some_and(|(file, at)| file == self.1 && range.contains(&at))
+        {
+            return Err(nix::errno::Errno::EIO.into());
+        }
         let bytes = &state.files[self.1].now;
         let from = usize::try_from(offset)
             .map_err(io::Error::other)?

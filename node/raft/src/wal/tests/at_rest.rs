@@ -73,7 +73,7 @@ fn stored(disk: &SimulatedDisk) -> Entries {
     let files = disk.files();
     for id in files.iter().filter_map(|(name, _)| SegmentId::of(name)) {
         let mut reader = SegmentReader::open(disk, id, options().owner).unwrap();
-        while let Ok((_, frame)) = reader.next().unwrap() {
+        while let Some(frame) = reader.next_frame().unwrap() {
             if frame.head.kind == Kind::Entry {
                 entries.push((frame.head.group, frame.head.index, frame.payload));
             }

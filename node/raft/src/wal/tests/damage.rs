@@ -1,7 +1,10 @@
 //! Tests flipped bits, missing files and foreign files. Damage must be detected or harmless, and
 //! damaged data must never be returned.
 
+use roomcast_types::fuzz::Mutator;
+
 use super::*;
+use crate::wal::VerifyCursor;
 
 /// Returns a small, cleanly closed log and its expected contents.
 fn closed_log() -> (SimulatedDisk, Vec<Expected>) {
@@ -17,37 +20,179 @@ fn closed_log() -> (SimulatedDisk, Vec<Expected>) {
     (disk, now)
 }
 
-fn is_whole(wal: &Wal, expected: &[Expected]) -> bool {
-    (0..GROUPS).all(|group| expected[group as usize].matches(wal, group).is_ok())
-}
-
-#[test]
-fn a_flipped_bit_anywhere_is_noticed_or_harmless() {
-    let (disk, expected) = closed_log();
-    let (mut refused, mut harmless) = (0, 0);
-    for (name, len) in disk.files() {
-        for byte in 0..len {
-            let damaged = disk.copy();
-            damaged.flip(&name, byte, u8::try_from(byte % 8).unwrap());
-            match open(&damaged) {
-                Err(error) => {
-                    let message = error.to_string();
-                    assert!(message.contains(&name), "{message}");
-                    refused += 1;
-                }
-                Ok(wal) => {
-                    assert!(is_whole(&wal, &expected), "{name}, byte {byte} is served");
-                    harmless += 1;
-                    wal.close();
+/// Checks a damaged log against the intact one, and returns the number of entries that it lacks.
+fn count_lost(wal: &Wal, intact: &Wal, case: &str) -> usize {
+    let mut lost = 0;
+    for group in 0..GROUPS {
+        let (log, whole) = (wal.group(group), intact.group(group));
+        assert!(wal.has_loss() || log.marks() == whole.marks(), "{case}");
+        for index in 0..whole.marks().next() {
+            let Some(expected) = whole.read(index).unwrap() else {
+                continue;
+            };
+            match log.read(index).unwrap() {
+                Some(found) => assert_eq!(found, expected, "{case}"),
+                None => {
+                    let is_needed = (log.marks().first()..log.marks().next()).contains(&index);
+                    assert!(!is_needed || log.first_hole(index) == Some(index), "{case}");
+                    lost += 1;
                 }
             }
         }
     }
-    // The unused space of the newest segment and its final mark are harmless.
     assert!(
-        refused > 8 * harmless / 10 && harmless > 0,
-        "{refused} refused, {harmless} harmless"
+        lost == 0 || wal.has_loss() || !wal.damaged_files().is_empty(),
+        "{case}"
     );
+    lost
+}
+
+/// Replaces the damaged files as a node does after its snapshots.
+fn replace_damaged(wal: &Wal) {
+    for (group, index) in (0..).zip(wal.begin_replacement().unwrap()) {
+        let log = wal.group(group);
+        if let Some(id) = log.next_known(index).or(log.marks().last) {
+            durably(|done| log.purge(id, done)).unwrap();
+        }
+    }
+    for _ in 0..100 {
+        if wal.reclaim(&EveryThird).unwrap().due_files == 0 {
+            break;
+        }
+    }
+    assert_eq!(wal.damaged_files(), [""; 0]);
+}
+
+fn verify(wal: &Wal) {
+    let steps = std::iter::successors(Some(VerifyCursor::default()), |at| wal.verify(*at, 500));
+    assert!(steps.take(1000).count() < 1000);
+}
+
+#[test]
+fn a_flipped_bit_anywhere_is_noticed_or_harmless() {
+    let (disk, _) = closed_log();
+    let intact = open(&disk.copy()).unwrap();
+    let (mut single, mut several) = (0, 0);
+    for (name, len) in disk.files() {
+        for byte in 0..len {
+            let damaged = disk.copy();
+            damaged.flip(&name, byte, u8::try_from(byte % 8).unwrap());
+            let case = format!("{name}, byte {byte}");
+            let wal = open(&damaged).unwrap_or_else(|error| panic!("{case}: {error}"));
+            let lost = count_lost(&wal, &intact, &case);
+            assert!(wal.damaged_files().iter().all(|it| it.contains(&name)));
+            single += usize::from(lost == 1);
+            several += usize::from(lost > 1);
+        }
+    }
+    assert!(
+        single > 5 * several,
+        "{single} lose one entry, and {several} lose more"
+    );
+}
+
+/// Writes a random history in which new leaders replace uncommitted entries.
+fn contested_log(mutator: &mut Mutator) -> SimulatedDisk {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    let mut term = 1;
+    for _ in 0..40 {
+        let group = mutator.below(GROUPS as usize) as u32;
+        let marks = wal.group(group).marks();
+        let (settled, next) = (marks.settled_next(), marks.next());
+        let some = settled + mutator.below((next - settled).max(1) as usize) as u64;
+        let step = match mutator.below(12) {
+            0..3 if settled < next => Step::Truncate(group, some),
+            3 if settled < next => Step::Committed(group, some),
+            4 if marks.first() < settled => Step::Purge(group, settled - 1),
+            5 => Step::Jump(group, term + 1, next + mutator.below(2) as u64),
+            6 => Step::Vote(group, term + 1),
+            _ => Step::Append(group, term, 1 + mutator.below(3) as u64),
+        };
+        term += u64::from(matches!(
+            step,
+            Step::Truncate(..) | Step::Jump(..) | Step::Vote(..)
+        ));
+        step.run(&wal).unwrap();
+    }
+    wal.close();
+    // The second start adds a checkpoint in a segment of its own.
+    open(&disk).unwrap().close();
+    disk
+}
+
+#[test]
+fn fuzz_damaged_ranges_never_revive_a_replaced_entry() {
+    roomcast_types::fuzz::run(400, |mutator| {
+        let disk = contested_log(mutator);
+        let intact = open(&disk.copy()).unwrap();
+        let mut files = disk.files();
+        files.retain(|(name, _)| name.starts_with("log-"));
+        files.pop();
+        for _ in 0..=mutator.below(3) {
+            let (name, len) = mutator.pick(&files);
+            let from = mutator.below(*len);
+            let to = (from + mutator.pick(&[1, 40, 512, 2000])).min(*len);
+            (from..to).for_each(|byte| disk.flip(name, byte, 2));
+        }
+        // The second start must find the same holes.
+        let lost = count_lost(&open(&disk).unwrap(), &intact, "first start");
+        let wal = open(&disk).unwrap();
+        assert_eq!(count_lost(&wal, &intact, "second start"), lost);
+        assert!(!wal.has_loss());
+        replace_damaged(&wal);
+        wal.close();
+        let wal = open(&disk).unwrap();
+        assert_eq!(wal.damaged_files(), [""; 0]);
+        for group in 0..GROUPS {
+            for index in 0..wal.group(group).marks().next() {
+                let id = |wal: &Wal| wal.group(group).read(index).unwrap().map(|it| it.id);
+                assert!(
+                    id(&wal).is_none() || id(&wal) == id(&intact),
+                    "{group}, {index}"
+                );
+            }
+        }
+        lost > 0
+    });
+}
+
+#[test]
+fn the_verification_finds_damage_in_every_file_and_the_file_is_replaced() {
+    let (closed, _) = closed_log();
+    let running = |disk: &SimulatedDisk| {
+        let wal = open(disk).unwrap();
+        Step::Append(0, 7, 1).run(&wal).unwrap();
+        verify(&wal);
+        assert_eq!(wal.damaged_files(), [""; 0]);
+        wal
+    };
+    let sample = closed.copy();
+    let end = running(&sample).shared.tail.lock().synced;
+    for (name, len) in sample.files() {
+        let len = if name == end.segment.name() {
+            end.offset as usize
+        } else {
+            len
+        };
+        for byte in (0..len).step_by(97).filter(|_| !name.starts_with("synced")) {
+            let disk = closed.copy();
+            let wal = running(&disk);
+            match byte % 2 {
+                0 => disk.flip(&name, byte, 5),
+                _ => disk.make_unreadable(&name, byte as u64),
+            }
+            verify(&wal);
+            assert!(
+                wal.damaged_files().concat().contains(&name),
+                "{name}, byte {byte}"
+            );
+            replace_damaged(&wal);
+            assert!(wal.take_replaced() && !wal.take_replaced());
+            wal.close();
+            assert_eq!(open(&disk).unwrap().damaged_files(), [""; 0]);
+        }
+    }
 }
 
 #[test]
@@ -139,8 +284,9 @@ fn damage_in_the_last_batch_after_a_crash_is_cut_off_and_reported() {
     for byte in super::super::segment::SEGMENT_HEADER_BYTES as usize..end {
         let damaged = crashed.copy();
         damaged.flip("log-0000000000", byte, 1);
-        let error = open(&damaged).unwrap_err().to_string();
-        assert!(error.contains("durable"), "byte {byte}: {error}");
+        let wal = open(&damaged).unwrap();
+        assert_eq!(wal.damaged_files().len(), 1, "byte {byte}");
+        assert_eq!(wal.group(0).marks().next(), 7, "later entries stay");
     }
     let wal = open(&before).unwrap();
     assert!(!wal.has_loss());

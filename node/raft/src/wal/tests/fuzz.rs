@@ -35,8 +35,8 @@ fn change_frames(disk: &SimulatedDisk, segment: SegmentId, change: impl FnOnce(&
     let Ok(mut reader) = SegmentReader::open(disk, segment, options().owner) else {
         return;
     };
-    let frames = std::iter::from_fn(|| reader.next().unwrap().ok());
-    let mut frames = Vec::from_iter(frames.map(|(_, frame)| frame));
+    let frames = std::iter::from_fn(|| reader.next_frame().unwrap());
+    let mut frames = Vec::from_iter(frames);
     change(&mut frames);
     change_file(disk, &segment.name(), |old| {
         let mut bytes = BytesMut::from(&old[..SEGMENT_HEADER_BYTES as usize]);
@@ -113,13 +113,10 @@ fn use_log(wal: &Wal) {
     for group in 0..GROUPS {
         let log = wal.group(group);
         let marks = log.marks();
-        for index in (0..70).chain(marks.first()..marks.next()) {
-            match log.read(index) {
-                Ok(record) => {
-                    assert!(record.is_some() || !(marks.first()..marks.next()).contains(&index))
-                }
-                Err(error) => assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}"),
-            }
+        let unpurged = marks.first()..marks.next();
+        for index in (0..70).chain(unpurged.clone().take(1000)) {
+            let is_hole = log.read(index).unwrap().is_none() && unpurged.contains(&index);
+            assert!(!is_hole || !wal.damaged_files().is_empty());
         }
         let id = EntryId {
             term: marks.last.map_or(1, |last| last.term + 1),

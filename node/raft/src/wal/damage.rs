@@ -1,0 +1,171 @@
+//! Records which of the log's files are damaged, and searches the files of a running node.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use nix::errno::Errno;
+use parking_lot::Mutex;
+use roomcast_platform::metrics;
+
+use super::frame::{Kind, Position};
+use super::log::Wal;
+use super::segment::{SegmentError, SegmentReader};
+use super::segment_id::SegmentId;
+
+/// Whether a read failed because stored bytes are wrong or unreadable. File systems with checksums
+/// report a mismatch as `EIO` or `EBADMSG`.
+pub(crate) fn is_damage(error: &io::Error) -> bool {
+    let code = error.raw_os_error().map(Errno::from_raw);
+    matches!(code, Some(Errno::EIO | Errno::EBADMSG))
+        || matches!(
+            error.kind(),
+            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
+        )
+}
+
+/// The damaged files that still belong to the log.
+#[derive(Debug, Default)]
+pub(super) struct DamagedFiles {
+    /// The offset of the damage that was found first.
+    offsets: Mutex<BTreeMap<SegmentId, u32>>,
+    /// See [`Wal::take_replaced`].
+    was_replaced: AtomicBool,
+}
+
+impl DamagedFiles {
+    pub(super) fn found(&self, Position { segment, offset }: Position) {
+        self.offsets.lock().entry(segment).or_insert_with(|| {
+            tracing::error!(file = %segment.name(), offset, "a file of the log is damaged");
+            metrics::damage_found("log").increment(1);
+            offset
+        });
+    }
+
+    /// Records that a file no longer belongs to the log.
+    pub(super) fn removed(&self, id: SegmentId) {
+        if self.offsets.lock().remove(&id).is_some() {
+            tracing::info!(file = %id.name(), "a damaged file of the log has been replaced");
+            self.was_replaced.store(true, Ordering::Release);
+            metrics::damage_repaired("log").increment(1);
+        }
+    }
+
+    pub(super) fn ids(&self) -> Vec<SegmentId> {
+        self.offsets.lock().keys().copied().collect()
+    }
+}
+
+/// The position at which a verification of all files continues.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct VerifyCursor {
+    segment: SegmentId,
+    offset: u32,
+    /// The log's end when the verification began. A busy log grows faster than it is verified.
+    end: Option<Position>,
+}
+
+impl Wal {
+    /// Describes each damaged file.
+    pub(crate) fn damaged_files(&self) -> Vec<String> {
+        let files = self.shared.damaged.offsets.lock();
+        let describe =
+            |(id, at): (&SegmentId, &u32)| format!("{} is damaged at byte {at}", id.name());
+        files.iter().map(describe).collect()
+    }
+
+    /// Makes the damaged files due, and seals the active segment if it is one of them. Returns the
+    /// index up to which each group must be purged before they can be replaced. Blocks.
+    pub(crate) fn begin_replacement(&self) -> io::Result<Vec<u64>> {
+        let shared = &self.shared;
+        let _exclusive = roomcast_platform::edge::lock_for_io(&shared.reclaiming);
+        let mut purge = vec![0; shared.groups.len()];
+        shared.put_durably(|tail| {
+            for id in shared.damaged.ids() {
+                let contents = tail.catalog.segments.get(&id).cloned().unwrap_or_default();
+                if contents.bytes == 0 {
+                    tail.seal();
+                }
+                let first = if contents.truncates { SegmentId(0) } else { id };
+                tail.catalog.make_due(first..=id);
+                let due = tail.catalog.segments.range(first..=id);
+                for (group, (_, last)) in due.flat_map(|(_, it)| &it.entries) {
+                    // The layer above never purges up to entry 0 alone.
+                    purge[*group as usize] = purge[*group as usize].max(*last).max(1);
+                }
+            }
+        })?;
+        Ok(purge)
+    }
+
+    /// Whether a damaged file was replaced since the last call. Retained entries may then be missing.
+    pub(crate) fn take_replaced(&self) -> bool {
+        self.shared
+            .damaged
+            .was_replaced
+            .swap(false, Ordering::AcqRel)
+    }
+
+    /// Verifies about `bytes` of one file. Returns where to continue, or `None` at the end. Blocks.
+    pub(crate) fn verify(&self, cursor: VerifyCursor, bytes: u32) -> Option<VerifyCursor> {
+        let (segment, end) = {
+            let tail = self.shared.tail.lock();
+            let end = cursor.end.unwrap_or(tail.synced);
+            let mut rest = tail.segments.range(cursor.segment..);
+            (
+                *rest.find(|id| id.is_archive() || **id <= end.segment)?,
+                end,
+            )
+        };
+        let offset = if segment == cursor.segment {
+            cursor.offset
+        } else {
+            0
+        };
+        let next = self.verify_part(Position { segment, offset }, bytes, end);
+        let next = next.unwrap_or_else(|error| {
+            // The file was deleted in the meantime, or the process has no file descriptor left.
+            tracing::debug!(%error, "cannot verify a file of the log");
+            None
+        });
+        let (segment, offset) = next.map_or((segment.next(), 0), |offset| (segment, offset));
+        let end = Some(end);
+        Some(VerifyCursor {
+            segment,
+            offset,
+            end,
+        })
+    }
+
+    /// Returns the offset of the next frame, or `None` if the file needs no further reading.
+    fn verify_part(
+        &self,
+        from: Position,
+        bytes: u32,
+        end: Position,
+    ) -> Result<Option<u32>, SegmentError> {
+        let shared = &self.shared;
+        let mut reader = SegmentReader::open(&*shared.disk, from.segment, shared.options.owner)?;
+        if !reader.has_valid_header {
+            shared.report_damage(Position { offset: 0, ..from });
+            return Ok(None);
+        }
+        reader.seek(from.offset);
+        reader.file().uncache(from.offset.into(), bytes.into());
+        while reader.position() != end {
+            let at = reader.position();
+            if at.offset - from.offset >= bytes {
+                return Ok(Some(at.offset));
+            }
+            match reader.next_frame()? {
+                Some(frame) if frame.head.kind == Kind::Seal => break,
+                Some(_) => {}
+                None => {
+                    shared.report_damage(at);
+                    break;
+                }
+            }
+        }
+        Ok(None)
+    }
+}
