@@ -21,6 +21,7 @@ mod model_sockets;
 mod model_tokens;
 mod print;
 mod properties;
+mod released;
 mod retention;
 mod script;
 mod slices;

@@ -1,0 +1,68 @@
+//! Tests that the released feature levels keep computing the same states.
+
+use crate::group::Group;
+
+const RULES: [&str; 4] = [
+    "/:r1*:0:1,/:r2*:9000:0,/:r3*:4000:3",
+    "/:*:6000:0,/:r1*:700:2",
+    "none",
+    "/:r*:0:2,/:r4*:20000:0",
+];
+
+/// Applies a fixed pseudo-random log, and combines the hashes of the states along the way.
+fn hash_of_workload(level: u32) -> u128 {
+    let mut seed = 1_u64;
+    let mut below = |end: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 33) % end
+    };
+    let mut group = Group::configured(level, "");
+    group.ops(&[
+        "connect s1 pid=p1 /",
+        "connect s2 pid=p2 / as=ada",
+        "connect s3 pid=p3 / as=bob name=mail rooms=r1,r20",
+    ]);
+    let mut hash = 0;
+    for step in 0..480 {
+        if step % 40 == 0 {
+            let (count, bytes) = (100 + below(1_500), 20_000 + below(400_000));
+            let (ms, rules) = (500 + below(3_000), RULES[step / 40 % 4]);
+            group.line(&format!(
+                "configure retention_count={count} retention_bytes={bytes} retention_ms={ms} \
+                 keys_max=200 subscriber_events=400 room_rules={rules}"
+            ));
+        }
+        let mut lines = Vec::from_iter((0..25).map(|n| {
+            let publisher = ["server", "s1#1", "s2#1"][below(3) as usize];
+            let options = match below(8) {
+                0 => format!("key=k{step}-{n}"),
+                1 => format!("to=r{},r{}", below(50), below(5)),
+                2 | 3 => format!("to=r{}", below(5)),
+                _ => format!("to=r{}", below(300)),
+            };
+            let payload = "x".repeat(1 + below(300) as usize);
+            format!("publish {publisher} / {options} {payload}")
+        }));
+        let index = group.index.saturating_sub(below(60));
+        lines.push(format!("delete / 7:{index}.{}", below(25)));
+        group.ops(&Vec::from_iter(lines.iter().map(String::as_str)));
+        group.line(&format!("tick +{}", below(200)));
+        if step % 16 == 0 {
+            hash ^= group.state.hash();
+            group.state = roomcast_state::GroupState::decode(&group.state.encode())
+                .expect("its own snapshot");
+        }
+    }
+    hash
+}
+
+/// A different hash means that a cluster of mixed versions would diverge.
+#[test]
+fn released_levels_keep_their_state_hashes() {
+    let expected = [
+        0x8f2c360d57fee4f01d92b6bfe0ffb17b,
+        0xc589c45367050f2d66dedaed878fd0de,
+        0xd2227276e6561d25be1f0ef836db32d2,
+    ];
+    assert_eq!([4, 7, 8].map(hash_of_workload), expected);
+}
