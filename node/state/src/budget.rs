@@ -100,6 +100,11 @@ impl Budget {
         self.with_work(work)
     }
 
+    /// Ends a turn early, without counting the rest as spent.
+    pub(super) fn end_turn(&mut self) {
+        self.work = 0;
+    }
+
     pub(super) fn refund(&mut self, turn: Self) {
         self.work += turn.work;
     }

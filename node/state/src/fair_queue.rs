@@ -6,7 +6,7 @@
 //! queue that is less than half full therefore needs no accounts.
 //!
 //! Charged items can be *protected*. They have accounts of their own, and are not evicted while
-//! they weigh at most a quarter of the capacity.
+//! they take at most a quarter of the capacity.
 
 use std::cmp::Reverse;
 use std::ops::Bound;
@@ -40,6 +40,7 @@ pub(super) struct FairQueue<T: Item> {
     accounts: Accounts,
     protected: Accounts,
     protected_items: OrdSet<Position>,
+    protected_bytes: u64,
     /// Set while the accounts are rebuilt: the items from this position on are in no account. At
     /// position zero, the old accounts have not been discarded yet.
     pub(super) unweighed: Option<Position>,
@@ -74,6 +75,7 @@ impl<T: Item> FairQueue<T> {
             accounts: Accounts::new(capacity.unit()),
             protected: Accounts::new(capacity.unit()),
             protected_items: OrdSet::new(),
+            protected_bytes: 0,
             unweighed: None,
             recent: Vector::new(),
             recent_bytes: 0,
@@ -185,22 +187,29 @@ impl<T: Item> FairQueue<T> {
         Some(position)
     }
 
-    /// Protects an item that is charged, or that is the oldest of the others.
-    pub(super) fn protect(&mut self, position: Position) {
-        if self
-            .recent
-            .front()
-            .is_some_and(|it| it.position() == position)
+    pub(super) fn is_charged(&self, position: Position) -> bool {
+        self.charged.contains_key(&position)
+    }
+
+    /// Grants or ends the protection of a charged item.
+    pub(super) fn set_protected(&mut self, position: Position, is_protected: bool) {
+        if self.protected_items.contains(&position) != is_protected
+            && let Some(item) = self.remove_charged(position)
         {
-            self.charge(1);
+            if is_protected {
+                self.protected_items.insert(position);
+                self.protected_bytes += item.bytes();
+            }
+            if self.is_weighed(position) {
+                self.accounts_of(position).add(&item);
+            }
+            self.charged_bytes += item.bytes();
+            self.charged.insert(position, item);
         }
-        if let Some(item) = self.charged.get(&position)
-            && self.protected_items.insert(position).is_none()
-            && self.is_weighed(position)
-        {
-            self.accounts.remove(item);
-            self.protected.add(item);
-        }
+    }
+
+    pub(super) fn protected_count(&self) -> usize {
+        self.protected_items.len()
     }
 
     pub(super) fn protected_items(&self) -> &OrdSet<Position> {
@@ -221,16 +230,25 @@ impl<T: Item> FairQueue<T> {
         }
     }
 
+    /// Whether the protected items take more than a quarter of either limit.
+    pub(super) fn protects_too_much(&self, capacity: Capacity) -> bool {
+        self.protected_bytes > capacity.bytes / 4
+            || self.protected_count() as u64 > capacity.count / 4
+    }
+
+    /// Like [`Self::protects_too_much`], but small and large items share one quarter.
+    pub(super) fn protects_too_much_weight(&self, capacity: Capacity) -> bool {
+        let by_count = capacity.unit().saturating_mul(capacity.count);
+        self.protected.weight() > capacity.bytes.min(by_count) / 4
+    }
+
     /// Removes one item if the queue exceeds its capacity. If no item is charged, that is the
-    /// oldest item. [`Self::reweigh`] must have finished.
-    pub(super) fn evict(&mut self, capacity: Capacity) -> Option<T> {
+    /// oldest item. With `is_exposed`, protected items compete with the others.
+    /// [`Self::reweigh_next`] must have finished.
+    pub(super) fn evict(&mut self, capacity: Capacity, is_exposed: bool) -> Option<T> {
         if !self.exceeds(capacity) {
             return None;
         }
-        let limit = capacity
-            .bytes
-            .min(capacity.unit().saturating_mul(capacity.count));
-        let is_exposed = self.protected.weight() > limit / 4;
         let protected = self.protected.heaviest();
         let heaviest = self
             .accounts
@@ -255,26 +273,27 @@ impl<T: Item> FairQueue<T> {
         self.recent_bytes > capacity.bytes / 2 || self.recent.len() as u64 > capacity.count / 2
     }
 
-    /// Rebuilds the accounts within a budget, if a new capacity has changed the items' weights.
-    pub(super) fn reweigh(&mut self, capacity: Capacity, budget: &mut Budget) {
+    /// Takes one step in rebuilding the accounts, and returns the item that it has added to them.
+    /// A capacity that changes the items' weights starts a rebuild.
+    pub(super) fn reweigh_next(
+        &mut self,
+        capacity: Capacity,
+        budget: &mut Budget,
+    ) -> Option<Position> {
         let unit = capacity.unit();
         if self.accounts.unit() != unit {
             self.unweighed = Some(Position::ZERO);
         }
-        while let Some(next) = self.unweighed
-            && budget.has_work()
-        {
-            if next == Position::ZERO {
-                budget.spend(self.charged.len() / LOOKUPS_PER_UNIT);
-                (self.accounts, self.protected) = (Accounts::new(unit), Accounts::new(unit));
-            }
-            budget.spend(1);
-            let item = self.charged.get_next(&next).map(|(_, item)| item.clone());
-            self.unweighed = item.map(|item| {
-                self.accounts_of(item.position()).add(&item);
-                item.position().next()
-            });
+        let next = self.unweighed.take_if(|_| budget.has_work())?;
+        if next == Position::ZERO {
+            budget.spend(self.charged_count() / LOOKUPS_PER_UNIT);
+            (self.accounts, self.protected) = (Accounts::new(unit), Accounts::new(unit));
         }
+        budget.spend(1);
+        let item = self.charged.get_next(&next)?.1.clone();
+        self.accounts_of(item.position()).add(&item);
+        self.unweighed = Some(item.position().next());
+        Some(item.position())
     }
 
     /// Builds the accounts of a queue that was decoded with all of its items unweighed.
@@ -315,7 +334,9 @@ impl<T: Item> FairQueue<T> {
         if self.is_weighed(position) {
             self.accounts_of(position).remove(&item);
         }
-        self.protected_items.remove(&position);
+        if self.protected_items.remove(&position).is_some() {
+            self.protected_bytes -= item.bytes();
+        }
         Some(item)
     }
 }

@@ -221,6 +221,7 @@ impl Namespace {
         let charged = self.events.charged_count();
         let indexed = charged
             + self.extended.len()
+            + self.rechecks.len()
             + self.pinned.len()
             + self.keys.of_clients.charged_count();
         let accounts = charged.min(self.rooms.len() + self.usage.users.len());

@@ -115,7 +115,7 @@ impl Keys {
             }
             for queue in [&mut self.of_server, &mut self.of_clients] {
                 while budget.has_work()
-                    && let Some((_, name)) = queue.evict(capacity)
+                    && let Some((_, name)) = queue.evict(capacity, false)
                 {
                     budget.spend(1);
                     self.by_name.remove(&name);

@@ -121,7 +121,7 @@ impl Track {
             return Vec::new();
         };
         let readable = index.checked_sub(1).and_then(|index| self.get(index));
-        let between = readable.unwrap_or_default()..self.get(index).unwrap_or_default();
+        let between = readable.unwrap_or_default()..self.get(index).unwrap_or(Position::MAX);
         let deleted = events.deleted.range(between).copied();
         readable.into_iter().chain(deleted).collect()
     }

@@ -10,6 +10,7 @@
 //! - `rooms`: join, leave, publish, and the server's operations on many sockets.
 //! - `join_replay`: joins with a starting point.
 //! - `retention`: timers, acknowledgements, and dropping or pinning events.
+//! - `rules`: what room rules need beyond a single namespace.
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
 //! - `memory`: the memory limit, and the growth that it rejects.
 //! - `moderation`: deleting events, and listing and lifting revocations.
@@ -35,6 +36,7 @@ pub mod queries;
 mod replay;
 mod retention;
 mod rooms;
+mod rules;
 mod sessions;
 mod shares;
 mod snapshot;
@@ -79,7 +81,8 @@ use crate::subscribers::EndedByLimit;
 use crate::timers::Timers;
 use crate::tombstones::Tombstones;
 use crate::versions::{
-    COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_GATEWAYS, LEVEL_OF_SAFE_RESUMES, LEVEL_OF_SLICES,
+    COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_EXACT_RULES, LEVEL_OF_GATEWAYS, LEVEL_OF_SAFE_RESUMES,
+    LEVEL_OF_SLICES,
 };
 use crate::wire::wire_struct;
 
@@ -475,11 +478,12 @@ impl GroupState {
             true => (Budget::default(), self.budget.left()),
             false => (Budget::UNLIMITED, 0),
         };
+        let has_exact_rules = self.has_exact_rules();
         for name in names {
             let (settings, has_shares) = (&self.settings, self.has_shares());
             if let Some(namespace) = self.namespaces.get_mut(&name) {
                 let namespace = Arc::make_mut(namespace);
-                namespace.configure_retention(settings);
+                namespace.configure_retention(settings, has_exact_rules);
                 let charges_max = has_shares.then_some(usize::MAX);
                 // The operator has asked for these evictions, so they raise no alert.
                 namespace.enforce_size(
@@ -503,6 +507,9 @@ impl GroupState {
     fn raise_level(&mut self, level: u32) {
         let before = self.feature_level;
         self.feature_level = before.max(level);
+        if before < LEVEL_OF_EXACT_RULES && self.has_exact_rules() {
+            self.begin_exact_rules();
+        }
         if before < LEVEL_OF_SAFE_RESUMES {
             for id in self.pinning.clone() {
                 self.record_earlier_drops(&id);

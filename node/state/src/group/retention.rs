@@ -110,7 +110,12 @@ impl GroupState {
         if !self.namespaces.contains_key(name) {
             let low_water_mark = self.tombstones.take(name);
             let name: Arc<str> = Arc::from(name);
-            let namespace = Namespace::new(Arc::clone(&name), low_water_mark, &self.settings);
+            let namespace = Namespace::new(
+                Arc::clone(&name),
+                low_water_mark,
+                &self.settings,
+                self.has_exact_rules(),
+            );
             self.namespaces.insert(name, Arc::new(namespace));
         }
         let namespace = self

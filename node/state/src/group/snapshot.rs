@@ -35,11 +35,11 @@ use crate::session::{Presence, Session};
 use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
 use crate::versions::{
-    FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_JOIN_REPLAYS,
-    FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE,
-    FORMAT_WITHOUT_GATEWAYS, FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT,
-    LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
-    LEVEL_OF_UNTRUSTED_USERS,
+    FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_EXACT_RULES,
+    FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS,
+    FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS, FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS,
+    LATEST_FORMAT, LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS,
+    LEVEL_OF_SLICES, LEVEL_OF_UNTRUSTED_USERS,
 };
 
 const MAGIC: &[u8; 4] = b"RCGS";
@@ -230,6 +230,9 @@ impl GroupState {
         if self.format() >= FORMAT_OF_BOUNDED_ENTRIES {
             out.option(namespace.events.unweighed, Writer::position);
         }
+        if self.format() >= FORMAT_OF_EXACT_RULES {
+            namespace.write_rechecks(out);
+        }
         out.count(namespace.sessions.len());
         for session in namespace
             .sessions
@@ -242,7 +245,12 @@ impl GroupState {
 
     fn read_namespace(&mut self, from: &mut Reader<'_>, version: u8) -> Result<(), SnapshotError> {
         let name = from.text()?;
-        let mut namespace = Namespace::new(Arc::clone(&name), from.position()?, &self.settings);
+        let mut namespace = Namespace::new(
+            Arc::clone(&name),
+            from.position()?,
+            &self.settings,
+            self.has_exact_rules(),
+        );
         if version > 2 {
             namespace.check_after_us = from.int()?;
         }
@@ -270,19 +278,7 @@ impl GroupState {
             Ok(name)
         })?;
         read_events(from, version, &mut namespace, &names)?;
-        namespace.events.unweighed = Some(Position::ZERO);
-        if version >= FORMAT_OF_UNTRUSTED_USERS {
-            namespace.events.charge(from.count()?);
-            namespace.keys.of_clients.charge(from.count()?);
-            namespace.creator = from.option(Reader::text)?;
-        }
-        if version >= FORMAT_OF_SLICES {
-            namespace.read_extended(from)?;
-        }
-        namespace.events.restore_accounts(match version {
-            FORMAT_OF_BOUNDED_ENTRIES.. => from.option(Reader::position)?,
-            _ => None,
-        });
+        read_shares(from, version, &mut namespace)?;
         if let Some(creator) = namespace.creator.clone() {
             self.creators.insert((creator, Arc::clone(&name)));
         }
@@ -404,6 +400,31 @@ impl GroupState {
         (self.budget, self.work) = (Budget::default(), 0);
         self.commit_records();
     }
+}
+
+/// Reads which events and keys are charged, protected and extended, and the namespace's creator.
+fn read_shares(
+    from: &mut Reader<'_>,
+    version: u8,
+    namespace: &mut Namespace,
+) -> Result<(), SnapshotError> {
+    namespace.events.unweighed = Some(Position::ZERO);
+    if version >= FORMAT_OF_UNTRUSTED_USERS {
+        namespace.events.charge(from.count()?);
+        namespace.keys.of_clients.charge(from.count()?);
+        namespace.creator = from.option(Reader::text)?;
+    }
+    if version >= FORMAT_OF_SLICES {
+        namespace.read_extended(from)?;
+    }
+    namespace.events.restore_accounts(match version {
+        FORMAT_OF_BOUNDED_ENTRIES.. => from.option(Reader::position)?,
+        _ => None,
+    });
+    if version >= FORMAT_OF_EXACT_RULES {
+        namespace.read_rechecks(from)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 use std::ops::Bound;
 
 use imbl::{OrdMap, OrdSet};
+use roomcast_proto::command::RoomRetention;
 use roomcast_types::ids::Position;
 
 use super::{EventMeta, Namespace};
@@ -70,7 +71,7 @@ impl Extended {
 }
 
 impl Namespace {
-    /// Writes the protected events. The first of them are the extended ones.
+    /// Writes the protected events, and the deadlines of the extended ones.
     pub(crate) fn write_extended(&self, out: &mut Writer) {
         let protected = self.events.protected_items();
         out.count(protected.len());
@@ -86,7 +87,7 @@ impl Namespace {
     /// Reads what [`Self::write_extended`] wrote, after the events have been restored and charged.
     pub(crate) fn read_extended(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
         for position in from.list(Reader::position)? {
-            self.events.protect(position);
+            self.events.set_protected(position, true);
         }
         self.extended.reviewed_through = from.option(Reader::position)?;
         let deadlines = from.list(Reader::int)?;
@@ -99,25 +100,8 @@ impl Namespace {
         Ok(())
     }
 
-    /// Protects a newly charged event if a rule covers it. It may be evicted long before it would
-    /// be extended. Returns the work done.
-    pub(super) fn protect_if_covered(&mut self, position: Position, now_us: u64) -> usize {
-        if self.room_rules.all().is_empty() {
-            return 1;
-        }
-        let event = self
-            .events
-            .get(position)
-            .expect("the event was just charged");
-        let work = event.work();
-        if self.deadline_us(event) > now_us {
-            self.events.protect(position);
-        }
-        work
-    }
-
-    /// Adopts changed retention times and room rules.
-    pub(crate) fn configure_retention(&mut self, settings: &Settings) {
+    /// Adopts changed retention times and room rules, or a new feature level.
+    pub(crate) fn configure_retention(&mut self, settings: &Settings, has_exact_rules: bool) {
         let retention = settings.retention_of(&self.name);
         let rules = settings.room_rules_of(&self.name);
         let is_changed = retention != self.retention || rules != self.room_rules;
@@ -125,6 +109,17 @@ impl Namespace {
             self.extended.reviewed_through = Some(Position::ZERO);
         }
         (self.retention, self.room_rules) = (retention, rules);
+        let is_outdated = has_exact_rules && (is_changed || !self.has_exact_rules);
+        if is_outdated && self.uses_protection() && self.events.charged_count() > 0 {
+            self.events.unweighed = Some(Position::ZERO);
+        }
+        self.has_exact_rules = has_exact_rules;
+    }
+
+    /// Returns the latest log time at which [`Self::expire`] visits an event.
+    pub(super) fn next_review_us(&self, event: &EventMeta) -> u64 {
+        let extended = self.extended.deadlines.get(&event.position).copied();
+        extended.unwrap_or(event.at_us + self.retention.max_us)
     }
 
     /// Returns the position before which events are replayable only as an exception: they are
@@ -201,7 +196,7 @@ impl Namespace {
         false
     }
 
-    /// Reviews the extended events that a new event has pushed out of a room's last events.
+    /// Reviews the charged events that a new event has pushed out of a room's last events.
     /// The reviews beyond the budget are left to the namespace's timer.
     pub(super) fn review_displaced(
         &mut self,
@@ -209,7 +204,7 @@ impl Namespace {
         now_us: u64,
         budget: &mut Budget,
     ) {
-        if self.extended.deadlines.is_empty() {
+        if self.events.charged_count() == 0 {
             return;
         }
         for name in rooms {
@@ -217,6 +212,7 @@ impl Namespace {
             let room = self.rooms.get(name).filter(|_| last > 0);
             let displaced = room.map(|room| room.track.displaced(last as usize));
             for position in displaced.into_iter().flatten() {
+                self.recheck(position);
                 if budget.has_work() {
                     budget.spend(self.review(position, now_us));
                 } else if self.extended.remove(position) {
@@ -242,8 +238,11 @@ impl Namespace {
 
     fn extend_or_remove(&mut self, position: Position, deadline_us: u64, now_us: u64) {
         if deadline_us > now_us {
-            self.events.protect(position);
+            if !self.events.is_charged(position) {
+                self.events.charge(1);
+            }
             self.extended.insert(position, deadline_us);
+            self.update_protection(position, now_us);
         } else if let Some(event) = self.events.remove_old(position) {
             self.leave_retention(event);
         }
@@ -253,23 +252,33 @@ impl Namespace {
     pub(super) fn deadline_us(&self, event: &EventMeta) -> u64 {
         let deadlines = event.rooms.iter().filter_map(|name| {
             let rule = self.room_rules.of_room(name)?;
-            let by_time_us = match rule.retention_ms {
-                0 if event.is_deleted => 0,
-                0 => NEVER,
-                ms => event.at_us + ms * 1000,
-            };
-            let by_count_us = self.displaced_us(event, name, rule.last as usize);
-            Some(by_time_us.min(by_count_us.unwrap_or(NEVER)))
+            let by_count_us = self.displaced_us(event, name, rule.last);
+            Some(time_limit_us(event, rule).min(by_count_us.unwrap_or(NEVER)))
         });
         deadlines.max().unwrap_or(0)
     }
 
     /// Returns when an event that is no longer among a room's `last` events may be dropped. The
     /// delay lets a join that has just chosen the event replay it.
-    fn displaced_us(&self, event: &EventMeta, room: &str, last: usize) -> Option<u64> {
-        let track = &self.rooms.get(room)?.track;
-        let successor = track.get(track.index_after(event.position) + last.checked_sub(1)?)?;
+    fn displaced_us(&self, event: &EventMeta, room: &str, last: u32) -> Option<u64> {
+        let successor = self.displacer(event.position, room, last)?;
         let Retention { max_us, min_us } = self.retention;
         Some(self.event(successor)?.at_us + min_us.min(max_us) / GRACE_DIVISOR)
+    }
+
+    /// Returns the event that has pushed a position out of a room's `last` events.
+    pub(super) fn displacer(&self, position: Position, room: &str, last: u32) -> Option<Position> {
+        let between = last.checked_sub(1)? as usize;
+        let track = &self.rooms.get(room)?.track;
+        track.get(track.index_after(position) + between)
+    }
+}
+
+/// Returns the log time until which a rule covers an event that is not displaced.
+pub(super) fn time_limit_us(event: &EventMeta, rule: &RoomRetention) -> u64 {
+    match rule.retention_ms {
+        0 if event.is_deleted => 0,
+        0 => NEVER,
+        ms => event.at_us + ms * 1000,
     }
 }

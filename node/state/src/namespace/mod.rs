@@ -2,8 +2,10 @@
 //! low-water mark per namespace: no event after it has left retention.
 //!
 //! - `aging`: takes old events out of retention, unless a room rule extends them.
+//! - `protection`: protects the events that a room rule covers from eviction.
 
 mod aging;
+mod protection;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_types::ids::{Position, SocketId};
 
 use self::aging::Extended;
+use self::protection::Rechecks;
 use crate::accounts::{Item, Owner};
 use crate::budget::Budget;
 use crate::cursors::Cursors;
@@ -104,6 +107,10 @@ pub(super) struct Namespace {
     pub(super) extended: Extended,
     /// The room rules that apply to this namespace.
     pub(super) room_rules: RoomRules,
+    /// Whether the group has reached `LEVEL_OF_EXACT_RULES`.
+    has_exact_rules: bool,
+    /// The events in `events` whose protection may be outdated.
+    pub(super) rechecks: Rechecks,
     /// Events that have just left retention and are yet to be pinned or dropped. Empty between
     /// operations; see [`crate::subscribers`].
     pub(super) leaving: Vector<EventMeta>,
@@ -139,10 +146,17 @@ pub(super) struct Namespace {
 impl Namespace {
     /// Creates an empty namespace. A deleted namespace of the same name may have had events up to
     /// `low_water_mark`.
-    pub(super) fn new(name: Arc<str>, low_water_mark: Position, settings: &Settings) -> Self {
+    pub(super) fn new(
+        name: Arc<str>,
+        low_water_mark: Position,
+        settings: &Settings,
+        has_exact_rules: bool,
+    ) -> Self {
         Self {
             retention: settings.retention_of(&name),
             room_rules: settings.room_rules_of(&name),
+            has_exact_rules,
+            rechecks: Rechecks::default(),
             name,
             creator: None,
             sessions: Members::default(),
@@ -241,6 +255,10 @@ impl Namespace {
     /// Deletes an event on request. No rule retains a deleted event without a time limit.
     pub(super) fn delete_now(&mut self, position: Position, now_us: u64) {
         self.delete(position);
+        self.recheck(position);
+        if let Some(event) = self.event(position).cloned() {
+            self.recheck_predecessors(&event);
+        }
         self.review(position, now_us);
     }
 
@@ -378,31 +396,50 @@ impl Namespace {
         (now_us, window_us): (u64, u64),
         budget: &mut Budget,
     ) -> WindowCuts {
-        self.events.reweigh(capacity, budget);
+        while let Some(position) = self.events.reweigh_next(capacity, budget) {
+            if self.has_exact_rules {
+                budget.spend(self.update_protection(position, now_us));
+            }
+        }
         for _ in 0..charges_max.unwrap_or(0) {
             if !budget.has_work() {
                 break;
             }
             match self.events.charge_overflow(capacity) {
-                Some(position) => budget.spend(self.protect_if_covered(position, now_us)),
+                Some(position) => budget.spend(1 + self.update_protection(position, now_us)),
                 None => break,
             }
         }
         let mut cuts = WindowCuts::default();
-        while budget.has_work()
-            && let Some(event) = self.events.evict(capacity)
-        {
+        while budget.has_work() {
+            if let Some(position) = self.rechecks.pop_due(now_us) {
+                budget.spend(1 + self.update_protection(position, now_us));
+                continue;
+            }
+            let is_exposed = match self.has_exact_rules {
+                true => self.events.protects_too_much(capacity),
+                false => self.events.protects_too_much_weight(capacity),
+            };
+            let Some(event) = self.events.evict(capacity, is_exposed) else {
+                break;
+            };
             budget.spend(event.work());
+            let is_covered = self.covered_until_us(&event) > now_us;
             cuts.events += usize::from(now_us - event.at_us < window_us);
-            cuts.extended += usize::from(self.deadline_us(&event) > now_us);
+            cuts.extended += usize::from(is_covered);
             self.extended.remove(event.position);
             self.leave_retention(event);
+            if self.has_exact_rules && is_covered && !self.leaving.is_empty() {
+                // Unless the caller pins the event, its rule may now cover an earlier one.
+                budget.end_turn();
+            }
         }
         cuts
     }
 
     /// Handles an event that has left the queue. It may still be pinned for a durable subscriber.
     fn leave_retention(&mut self, event: EventMeta) {
+        self.rechecks.remove(event.position);
         self.low_water_mark = self.low_water_mark.max(event.position);
         if self.subscribers.by_name.is_empty() {
             self.forget_event(&event);
@@ -429,6 +466,9 @@ impl Namespace {
         }
         for name in event.rooms.iter() {
             self.change_room(name, |room| room.track.drop_event(event.position));
+        }
+        if !event.is_deleted {
+            self.recheck_predecessors(event);
         }
         self.usage.remove_event(event);
     }

@@ -23,6 +23,7 @@ mod print;
 mod properties;
 mod released;
 mod retention;
+mod room_rules;
 mod script;
 mod slices;
 mod steps;

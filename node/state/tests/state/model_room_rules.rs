@@ -27,9 +27,14 @@ impl Model {
         events.filter(move |event| event.namespace == namespace && event.rooms.contains(room))
     }
 
-    pub(crate) fn is_kept_by_rule(&self, event: &ModelEvent) -> bool {
+    fn is_kept_by_rule(&self, event: &ModelEvent) -> bool {
         let (min_us, max_us) = self.retention_us(&event.namespace);
-        let is_past_grace = |it: &&ModelEvent| it.at_us + min_us.min(max_us) / 4 <= self.now_us;
+        self.is_covered(event, min_us.min(max_us) / 4)
+    }
+
+    /// Whether a rule covers an event, if events younger than `grace_us` displace nothing.
+    pub(crate) fn is_covered(&self, event: &ModelEvent, grace_us: u64) -> bool {
+        let is_past_grace = |it: &&ModelEvent| it.at_us + grace_us <= self.now_us;
         event.rooms.iter().any(|room| {
             let all = self.readable(&event.namespace, room).filter(is_past_grace);
             let newer = all.filter(|it| it.position > event.position).count();
@@ -52,7 +57,6 @@ impl Model {
                 let event = &mut self.events[index];
                 event.beyond = !is_kept;
                 event.charge.is_charged |= is_kept;
-                event.charge.is_protected = is_kept;
                 event.early &= !is_kept;
             }
         }

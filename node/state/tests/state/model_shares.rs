@@ -11,7 +11,7 @@ pub(crate) struct Charge {
     pub(crate) owner: String,
     pub(crate) room: String,
     pub(crate) is_charged: bool,
-    /// Whether a room rule covered it when it was charged, or has extended it.
+    /// Whether a room rule covers it.
     pub(crate) is_protected: bool,
 }
 
@@ -42,8 +42,9 @@ fn victim(
         });
         Some((Reverse(weight_of(is_part)), shares.min()?.1))
     };
-    let limit = bytes_max.min((bytes_max / count_max).max(1) * count_max);
-    let is_exposed = weight_of(&|it| it.is_protected) > limit / 4
+    let protected = items.iter().filter(|(.., it)| it.is_protected);
+    let is_exposed = protected.clone().count() as u64 > count_max / 4
+        || protected.map(|(_, size, _)| size).sum::<u64>() > bytes_max / 4
         || items.iter().all(|(.., it)| it.is_protected);
     let exposed = items
         .iter()
@@ -75,9 +76,7 @@ impl Model {
 
     fn event_to_evict(&mut self, namespace: &str) -> Option<usize> {
         for index in 0..self.events.len() {
-            if !self.events[index].charge.is_charged {
-                self.events[index].charge.is_protected = self.is_kept_by_rule(&self.events[index]);
-            }
+            self.events[index].charge.is_protected = self.is_covered(&self.events[index], 0);
         }
         let events = self.events.iter_mut().enumerate();
         let events = events.filter(|(_, event)| event.namespace == namespace && !event.beyond);

@@ -1,0 +1,97 @@
+//! Tests that other rooms cannot break what a room rule promises.
+
+use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom};
+
+use crate::group::Group;
+
+const INBOX: &str = "room_rules=/*:inbox*:9000000:0";
+
+/// Publishes `count` events, each to the rooms that its number yields.
+fn publish(group: &mut Group, count: usize, rooms: impl Fn(usize) -> String) {
+    let lines = Vec::from_iter((0..count).map(|n| format!("publish server / to={} x", rooms(n))));
+    for batch in lines.chunks(100) {
+        group.ops(&Vec::from_iter(batch.iter().map(String::as_str)));
+    }
+    reload(group);
+}
+
+fn reload(group: &mut Group) {
+    let decoded = GroupState::decode(&group.state.encode()).expect("its own snapshot");
+    assert!(decoded == group.state);
+    group.state = decoded;
+}
+
+fn flood(group: &mut Group) {
+    publish(group, 1_000, |n| format!("job{n}"));
+}
+
+fn retained(group: &Group, room: &str) -> usize {
+    let page = group.state.room_events("/", room, HistoryFrom::Oldest, 999);
+    page.positions.len()
+}
+
+/// Returns a group that protects 100 events, and has 40 in an inbox.
+fn with_inbox(level: u32, settings: &str) -> Group {
+    let mut group = Group::configured(level, &format!("retention_count=400 {settings}"));
+    publish(&mut group, 40, |_| "inbox".into());
+    group
+}
+
+#[test]
+fn a_burst_of_gauge_values_evicts_nothing_that_a_rule_covers() {
+    let mut group = with_inbox(FEATURE_LEVEL, &format!("{INBOX},/:gauge*:0:1"));
+    publish(&mut group, 1_000, |n| format!("gauge{}", n % 50));
+    assert_eq!(retained(&group, "inbox"), 40);
+}
+
+#[test]
+fn an_event_loses_its_protection_when_it_is_displaced_or_its_time_ends() {
+    for (rule, wait) in [("0:1", 0), ("0:1", 600_000), ("1000:0", 1_000)] {
+        let mut group = with_inbox(FEATURE_LEVEL, &format!("{INBOX},/:gauge*:{rule}"));
+        for _ in 0..3 {
+            publish(&mut group, 50, |n| format!("gauge{n}"));
+            flood(&mut group);
+            assert_eq!(retained(&group, "inbox"), 40, "{rule}");
+            assert!(retained(&group, "gauge0") > 0, "{rule}");
+            group.line(&format!("tick +{wait}"));
+        }
+    }
+}
+
+#[test]
+fn protection_follows_changed_rules_and_an_upgrade() {
+    let (gauges, only_inbox) = (
+        format!("{INBOX},/:gauge*:0:1"),
+        format!("configure {INBOX}"),
+    );
+    for (level, rules, change) in [
+        (FEATURE_LEVEL, "", &*only_inbox),
+        (FEATURE_LEVEL, "room_rules=/:*:9000000:0", &*only_inbox),
+        (8, &*gauges, "level 9"),
+    ] {
+        let mut group = with_inbox(level, rules);
+        publish(&mut group, 350, |n| format!("gauge{}", n % 50));
+        group.line(change);
+        flood(&mut group);
+        assert_eq!(retained(&group, "inbox"), 40, "{rules}");
+    }
+}
+
+#[test]
+fn a_value_is_protected_again_after_its_successor_is_deleted() {
+    let mut group = with_inbox(FEATURE_LEVEL, "room_rules=/:gauge:0:1");
+    publish(&mut group, 2, |_| "gauge".into());
+    let delete = format!("delete / 7:{}.1", group.index);
+    publish(&mut group, 300, |n| format!("job{n}"));
+    group.ops(&[&delete]);
+    flood(&mut group);
+    assert_eq!(retained(&group, "gauge"), 1);
+}
+
+#[test]
+fn rules_can_use_a_quarter_of_both_limits_at_once() {
+    let mut group = with_inbox(FEATURE_LEVEL, &format!("{INBOX} retention_bytes=400000"));
+    group.ops(&[&format!("publish server / to=inbox {}", "x".repeat(90_000))]);
+    flood(&mut group);
+    assert_eq!(retained(&group, "inbox"), 41);
+}
