@@ -60,6 +60,10 @@ impl<K: Ord + Clone> AgeMap<K> {
         self.by_age.iter()
     }
 
+    pub(super) fn newest(&self) -> Option<Position> {
+        self.by_age.get_max().map(|(at, _)| *at)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.by_key.len()
     }

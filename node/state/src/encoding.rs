@@ -20,7 +20,6 @@ use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
 use crate::settings::{CrowdPolicy, Settings};
 use crate::subscribers::Subscription;
 use crate::token::Token;
-use crate::tombstones::Tombstones;
 use crate::versions::{
     FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS,
 };
@@ -343,23 +342,6 @@ pub(super) fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult
         19 => OpResult::Refused(Refusal::Overloaded),
         _ => return Err(SnapshotError::Invalid("operation result")),
     })
-}
-
-pub(super) fn write_tombstones(out: &mut Writer, tombstones: &Tombstones) {
-    out.position(tombstones.fallback());
-    out.count(tombstones.len());
-    for (position, name) in tombstones.iter() {
-        out.position(*position);
-        out.text(name);
-    }
-}
-
-pub(super) fn read_tombstones(from: &mut Reader<'_>) -> Result<Tombstones, SnapshotError> {
-    let mut tombstones = Tombstones::starting_at(from.position()?);
-    for (position, name) in from.list(|from| Ok((from.position()?, from.text()?)))? {
-        tombstones.restore(name, position);
-    }
-    Ok(tombstones)
 }
 
 pub(super) fn write_key(out: &mut Writer, name: &KeyName, record: &KeyRecord) {

@@ -19,7 +19,7 @@
 //! - `footprint`: the memory that each part counts for.
 //! - `records`: lifecycle records.
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
-//! - `tombstones`, `age_map`: the last dropped positions of deleted rooms and namespaces.
+//! - `tombstones`, `rule_bounds`, `age_map`: what deleted rooms and namespaces have dropped.
 //! - `timers`: timers in log time.
 //! - `backlog`, `budget`: work that is spread over entries, and the budget of one entry.
 //! - `recipients`: the sockets that are expected to acknowledge a broadcast.
@@ -76,6 +76,7 @@ mod room;
 mod room_grant;
 mod room_rules;
 mod routes;
+mod rule_bounds;
 mod session;
 mod session_index;
 mod settings;

@@ -10,7 +10,7 @@ use crate::codec::{Reader, SnapshotError, Writer};
 use crate::overrides::{RETENTION_MS, is_namespace_pattern, specificity};
 
 /// A list of valid rules, sorted by their patterns.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RoomRules(Option<Arc<[command::RoomRetention]>>);
 
 impl RoomRules {
@@ -47,9 +47,21 @@ impl RoomRules {
     /// Returns a room's rule from the result of [`Self::of_namespace`]. A private room has none,
     /// because only its own session can read it.
     pub(super) fn of_room(&self, room: &str) -> Option<&command::RoomRetention> {
-        let mut rules = self.all().iter();
-        let rule = rules.find(|rule| specificity(&rule.rooms, room).is_some())?;
-        Some(rule).filter(|_| !SocketId::parse(room).is_some_and(SocketId::is_generated))
+        Some(&self.all()[self.number_of_room(room)?])
+    }
+
+    /// Like [`Self::of_room`], but returns the rule's index.
+    pub(super) fn number_of_room(&self, room: &str) -> Option<usize> {
+        let mut rules = self.0.as_deref()?.iter();
+        let number = rules.position(|rule| specificity(&rule.rooms, room).is_some());
+        number.filter(|_| !SocketId::parse(room).is_some_and(SocketId::is_generated))
+    }
+
+    /// Returns the index of the rule with the same patterns.
+    pub(super) fn number_of(&self, rule: &command::RoomRetention) -> Option<usize> {
+        self.all()
+            .iter()
+            .position(|it| patterns(it) == patterns(rule))
     }
 
     pub(super) fn write(&self, out: &mut Writer) {
@@ -73,6 +85,16 @@ impl RoomRules {
         })?;
         Self::of(rules).ok_or(SnapshotError::Invalid("room retention rule"))
     }
+}
+
+/// Whether a room may match both rules.
+pub(super) fn overlap(one: &command::RoomRetention, other: &command::RoomRetention) -> bool {
+    let meet = |one: &str, other: &str| {
+        specificity(one, other)
+            .or(specificity(other, one))
+            .is_some()
+    };
+    meet(&one.namespaces, &other.namespaces) && meet(&one.rooms, &other.rooms)
 }
 
 fn patterns(rule: &command::RoomRetention) -> (&str, &str) {

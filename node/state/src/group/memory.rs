@@ -350,6 +350,8 @@ impl GroupState {
 
     pub(super) fn delete_namespace(&mut self, name: &Arc<str>) {
         if let Some(namespace) = self.namespaces.remove(name) {
+            self.rule_bounds
+                .add_namespace(&namespace.tombstones.highest_by_rule());
             let counted = namespace.usage.counted;
             self.ledger.replace(name, counted, Footprint::default());
         }

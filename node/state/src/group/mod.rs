@@ -74,6 +74,7 @@ use crate::public;
 use crate::records::{Records, WallClock};
 use crate::revocations::Revocations;
 use crate::routes::Routes;
+use crate::rule_bounds::RuleBounds;
 use crate::session::Session;
 use crate::session_index::SessionIndex;
 use crate::settings::Settings;
@@ -192,6 +193,8 @@ pub struct GroupState {
     creators: OrdSet<(Arc<str>, Arc<str>)>,
     /// The low-water marks of deleted namespaces.
     tombstones: Tombstones,
+    /// What the rooms of each rule have dropped in deleted namespaces.
+    rule_bounds: RuleBounds,
     /// The memory limit and its use.
     ledger: memory::Ledger,
     /// Recent lifecycle records.
@@ -281,6 +284,7 @@ impl GroupState {
             dormant: OrdSet::new(),
             creators: OrdSet::new(),
             tombstones: Tombstones::default(),
+            rule_bounds: RuleBounds::default(),
             ledger: memory::Ledger::default(),
             records: Records::default(),
             timers: Timers::default(),
@@ -449,6 +453,7 @@ impl GroupState {
             self.set_settings(settings.of_level(bootstrap.feature_level));
         }
         self.feature_level = bootstrap.feature_level;
+        self.adopt_rules();
         if self.feature_level >= LEVEL_OF_SLICES {
             self.backlog.sweep_sessions_max = bootstrap.sweep_sessions_max;
         }
@@ -469,6 +474,7 @@ impl GroupState {
         };
         let settings = self.settings.clone().with(proposed);
         self.set_settings(settings.of_level(self.feature_level));
+        self.adopt_rules();
         if self.settings.lifecycle_records == 0 {
             self.records.clear();
         }

@@ -221,10 +221,7 @@ impl GroupState {
         limit: usize,
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
-        let last_dropped = match found {
-            Some(namespace) => namespace.complete_after(room),
-            None => self.tombstones.last_dropped(namespace),
-        };
+        let last_dropped = self.room_complete_after(namespace, room);
         let track = found
             .and_then(|namespace| namespace.rooms.get(room))
             .map(|room| &room.track);
@@ -280,10 +277,7 @@ impl GroupState {
         limit: usize,
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
-        let last_dropped = match found {
-            Some(namespace) => namespace.complete_after(room),
-            None => self.tombstones.last_dropped(namespace),
-        };
+        let last_dropped = self.room_complete_after(namespace, room);
         let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
         let mut older = track.into_iter().flat_map(|track| {
             let indexes = 0..track.index_after(before);
@@ -375,11 +369,7 @@ impl GroupState {
     fn complete_after(&self, query: &FollowQuery<'_>, cursor: FollowCursor) -> Position {
         let mut complete_after = Position::ZERO;
         if query.events {
-            let namespace = self.namespaces.get(query.namespace);
-            let dropped = |room: &String| match namespace {
-                Some(namespace) => namespace.complete_after(room),
-                None => self.floor(query.namespace),
-            };
+            let dropped = |room: &String| self.room_complete_after(query.namespace, room);
             complete_after = match query.rooms {
                 [] => self.floor(query.namespace),
                 rooms => rooms.iter().map(dropped).max().unwrap_or_default(),

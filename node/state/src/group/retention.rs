@@ -110,12 +110,7 @@ impl GroupState {
         if !self.namespaces.contains_key(name) {
             let low_water_mark = self.tombstones.take(name);
             let name: Arc<str> = Arc::from(name);
-            let namespace = Namespace::new(
-                Arc::clone(&name),
-                low_water_mark,
-                &self.settings,
-                self.has_exact_rules(),
-            );
+            let namespace = self.new_namespace(&name, low_water_mark);
             self.namespaces.insert(name, Arc::new(namespace));
         }
         let namespace = self

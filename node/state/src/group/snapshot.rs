@@ -21,8 +21,8 @@ use crate::backlog::Backlog;
 use crate::budget::Budget;
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{
-    read_identity, read_key, read_producer, read_session, read_settings, read_tombstones,
-    write_identity, write_key, write_producer, write_session, write_settings, write_tombstones,
+    read_identity, read_key, read_producer, read_session, read_settings, write_identity, write_key,
+    write_producer, write_session, write_settings,
 };
 use crate::footprint::SessionFootprint;
 use crate::lineage::Lineage;
@@ -31,9 +31,11 @@ use crate::records::Records;
 use crate::revocations::Revocations;
 use crate::room::{Room, Track};
 use crate::room_rules::RoomRules;
+use crate::rule_bounds::RuleBounds;
 use crate::session::{Presence, Session};
 use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
+use crate::tombstones::Tombstones;
 use crate::versions::{
     FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_EXACT_RULES,
     FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS,
@@ -99,7 +101,7 @@ impl GroupState {
             .for_each(|incarnation| out.int(*incarnation));
         out.count(self.expired.len());
         self.expired.iter().for_each(|pid| out.raw(&pid.0));
-        write_tombstones(out, &self.tombstones);
+        self.tombstones.write(out);
         self.ended_by_limit.write(out);
         self.records.write(out);
         if self.format() > FORMAT_WITHOUT_RIGHTS {
@@ -118,6 +120,9 @@ impl GroupState {
         }
         if self.format() >= FORMAT_OF_MEMORY_LIMITS {
             self.ledger.write(out);
+        }
+        if self.format() >= FORMAT_OF_EXACT_RULES {
+            self.rule_bounds.write(out);
         }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
@@ -164,7 +169,7 @@ impl GroupState {
             .into_iter()
             .collect();
         state.expired_set = state.expired.iter().copied().collect();
-        state.tombstones = read_tombstones(&mut from)?;
+        state.tombstones = Tombstones::read(&mut from)?;
         if version > 3 {
             state.ended_by_limit = EndedByLimit::read(&mut from)?;
         }
@@ -191,6 +196,9 @@ impl GroupState {
         if version >= FORMAT_OF_MEMORY_LIMITS {
             state.ledger.read(&mut from)?;
         }
+        if version >= FORMAT_OF_EXACT_RULES {
+            state.rule_bounds = RuleBounds::read(&mut from, &settings.room_rules)?;
+        }
         state.set_settings(settings);
         for _ in 0..from.count()? {
             state.read_namespace(&mut from, version)?;
@@ -204,7 +212,7 @@ impl GroupState {
         out.position(namespace.low_water_mark);
         out.int(namespace.check_after_us);
         out.position(namespace.broadcasts.last_dropped);
-        write_tombstones(out, &namespace.tombstones);
+        namespace.tombstones.write(out);
         out.count(namespace.keys.len());
         namespace
             .keys
@@ -232,6 +240,7 @@ impl GroupState {
         }
         if self.format() >= FORMAT_OF_EXACT_RULES {
             namespace.write_rechecks(out);
+            namespace.tombstones.write_ruled(out);
         }
         out.count(namespace.sessions.len());
         for session in namespace
@@ -245,17 +254,12 @@ impl GroupState {
 
     fn read_namespace(&mut self, from: &mut Reader<'_>, version: u8) -> Result<(), SnapshotError> {
         let name = from.text()?;
-        let mut namespace = Namespace::new(
-            Arc::clone(&name),
-            from.position()?,
-            &self.settings,
-            self.has_exact_rules(),
-        );
+        let mut namespace = self.new_namespace(&name, from.position()?);
         if version > 2 {
             namespace.check_after_us = from.int()?;
         }
         namespace.broadcasts.last_dropped = from.position()?;
-        namespace.tombstones = read_tombstones(from)?;
+        namespace.tombstones = Tombstones::read(from)?;
         let mut last_key = None;
         for _ in 0..from.count()? {
             let (name, record) = read_key(from)?;
@@ -279,6 +283,11 @@ impl GroupState {
         })?;
         read_events(from, version, &mut namespace, &names)?;
         read_shares(from, version, &mut namespace)?;
+        if version >= FORMAT_OF_EXACT_RULES {
+            namespace
+                .tombstones
+                .read_ruled(from, &namespace.room_rules)?;
+        }
         if let Some(creator) = namespace.creator.clone() {
             self.creators.insert((creator, Arc::clone(&name)));
         }

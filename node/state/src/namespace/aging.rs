@@ -113,6 +113,9 @@ impl Namespace {
         if is_outdated && self.uses_protection() && self.events.charged_count() > 0 {
             self.events.unweighed = Some(Position::ZERO);
         }
+        if has_exact_rules {
+            self.tombstones.adopt_rules(&self.room_rules);
+        }
         self.has_exact_rules = has_exact_rules;
     }
 

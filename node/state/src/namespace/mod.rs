@@ -25,6 +25,7 @@ use crate::idempotency::Keys;
 use crate::members::Members;
 use crate::room::{Room, Track};
 use crate::room_rules::RoomRules;
+use crate::rule_bounds::RuleBounds;
 use crate::settings::{Retention, Settings};
 use crate::subscribers::Subscribers;
 use crate::tombstones::Tombstones;
@@ -145,11 +146,12 @@ pub(super) struct Namespace {
 
 impl Namespace {
     /// Creates an empty namespace. A deleted namespace of the same name may have had events up to
-    /// `low_water_mark`.
+    /// `low_water_mark`, or up to `by_rule` in rooms with a rule.
     pub(super) fn new(
         name: Arc<str>,
         low_water_mark: Position,
         settings: &Settings,
+        by_rule: RuleBounds,
         has_exact_rules: bool,
     ) -> Self {
         Self {
@@ -172,7 +174,7 @@ impl Namespace {
             pinned_bytes: 0,
             deleted_count: 0,
             low_water_mark,
-            tombstones: Tombstones::starting_at(low_water_mark),
+            tombstones: Tombstones::starting_at(low_water_mark, by_rule),
             usage: Usage::default(),
             keys: Keys::default(),
             dormant_at: None,

@@ -95,3 +95,50 @@ fn rules_can_use_a_quarter_of_both_limits_at_once() {
     flood(&mut group);
     assert_eq!(retained(&group, "inbox"), 41);
 }
+
+fn is_complete(group: &Group, room: &str) -> bool {
+    let page = group.state.room_events("/", room, HistoryFrom::Oldest, 1);
+    page.complete
+}
+
+fn expire(group: &mut Group) {
+    group.line("tick +9000000");
+    (0..30).for_each(|_| group.line("tick"));
+    assert_eq!(group.state.counts().events, 0);
+    reload(group);
+}
+
+#[test]
+fn other_rooms_that_expire_cause_no_gap_in_a_room_with_a_rule() {
+    let mut group = Group::configured(FEATURE_LEVEL, INBOX);
+    publish(&mut group, 1, |_| "inbox-old".into());
+    expire(&mut group);
+    publish(&mut group, 10_500, |n| format!("order{n}"));
+    expire(&mut group);
+    publish(&mut group, 1, |_| "inbox-ada".into());
+    assert!(is_complete(&group, "inbox-ada") && is_complete(&group, "inbox-bob"));
+    assert!(!is_complete(&group, "inbox-old") && !is_complete(&group, "order0"));
+}
+
+#[test]
+fn changed_rules_neither_hide_nor_invent_gaps_of_forgotten_rooms_and_namespaces() {
+    for (rooms, namespaces) in [(10_500, 0), (1, 100)] {
+        let rules = format!("{INBOX},/:a*:1000:0");
+        let mut group = Group::configured(FEATURE_LEVEL, &format!("{rules},/:ab*:1000:0"));
+        publish(&mut group, rooms, |n| format!("ab{n}"));
+        expire(&mut group);
+        for n in 0..namespaces {
+            group.ops(&[&format!("publish server /{n} to=order x")]);
+        }
+        expire(&mut group);
+        assert!(is_complete(&group, "ac") && !is_complete(&group, "ab0"));
+        for rules in [&rules, INBOX, &format!("{INBOX},/:ab0:0:1")] {
+            group.line(&format!("configure {rules}"));
+            let mut in_use = group.clone();
+            publish(&mut in_use, 1, |_| "inbox".into());
+            for group in [&group, &in_use] {
+                assert!(is_complete(group, "inbox") && !is_complete(group, "ab0"));
+            }
+        }
+    }
+}
