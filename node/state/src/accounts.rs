@@ -6,25 +6,35 @@
 //! oldest item. Among equal weights, the older item is evicted.
 //!
 //! A namespace can have an account for each of its events. All accounts therefore share flat
-//! collections, and an account with one item has no entry in two of them.
+//! collections, and an account with one item needs no allocation of its own.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::Position;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::positions::Positions;
+use crate::sorted::{Keyed, SortedMap};
 
 /// An item's publisher: an identity, the empty name for all clients without an identity, or `None`
 /// for the server.
 pub(super) type Owner = Option<Arc<str>>;
 
-/// An item of a queue. These values must not change while the item is in a queue.
-pub(super) trait Item: Clone {
-    fn position(&self) -> Position;
+/// An item of a queue. Only its protection may change, through `FairQueue::change_protection`.
+pub(super) trait Item: Keyed<Key = Position> {
+    fn position(&self) -> Position {
+        *self.key()
+    }
+
     fn bytes(&self) -> u64;
     fn owner(&self) -> Owner;
     /// The room that the item is charged to, if any.
-    fn room(&self) -> Option<Arc<str>>;
+    fn room(&self) -> Option<&Arc<str>>;
+
+    fn is_protected(&self) -> bool {
+        false
+    }
 }
 
 /// An account's number. It differs between replicas, and never decides an eviction.
@@ -39,8 +49,13 @@ const SERVER: AccountId = 0;
 /// A share's weight and its oldest item.
 type Rank = (u64, Reverse<Position>);
 
-/// The items of each share, except its oldest.
-type LaterItems = OrdSet<(ShareId, Position)>;
+#[derive(Debug, Clone, Default)]
+struct Share {
+    /// Zero only while the share is being opened or closed.
+    weight: u64,
+    oldest: Position,
+    later: Positions,
+}
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Accounts {
@@ -48,10 +63,9 @@ pub(super) struct Accounts {
     unit: u64,
     weight: u64,
     /// The empty name stands for the whole namespace.
-    rooms: OrdMap<Arc<str>, Account>,
-    identities: OrdMap<Arc<str>, Account>,
-    shares: OrdMap<ShareId, Rank>,
-    later_items: LaterItems,
+    rooms: SortedMap<Arc<str>, Account>,
+    identities: SortedMap<Arc<str>, Account>,
+    shares: SortedMap<ShareId, Share>,
     ranking: Ranking,
     last_id: AccountId,
 }
@@ -67,9 +81,9 @@ struct Account {
 #[derive(Debug, Clone, Default)]
 struct Ranking {
     /// Each account's weight, and the item that it would lose.
-    accounts: OrdSet<(Rank, AccountId)>,
+    accounts: SortedMap<(Rank, AccountId), ()>,
     /// The shares of each account, except its heaviest.
-    lighter_shares: OrdSet<(AccountId, Rank)>,
+    lighter_shares: SortedMap<(AccountId, Rank), ()>,
 }
 
 impl Accounts {
@@ -84,6 +98,11 @@ impl Accounts {
         self.unit
     }
 
+    /// Counts the shares and the identities. A room has at least one share.
+    pub(super) fn len(&self) -> usize {
+        self.shares.len() + self.identities.len()
+    }
+
     /// Returns the weight of all items.
     pub(super) fn weight(&self) -> u64 {
         self.weight
@@ -91,56 +110,53 @@ impl Accounts {
 
     /// Returns the weight of the heaviest account, and the item that it would lose.
     pub(super) fn heaviest(&self) -> Option<Rank> {
-        self.ranking.accounts.get_max().map(|(rank, _)| *rank)
+        self.ranking.accounts.last().map(|((rank, _), ())| *rank)
     }
 
     pub(super) fn add(&mut self, item: &impl Item) {
-        let (position, weight) = (item.position(), self.weigh(item));
-        self.weight += weight;
-        self.change(item, |share, old, later_items| match old {
-            None => Some((weight, Reverse(position))),
-            Some((total, Reverse(oldest))) => {
-                later_items.insert((share, position.max(oldest)));
-                Some((total + weight, Reverse(position.min(oldest))))
-            }
-        });
+        let unit = self.unit;
+        self.change(item, |share| share.add(item, unit));
+    }
+
+    /// Adds many items, with one update of the accounts for each share.
+    pub(super) fn add_all<'a, T: Item + 'a>(&mut self, items: impl Iterator<Item = &'a T>) {
+        let mut items = Vec::from_iter(items.map(|item| (hash_of_share(item), item)));
+        items.sort_unstable_by_key(|(hash, _)| *hash);
+        let unit = self.unit;
+        let is_same_share = |(_, one): &(u64, &T), (_, other): &(u64, &T)| {
+            one.room() == other.room() && one.owner() == other.owner()
+        };
+        for run in items.chunk_by_mut(is_same_share) {
+            run.sort_unstable_by_key(|(_, item)| item.position());
+            self.change(run[0].1, |share| {
+                run.iter().for_each(|(_, item)| share.add(*item, unit));
+            });
+        }
     }
 
     /// Removes an item that was added.
     pub(super) fn remove(&mut self, item: &impl Item) {
-        let (position, weight) = (item.position(), self.weigh(item));
-        self.weight -= weight;
-        self.change(item, |share, old, later_items| {
-            let (total, Reverse(oldest)) = old.filter(|(total, _)| *total > weight)?;
-            let &(_, next) = later_items.get_next(&(share, position))?;
-            later_items.remove(&(share, next));
-            let oldest = if oldest == position { next } else { oldest };
-            Some((total - weight, Reverse(oldest)))
-        });
-    }
-
-    fn weigh(&self, item: &impl Item) -> u64 {
-        item.bytes().max(self.unit)
+        let unit = self.unit;
+        self.change(item, |share| share.remove(item, unit));
     }
 
     /// Changes an item's share, and updates the accounts of its room and its publisher.
-    fn change(
-        &mut self,
-        item: &impl Item,
-        change: impl FnOnce(ShareId, Option<Rank>, &mut LaterItems) -> Option<Rank>,
-    ) {
-        let (room_name, owner) = (item.room().unwrap_or_default(), item.owner());
+    fn change(&mut self, item: &impl Item, change: impl FnOnce(&mut Share)) {
+        let (room_name, owner) = (item.room().cloned().unwrap_or_default(), item.owner());
         let last_id = &mut self.last_id;
         let room = open(&mut self.rooms, &room_name, last_id);
         let identities = &mut self.identities;
         let identity = owner.as_ref().map(|it| open(identities, it, last_id));
-        let share = (room.id, identity.as_ref().map_or(SERVER, |it| it.id));
-        let old = self.shares.get(&share).copied();
-        let new = change(share, old, &mut self.later_items);
-        match new {
-            Some(rank) => self.shares.insert(share, rank),
-            None => self.shares.remove(&share),
-        };
+        let id = (room.id, identity.as_ref().map_or(SERVER, |it| it.id));
+        let share = self.shares.value_or(&id, Share::default);
+        let old = share.rank();
+        self.weight -= share.weight;
+        change(share);
+        self.weight += share.weight;
+        let new = share.rank();
+        if new.is_none() {
+            self.shares.remove(&id);
+        }
         if !self.ranking.replace_share(room, old, new) {
             self.rooms.remove(&room_name);
         }
@@ -154,11 +170,11 @@ impl Accounts {
 
 /// Returns an account, which is opened if necessary.
 fn open<'a>(
-    accounts: &'a mut OrdMap<Arc<str>, Account>,
+    accounts: &'a mut SortedMap<Arc<str>, Account>,
     name: &Arc<str>,
     last_id: &mut AccountId,
 ) -> &'a mut Account {
-    accounts.entry(Arc::clone(name)).or_insert_with(|| {
+    accounts.value_or(name, || {
         *last_id += 1;
         Account {
             id: *last_id,
@@ -166,6 +182,35 @@ fn open<'a>(
             heaviest: None,
         }
     })
+}
+
+fn hash_of_share(item: &impl Item) -> u64 {
+    let owner = item.owner().map_or(0, |name| xxh3_64(name.as_bytes()));
+    xxh3_64_with_seed(item.room().map_or(&[], |name| name.as_bytes()), owner)
+}
+
+impl Share {
+    fn rank(&self) -> Option<Rank> {
+        (self.weight > 0).then_some((self.weight, Reverse(self.oldest)))
+    }
+
+    fn add(&mut self, item: &impl Item, unit: u64) {
+        let mut oldest = item.position();
+        if self.weight > 0 {
+            self.later.insert(oldest.max(self.oldest));
+            oldest = oldest.min(self.oldest);
+        }
+        self.oldest = oldest;
+        self.weight += item.bytes().max(unit);
+    }
+
+    fn remove(&mut self, item: &impl Item, unit: u64) {
+        match item.position() == self.oldest {
+            true => self.oldest = self.later.pop_first().unwrap_or_default(),
+            false => self.later.remove(item.position()),
+        }
+        self.weight -= item.bytes().max(unit);
+    }
 }
 
 impl Account {
@@ -196,19 +241,21 @@ impl Ranking {
         if let Some(new) = new {
             account.weight += new.0;
             if let Some(lighter) = account.heaviest.min(Some(new)) {
-                self.lighter_shares.insert((account.id, lighter));
+                self.lighter_shares.insert(((account.id, lighter), ()));
             }
             account.heaviest = account.heaviest.max(Some(new));
         }
-        self.accounts.extend(account.rank());
+        if let Some(rank) = account.rank() {
+            self.accounts.insert((rank, ()));
+        }
         account.weight > 0
     }
 
     fn take_heaviest(&mut self, account: &Account) -> Option<Rank> {
         let bound = (account.id, (u64::MAX, Reverse(Position::ZERO)));
         let bound = Some(bound).filter(|_| account.weight > 0)?;
-        let heaviest = *self.lighter_shares.get_prev(&bound)?;
-        self.lighter_shares.remove(&heaviest);
-        Some(heaviest.1)
+        let index = self.lighter_shares.count_through(&bound).checked_sub(1)?;
+        let ((_, heaviest), ()) = self.lighter_shares.remove_at(index)?;
+        Some(heaviest)
     }
 }

@@ -12,7 +12,6 @@ use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
 use crate::identity::GroupIdentity;
 use crate::join_replays::JoinReplays;
-use crate::namespace::EventMeta;
 use crate::overrides::{RETENTION_MS, RetentionOverride, RetentionOverrides};
 use crate::producer::{AppliedBatch, Producer, Progress};
 use crate::room_grant::RoomGrant;
@@ -379,21 +378,6 @@ pub(super) fn read_key(from: &mut Reader<'_>) -> Result<(KeyName, KeyRecord), Sn
         at_us: from.past_time()?,
     };
     Ok((name, record))
-}
-
-pub(super) fn read_event(
-    from: &mut Reader<'_>,
-    names: &[Arc<str>],
-) -> Result<EventMeta, SnapshotError> {
-    Ok(EventMeta {
-        position: from.position()?,
-        at_us: from.past_time()?,
-        bytes: from.int32()?,
-        rooms: from.list(|from| read_room(from, names))?.into(),
-        owner: None,
-        is_deleted: false,
-        deposit: 0,
-    })
 }
 
 pub(super) fn read_room(

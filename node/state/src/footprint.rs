@@ -12,22 +12,29 @@ use crate::namespace::{EventMeta, Namespace};
 use crate::room::Room;
 use crate::session::Session;
 
-pub(crate) const NAMESPACE: u64 = 14_000;
+pub(crate) const NAMESPACE: u64 = 4_000;
+/// A namespace's copy of a room rule.
+const RULE: u64 = 128;
+/// The first nodes of a namespace's sets of sessions.
+const SESSION_SETS: u64 = 1_500;
 const USER: u64 = 64;
-const ROOM: u64 = 300;
+const ROOM: u64 = 190;
 /// A room's list of events.
-const TRACK: u64 = 64;
+const TRACK: u64 = 48;
 /// The first node of a persistent set.
 const SET: u64 = 300;
-const EVENT: u64 = 96;
-/// An event's place in one of its rooms.
-const TARGET: u64 = 40;
-/// What an event or a key costs in addition while it is charged, extended or pinned.
-const INDEXED: u64 = 160;
-/// A room's account in the fair queue.
-const ACCOUNT: u64 = 260;
+const EVENT: u64 = 80;
+/// An event's place in a room or in an account.
+const POSITION: u64 = 16;
+/// The list of an event that has several rooms, and each name in it.
+const TARGETS: u64 = 48;
+const TARGET: u64 = 16;
+/// An entry in an index of deadlines or of pinned events.
+const INDEXED: u64 = 32;
+/// A share or an identity in the accounts of a fair queue.
+const ACCOUNT: u64 = 216;
 const PIN: u64 = 36;
-const KEY: u64 = 280;
+const KEY: u64 = 200;
 const TOMBSTONE: u64 = 160;
 const SESSION: u64 = 720;
 const MEMBERSHIP: u64 = 130;
@@ -50,7 +57,7 @@ pub(crate) fn tombstone(name: &str) -> u64 {
 
 /// The cost of an event whose rooms are all new.
 pub(crate) fn publish(rooms: &[impl AsRef<str>]) -> u64 {
-    EVENT + new_rooms(rooms) + (TRACK + TARGET) * rooms.len() as u64
+    event(rooms.len()) + new_rooms(rooms) + TRACK * rooms.len() as u64
 }
 
 /// The cost of `memberships` in rooms that are all new.
@@ -65,10 +72,17 @@ pub(crate) fn connect(rooms: &[impl AsRef<str>], data: &[u8]) -> u64 {
 
 /// Extending or pinning an event cannot be rejected, so its publish sets that memory aside. The
 /// result is in units of one pin.
-pub(crate) fn deposit(has_rule: bool, has_new_room: bool, pins: usize) -> u16 {
-    let indexes = 2 * u64::from(has_rule) + u64::from(pins > 0);
-    let bytes = INDEXED * indexes + ACCOUNT * u64::from(has_rule && has_new_room);
+pub(crate) fn deposit(has_rule: bool, has_new_share: bool, pins: usize) -> u16 {
+    let indexes = u64::from(has_rule) + u64::from(pins > 0);
+    let bytes = INDEXED * indexes + ACCOUNT * u64::from(has_rule && has_new_share);
     u16::try_from(bytes.div_ceil(PIN) + pins as u64).unwrap_or(u16::MAX)
+}
+
+fn event(rooms: usize) -> u64 {
+    match rooms {
+        0 | 1 => EVENT + POSITION,
+        _ => EVENT + TARGETS + (TARGET + POSITION) * rooms as u64,
+    }
 }
 
 fn new_rooms(rooms: &[impl AsRef<str>]) -> u64 {
@@ -170,7 +184,7 @@ impl Usage {
 
 impl EventMeta {
     fn footprint(&self) -> u64 {
-        EVENT + TARGET * self.rooms.len().max(1) as u64
+        event(self.rooms.len())
     }
 }
 
@@ -218,20 +232,21 @@ impl Session {
 
 impl Namespace {
     pub(crate) fn footprint(&self) -> Footprint {
-        let charged = self.events.charged_count();
-        let indexed = charged
-            + self.extended.len()
-            + self.rechecks.len()
-            + self.pinned.len()
-            + self.keys.of_clients.charged_count();
-        let accounts = charged.min(self.rooms.len() + self.usage.users.len());
-        let indexes = INDEXED * indexed as u64 + ACCOUNT * accounts as u64 + PIN * self.usage.pins;
+        let charged = self.events.charged_count() + self.keys.of_clients.charged_count();
+        let accounts = self.events.account_count() + self.keys.of_clients.account_count();
+        let indexed = self.extended.candidate_count() + 2 * self.rechecks.len() + self.pinned.len();
+        let indexes = POSITION * charged as u64
+            + INDEXED * indexed as u64
+            + ACCOUNT * accounts as u64
+            + PIN * self.usage.pins;
         let indexes = indexes.max(PIN * self.usage.deposits);
+        let own = NAMESPACE + RULE * self.room_rules.all().len() as u64;
+        let sets = SESSION_SETS * u64::from(!self.sessions.is_empty());
         // An empty namespace is kept only for its last dropped positions.
-        let dormant = NAMESPACE * u64::from(self.is_empty());
+        let dormant = own * u64::from(self.is_empty());
         Footprint {
-            events: NAMESPACE - dormant + self.usage.items.events + self.keys.footprint() + indexes,
-            sessions: self.usage.items.sessions + USER * self.usage.users.len() as u64,
+            events: own - dormant + self.usage.items.events + self.keys.footprint() + indexes,
+            sessions: sets + self.usage.items.sessions + USER * self.usage.users.len() as u64,
             tombstones: dormant + self.tombstones.footprint(),
         }
     }

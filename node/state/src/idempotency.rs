@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use roomcast_proto::command::Publish;
 use roomcast_types::ids::{Position, SocketId};
 use xxhash_rust::xxh3::Xxh3;
@@ -12,6 +11,7 @@ use crate::accounts::{Item, Owner};
 use crate::budget::Budget;
 use crate::fair_queue::{Capacity, FairQueue, in_log_order};
 use crate::footprint;
+use crate::sorted::SortedMap;
 
 /// The publisher that a key belongs to (docs/internals/design.md, "P12: once in the log").
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,10 +57,6 @@ pub(super) struct KeyRecord {
 type QueuedKey = (Position, KeyName);
 
 impl Item for QueuedKey {
-    fn position(&self) -> Position {
-        self.0
-    }
-
     fn bytes(&self) -> u64 {
         1
     }
@@ -69,7 +65,7 @@ impl Item for QueuedKey {
         self.1.scope.owner()
     }
 
-    fn room(&self) -> Option<Arc<str>> {
+    fn room(&self) -> Option<&Arc<str>> {
         None
     }
 }
@@ -77,7 +73,7 @@ impl Item for QueuedKey {
 /// The keys of a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Keys {
-    by_name: OrdMap<KeyName, KeyRecord>,
+    by_name: SortedMap<KeyName, KeyRecord>,
     of_server: FairQueue<QueuedKey>,
     pub(super) of_clients: FairQueue<QueuedKey>,
     footprint: u64,
@@ -92,7 +88,7 @@ impl Keys {
     pub(super) fn insert(&mut self, name: KeyName, record: KeyRecord) {
         self.queue_of(&name).push_back((record.first, name.clone()));
         self.footprint += footprint::key(&name.key);
-        self.by_name.insert(name, record);
+        self.by_name.insert((name, record));
     }
 
     /// Evicts the server's keys beyond `keys_max`, and the clients' keys beyond `keys_max`.
@@ -108,9 +104,10 @@ impl Keys {
         if let Some(charges_max) = charges_max {
             let capacity = capacity_of(keys_max);
             for _ in 0..charges_max {
-                if !budget.has_work() || self.of_clients.charge_overflow(capacity).is_none() {
+                if !budget.has_work() || self.of_clients.overflow(capacity).is_none() {
                     break;
                 }
+                self.of_clients.charge(1);
                 budget.spend(1);
             }
             for queue in [&mut self.of_server, &mut self.of_clients] {
@@ -160,7 +157,7 @@ impl Keys {
     /// Iterates over the keys, oldest first.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&KeyName, &KeyRecord)> {
         in_log_order(self.of_server.iter(), self.of_clients.iter())
-            .filter_map(|(_, name)| self.by_name.get_key_value(name))
+            .filter_map(|(_, name)| Some((name, self.by_name.get(name)?)))
     }
 
     fn oldest(&self) -> Option<&KeyName> {
@@ -180,7 +177,7 @@ impl Keys {
 
     fn drop_oldest(&mut self) {
         if let Some(name) = self.oldest().cloned() {
-            self.queue_of(&name).pop_front();
+            self.queue_of(&name).remove_at(0);
             self.by_name.remove(&name);
             self.footprint -= footprint::key(&name.key);
         }

@@ -16,6 +16,7 @@
 //! - `subscribers`: durable subscribers.
 //! - `idempotency`: idempotency keys.
 //! - `fair_queue`, `accounts`: hold events and keys, and choose which of them to evict.
+//! - `sorted`: the compact list that holds events, rooms and their indexes.
 //! - `footprint`: the memory that each part counts for.
 //! - `records`: lifecycle records.
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
@@ -80,6 +81,7 @@ mod rule_bounds;
 mod session;
 mod session_index;
 mod settings;
+mod sorted;
 mod source;
 mod subscribers;
 mod timers;

@@ -1,7 +1,5 @@
 //! One room: its members, its replayable events and its last dropped position.
 
-use std::sync::Arc;
-
 use imbl::OrdSet;
 use roomcast_types::ids::{Position, SocketId};
 
@@ -11,19 +9,12 @@ use crate::positions::Positions;
 /// The replayable events of a room, or of a whole namespace, by position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Track {
-    /// The positions of replayable events in ascending order, or `None` if there are none. Every
-    /// replica keeps a private room for every session, and most of those never get an event.
-    positions: Option<Arc<Events>>,
+    readable: Positions,
+    /// The events that were deleted and have not been dropped yet.
+    deleted: Positions,
     /// The last event that is no longer replayable; zero if there is none. Earlier events may still
     /// be retained or pinned; see [`crate::subscribers`].
     pub(super) last_dropped: Position,
-}
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Events {
-    readable: Positions,
-    /// The events that were deleted and have not been dropped yet.
-    deleted: OrdSet<Position>,
 }
 
 /// One room of a namespace.
@@ -47,8 +38,8 @@ impl Track {
     /// Creates an empty track with a known last dropped position.
     pub(super) fn starting_at(last_dropped: Position) -> Self {
         Self {
-            positions: None,
             last_dropped,
+            ..Self::default()
         }
     }
 
@@ -58,34 +49,28 @@ impl Track {
             self.last_event() < position,
             "events are appended in log order"
         );
-        self.positions_mut().readable.push(position);
+        self.readable.push(position);
     }
 
     /// Restores an event from a snapshot. Returns false if it is out of order.
     pub(super) fn restore(&mut self, position: Position) -> bool {
         let is_next = self.newest().is_none_or(|last| last < position);
         if is_next {
-            self.positions_mut().readable.push(position);
+            self.readable.push(position);
         }
         is_next
     }
 
     /// Hides a deleted event from readers.
     pub(super) fn hide(&mut self, position: Position) {
-        let events = self.positions_mut();
-        events.readable.remove(position);
-        events.deleted.insert(position);
+        self.readable.remove(position);
+        self.deleted.insert(position);
     }
 
     /// Drops the event at `position`.
     pub(super) fn drop_event(&mut self, position: Position) {
-        let events = self.positions_mut();
-        if events.deleted.remove(&position).is_none() {
-            events.readable.remove(position);
-        }
-        if events.readable.len() == 0 && events.deleted.is_empty() {
-            self.positions = None;
-        }
+        self.readable.remove(position);
+        self.deleted.remove(position);
         self.last_dropped = self.last_dropped.max(position);
     }
 
@@ -96,46 +81,38 @@ impl Track {
 
     /// Returns the index of the first replayable event after `after`.
     pub(super) fn index_after(&self, after: Position) -> usize {
-        let positions = self.positions.as_ref();
-        positions.map_or(0, |events| events.readable.count_through(after))
+        self.readable.count_through(after)
     }
 
     /// Whether there is an event, deleted or not.
     pub(super) fn has_events(&self) -> bool {
-        self.positions.is_some()
+        !self.readable.is_empty() || !self.deleted.is_empty()
     }
 
     /// Counts the replayable events.
     pub(super) fn len(&self) -> usize {
-        self.positions.as_deref().map_or(0, |it| it.readable.len())
+        self.readable.len()
     }
 
     /// Returns a replayable event by index.
     pub(super) fn get(&self, index: usize) -> Option<Position> {
-        self.positions.as_ref()?.readable.get(index)
+        self.readable.get(index)
     }
 
     /// Returns the events that have exactly `count` readable events after them.
     pub(super) fn displaced(&self, count: usize) -> Vec<Position> {
-        let (Some(events), Some(index)) = (&self.positions, self.len().checked_sub(count)) else {
+        let Some(index) = self.len().checked_sub(count) else {
             return Vec::new();
         };
         let readable = index.checked_sub(1).and_then(|index| self.get(index));
-        let between = readable.unwrap_or_default()..self.get(index).unwrap_or(Position::MAX);
-        let deleted = events.deleted.range(between).copied();
+        let end = self.get(index).unwrap_or(Position::MAX);
+        let deleted = self.deleted.after(readable.unwrap_or_default());
+        let deleted = deleted.take_while(|position| *position < end);
         readable.into_iter().chain(deleted).collect()
     }
 
     fn newest(&self) -> Option<Position> {
-        let events = self.positions.as_ref()?;
-        events
-            .readable
-            .last()
-            .max(events.deleted.get_max().copied())
-    }
-
-    fn positions_mut(&mut self) -> &mut Events {
-        Arc::make_mut(self.positions.get_or_insert_default())
+        self.readable.last().max(self.deleted.last())
     }
 }
 

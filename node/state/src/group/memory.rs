@@ -12,6 +12,7 @@ use super::GroupState;
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::Refusal;
 use crate::footprint::{self, Footprint, SessionFootprint};
+use crate::idempotency::KeyScope;
 use crate::namespace::Namespace;
 use crate::session::Session;
 use crate::tombstones::Tombstones;
@@ -27,13 +28,15 @@ const LIGHT_DIVISOR: u64 = 256;
 /// Growth must leave this many times its size of the reserve. Part of the format.
 const HEADROOM_FACTOR: u64 = 16;
 /// What a new namespace must leave in addition. Part of the format.
-const NAMESPACE_HEADROOM: u64 = 8 * footprint::NAMESPACE;
+const NAMESPACE_HEADROOM: u64 = 112_000;
 /// Small events may exceed the capacity by this fraction. Part of the format.
 const OVERDRAFT_DIVISOR: u64 = 8;
 /// The largest growth that counts as a small event. Part of the format.
 const SMALL_EVENT_BYTES: u64 = 1024;
 /// The subscribers of a room whose lag a publish examines. Part of the format.
 const SAMPLED_SUBSCRIBERS: usize = 8;
+/// The last events of a room among which a publish looks for its publisher. Part of the format.
+const SAMPLED_EVENTS: usize = 4;
 /// The most tombstones that one step discards. Part of the format.
 const TOMBSTONES_PER_STEP: usize = 32;
 
@@ -253,7 +256,7 @@ impl GroupState {
     }
 
     /// Estimates what an event will cost after it has left its namespace's retention.
-    pub(super) fn deposit_for(&self, publish: &Publish) -> u16 {
+    pub(super) fn deposit_for(&self, publish: &Publish, scope: &KeyScope) -> u16 {
         let namespace = self.namespaces.get(&*publish.namespace);
         let Some(namespace) = namespace.filter(|_| self.feature_level >= LEVEL_OF_MEMORY_LIMITS)
         else {
@@ -281,8 +284,13 @@ impl GroupState {
                 .map(|it| lagging(it.subscribers.len(), &mut it.subscribers.iter()))
                 .sum(),
         };
-        let has_new_room = !rooms().any(|room| room.track.has_events());
-        footprint::deposit(has_rule, has_new_room, pins.min(subscribers.len()))
+        let busiest = rooms().map(|room| &room.track).max_by_key(|it| it.len());
+        let has_share = busiest.filter(|_| has_rule).is_some_and(|track| {
+            let sample = (0..track.len()).rev().take(SAMPLED_EVENTS);
+            let mut sample = sample.filter_map(|index| namespace.event(track.get(index)?));
+            sample.any(|event| event.owner == scope.owner())
+        });
+        footprint::deposit(has_rule, !has_share, pins.min(subscribers.len()))
     }
 
     /// Like [`Self::admit`], for bytes that an existing session gains.

@@ -424,7 +424,7 @@ impl GroupState {
     }
 
     /// Pins or drops each event that has just left retention.
-    fn pin_or_drop(&mut self, name: &str, leaving: imbl::Vector<EventMeta>) {
+    fn pin_or_drop(&mut self, name: &str, leaving: Vec<EventMeta>) {
         let mut before_pinned = Vec::new();
         for event in leaving {
             let pending = self.pending_subscribers(name, &event);
@@ -438,7 +438,7 @@ impl GroupState {
                 namespace.forget_event(&event);
                 if namespace
                     .pinned
-                    .get_max()
+                    .last()
                     .is_some_and(|(last, _)| *last > position)
                 {
                     before_pinned.push(event);
@@ -450,7 +450,7 @@ impl GroupState {
                 u32::try_from(pending.len()).expect("the count is at most subscribers_max");
             namespace
                 .pinned
-                .insert(position, PinnedEvent { event, pin_count });
+                .insert((position, PinnedEvent { event, pin_count }));
             for id in pending {
                 let (cursor, mut is_first) = (self.cursor(&id), false);
                 if let Some(subscription) = &mut self.session_mut(&id).subscription {

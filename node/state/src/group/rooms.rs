@@ -244,7 +244,7 @@ impl GroupState {
         self.check_targets(&publish)?;
         self.check_namespace_count(&publish.namespace)?;
         self.admit_publish(&publish, &scope)?;
-        let deposit = self.deposit_for(&publish);
+        let deposit = self.deposit_for(&publish, &scope);
 
         let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
         let has_shares = self.has_shares();
@@ -295,6 +295,8 @@ impl GroupState {
                 owner,
                 is_deleted: false,
                 deposit,
+                is_protected: false,
+                review_us: 0,
             };
             namespace.record(event, &mut turn);
             let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;

@@ -345,7 +345,7 @@ impl GroupState {
         };
         for name in session.rooms() {
             let shared = namespace.rooms.get(name).is_some_and(|room| !room.private);
-            if let Some(room) = namespace.rooms.get_mut(name).filter(|_| shared) {
+            if let Some(room) = namespace.rooms.value_mut(name).filter(|_| shared) {
                 room.set_connected(*socket, session.is_connected());
             }
         }

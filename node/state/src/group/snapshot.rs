@@ -26,7 +26,7 @@ use crate::encoding::{
 };
 use crate::footprint::SessionFootprint;
 use crate::lineage::Lineage;
-use crate::namespace::Namespace;
+use crate::namespace::{Extended, Namespace};
 use crate::records::Records;
 use crate::revocations::Revocations;
 use crate::room::{Room, Track};
@@ -233,10 +233,14 @@ impl GroupState {
             out.option(namespace.creator.as_deref(), Writer::text);
         }
         if self.format() >= FORMAT_OF_SLICES {
-            namespace.write_extended(out);
+            namespace.write_protected(out);
+            namespace.extended.write(out, &namespace.events);
         }
         if self.format() >= FORMAT_OF_BOUNDED_ENTRIES {
-            out.option(namespace.events.unweighed, Writer::position);
+            out.option(namespace.events.unweighed, |out, first| {
+                out.position(first);
+                out.count(namespace.events.former_accounts);
+            });
         }
         if self.format() >= FORMAT_OF_EXACT_RULES {
             namespace.write_rechecks(out);
@@ -278,10 +282,17 @@ impl GroupState {
                 track,
                 ..Room::default()
             };
-            namespace.rooms.insert(Arc::clone(&name), room);
+            if namespace
+                .rooms
+                .last()
+                .is_some_and(|(last, _)| *last >= name)
+            {
+                return Err(SnapshotError::Invalid("room"));
+            }
+            namespace.rooms.push((Arc::clone(&name), room));
             Ok(name)
         })?;
-        read_events(from, version, &mut namespace, &names)?;
+        read_events(from, version, &mut namespace)?;
         read_shares(from, version, &mut namespace)?;
         if version >= FORMAT_OF_EXACT_RULES {
             namespace
@@ -324,7 +335,7 @@ impl GroupState {
             .cursors_mut(is_subscriber)
             .add(session.cursor_key());
         for interval in &session.open {
-            let room = namespace.rooms.get_mut(&interval.room);
+            let room = namespace.rooms.value_mut(&interval.room);
             let room = room.ok_or(SnapshotError::Invalid("room"))?;
             room.enter(id, is_subscriber);
             room.set_connected(id, session.is_connected());
@@ -365,7 +376,7 @@ impl GroupState {
             namespace.subscribers.leavers.insert(id);
         }
         for position in &subscription.pinned {
-            let pinned = namespace.pinned.get_mut(position);
+            let pinned = namespace.pinned.value_mut(position);
             let pinned = pinned.ok_or(SnapshotError::Invalid("pinned event"))?;
             pinned.pin_count += 1;
             subscription.pinned_bytes += u64::from(pinned.event.bytes);
@@ -424,12 +435,16 @@ fn read_shares(
         namespace.creator = from.option(Reader::text)?;
     }
     if version >= FORMAT_OF_SLICES {
-        namespace.read_extended(from)?;
+        namespace.read_protected(from)?;
+        namespace.extended = Extended::read(from, &mut namespace.events)?;
     }
     namespace.events.restore_accounts(match version {
         FORMAT_OF_BOUNDED_ENTRIES.. => from.option(Reader::position)?,
         _ => None,
     });
+    if namespace.events.unweighed.is_some() {
+        namespace.events.former_accounts = from.int32()? as usize;
+    }
     if version >= FORMAT_OF_EXACT_RULES {
         namespace.read_rechecks(from)?;
     }

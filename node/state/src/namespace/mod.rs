@@ -2,19 +2,23 @@
 //! low-water mark per namespace: no event after it has left retention.
 //!
 //! - `aging`: takes old events out of retention, unless a room rule extends them.
+//! - `extended`: the order in which extended events are reviewed.
 //! - `protection`: protects the events that a room rule covers from eviction.
+//! - `targets`: an event's list of rooms.
 
 mod aging;
+mod extended;
 mod protection;
+mod targets;
 
-use std::ops::Bound;
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::OrdSet;
 use roomcast_types::ids::{Position, SocketId};
 
-use self::aging::Extended;
+pub(crate) use self::extended::Extended;
 use self::protection::Rechecks;
+use self::targets::Targets;
 use crate::accounts::{Item, Owner};
 use crate::budget::Budget;
 use crate::cursors::Cursors;
@@ -27,6 +31,7 @@ use crate::room::{Room, Track};
 use crate::room_rules::RoomRules;
 use crate::rule_bounds::RuleBounds;
 use crate::settings::{Retention, Settings};
+use crate::sorted::{Keyed, SortedMap};
 use crate::subscribers::Subscribers;
 use crate::tombstones::Tombstones;
 
@@ -41,20 +46,28 @@ pub(super) struct EventMeta {
     pub(super) bytes: u32,
     /// The target rooms, without duplicates. Empty for the whole namespace. The event is charged to
     /// the first one.
-    pub(super) rooms: Arc<[Arc<str>]>,
+    pub(super) rooms: Targets,
     /// The publisher. Events from before the group had shares count as the server's.
     pub(super) owner: Owner,
     /// A deleted event is retained, pinned and dropped like any other, but no reader sees it.
     pub(super) is_deleted: bool,
     /// The memory that was set aside for extending or pinning the event; see `footprint::deposit`.
     pub(super) deposit: u16,
+    /// Whether a room rule protects the event from eviction.
+    pub(super) is_protected: bool,
+    /// The log time at which an extended event is reviewed; 0 for other events.
+    pub(super) review_us: u64,
+}
+
+impl Keyed for EventMeta {
+    type Key = Position;
+
+    fn key(&self) -> &Position {
+        &self.position
+    }
 }
 
 impl Item for EventMeta {
-    fn position(&self) -> Position {
-        self.position
-    }
-
     fn bytes(&self) -> u64 {
         u64::from(self.bytes)
     }
@@ -63,8 +76,12 @@ impl Item for EventMeta {
         self.owner.clone()
     }
 
-    fn room(&self) -> Option<Arc<str>> {
-        self.rooms.first().cloned()
+    fn room(&self) -> Option<&Arc<str>> {
+        self.rooms.first()
+    }
+
+    fn is_protected(&self) -> bool {
+        self.is_protected
     }
 }
 
@@ -99,7 +116,7 @@ pub(super) struct Namespace {
     /// Durable subscribers among the sessions.
     pub(super) subscribers: Subscribers,
     /// Rooms that have a member or a replayable event.
-    pub(super) rooms: OrdMap<Arc<str>, Room>,
+    pub(super) rooms: SortedMap<Arc<str>, Room>,
     /// Events for the whole namespace, tracked like a room that every session joins on connect.
     pub(super) broadcasts: Track,
     /// Events within retention, oldest first.
@@ -114,9 +131,9 @@ pub(super) struct Namespace {
     pub(super) rechecks: Rechecks,
     /// Events that have just left retention and are yet to be pinned or dropped. Empty between
     /// operations; see [`crate::subscribers`].
-    pub(super) leaving: Vector<EventMeta>,
+    pub(super) leaving: Vec<EventMeta>,
     /// Events that have left retention and are pinned for durable subscribers.
-    pub(super) pinned: OrdMap<Position, PinnedEvent>,
+    pub(super) pinned: SortedMap<Position, PinnedEvent>,
     /// The bytes charged for the pinned events.
     pub(super) pinned_bytes: u64,
     /// How many of the retained and pinned events are deleted.
@@ -165,12 +182,12 @@ impl Namespace {
             away: OrdSet::new(),
             cursors: Cursors::default(),
             subscribers: Subscribers::default(),
-            rooms: OrdMap::new(),
+            rooms: SortedMap::default(),
             broadcasts: Track::starting_at(low_water_mark),
             events: FairQueue::new(settings.event_capacity()),
             extended: Extended::default(),
-            leaving: Vector::new(),
-            pinned: OrdMap::new(),
+            leaving: Vec::new(),
+            pinned: SortedMap::default(),
             pinned_bytes: 0,
             deleted_count: 0,
             low_water_mark,
@@ -196,7 +213,7 @@ impl Namespace {
 
     /// Returns the oldest replayable event.
     pub(super) fn oldest(&self) -> Option<Position> {
-        let pinned = self.pinned.get_min().map(|(position, _)| *position);
+        let pinned = self.pinned.at(0).map(|(position, _)| *position);
         let retained = self.events.front().map(|event| event.position);
         pinned.into_iter().chain(retained).min()
     }
@@ -204,19 +221,18 @@ impl Namespace {
     /// Returns the newest replayable event.
     pub(super) fn newest(&self) -> Option<Position> {
         let retained = self.events.back().map(|event| event.position);
-        retained.max(self.pinned.get_max().map(|(position, _)| *position))
+        retained.max(self.pinned.last().map(|(position, _)| *position))
     }
 
     /// Returns the first replayable event after `after`.
     pub(super) fn first_after(&self, after: Position) -> Option<&EventMeta> {
-        let later = (Bound::Excluded(after), Bound::Unbounded);
-        let pinned = self.pinned.range(later).map(|(_, pinned)| &pinned.event);
+        let pinned = self.pinned.values_from(after.next()).map(|it| &it.event);
         in_log_order(pinned, self.events.after(after)).next()
     }
 
     /// Iterates over the pinned and the retained events, in log order.
     pub(super) fn all_events(&self) -> impl Iterator<Item = &EventMeta> {
-        let pinned = self.pinned.values().map(|pinned| &pinned.event);
+        let pinned = self.pinned.iter().map(|(_, pinned)| &pinned.event);
         in_log_order(pinned, self.events.iter())
     }
 
@@ -238,7 +254,7 @@ impl Namespace {
 
     /// Marks an event as deleted, and hides it in its rooms.
     pub(super) fn delete(&mut self, position: Position) {
-        let pinned = self.pinned.get_mut(&position).map(|it| &mut it.event);
+        let pinned = self.pinned.value_mut(&position).map(|it| &mut it.event);
         let Some(event) = pinned.or_else(|| self.events.get_mut(position)) else {
             return;
         };
@@ -248,7 +264,7 @@ impl Namespace {
             self.broadcasts.hide(position);
         }
         for name in event.rooms.iter() {
-            if let Some(room) = self.rooms.get_mut(name) {
+            if let Some(room) = self.rooms.value_mut(name) {
                 room.track.hide(position);
             }
         }
@@ -286,7 +302,7 @@ impl Namespace {
 
     /// Returns the shared copy of a room's name, or a new copy if the room does not exist.
     pub(super) fn intern(&self, room: &str) -> Arc<str> {
-        match self.rooms.get_key_value(room) {
+        match self.rooms.find(room).1 {
             Some((name, _)) => Arc::clone(name),
             None => Arc::from(room),
         }
@@ -302,7 +318,7 @@ impl Namespace {
         change: impl FnOnce(&mut Room) -> T,
     ) -> T {
         let mut created = None;
-        let (before, room) = match self.rooms.get_mut(name) {
+        let (before, room) = match self.rooms.value_mut(name) {
             Some(room) => (room.footprint(name), room),
             None => {
                 let room = created.insert(Room::default());
@@ -320,15 +336,16 @@ impl Namespace {
             self.rooms.remove(name);
         } else {
             self.usage.items.replace(before, room.footprint(name));
-            self.rooms
-                .extend(created.map(|room| (Arc::clone(name), room)));
+            if let Some(room) = created {
+                self.rooms.insert((Arc::clone(name), room));
+            }
         }
         result
     }
 
     /// Counts the memory of rooms that were read from a snapshot.
     pub(super) fn count_restored_rooms(&mut self) {
-        for (name, room) in &self.rooms {
+        for (name, room) in self.rooms.iter() {
             self.usage
                 .items
                 .replace(Footprint::default(), room.footprint(name));
@@ -348,7 +365,7 @@ impl Namespace {
     /// Adds a new event to a room, and returns the shared copy of the room's name.
     pub(super) fn add_to_track(&mut self, name: &str, position: Position) -> Arc<str> {
         // An existing room needs only one lookup.
-        if let Some((shared, room)) = self.rooms.get_key_value_mut(name) {
+        if let Some((shared, room)) = self.rooms.get_mut(name) {
             let before = room.footprint(name);
             room.track.push(position);
             self.usage.items.replace(before, room.footprint(name));
@@ -366,23 +383,23 @@ impl Namespace {
             self.broadcasts.push(event.position);
         }
         self.usage.add_event(&event);
-        let (rooms, now_us) = (Arc::clone(&event.rooms), event.at_us);
+        let (rooms, now_us) = (event.rooms.clone(), event.at_us);
         self.events.push_back(event);
         self.review_displaced(&rooms, now_us, budget);
     }
 
     /// Returns an event's rooms, with the first of the busiest rooms moved to the front. Otherwise
     /// events for a busy room could be charged to the quiet rooms that they also name.
-    pub(super) fn busiest_first(&self, rooms: &[Arc<str>]) -> Arc<[Arc<str>]> {
-        let mut ordered: Arc<[Arc<str>]> = rooms.into();
-        if rooms.len() > 1 {
+    pub(super) fn busiest_first(&self, rooms: &[Arc<str>]) -> Targets {
+        let mut ordered = Targets::from(rooms);
+        if let Targets::Other(Some(several)) = &mut ordered {
             let count = |index: &usize| {
                 self.rooms
                     .get(&rooms[*index])
                     .map_or(0, |it| it.track.len())
             };
             let busiest = (0..rooms.len()).rev().max_by_key(count);
-            Arc::make_mut(&mut ordered).swap(0, busiest.unwrap_or(0));
+            Arc::make_mut(several).swap(0, busiest.unwrap_or(0));
         }
         ordered
     }
@@ -407,10 +424,11 @@ impl Namespace {
             if !budget.has_work() {
                 break;
             }
-            match self.events.charge_overflow(capacity) {
-                Some(position) => budget.spend(1 + self.update_protection(position, now_us)),
-                None => break,
-            }
+            let Some(position) = self.events.overflow(capacity) else {
+                break;
+            };
+            budget.spend(1 + self.update_protection(position, now_us));
+            self.events.charge(1);
         }
         let mut cuts = WindowCuts::default();
         while budget.has_work() {
@@ -429,7 +447,6 @@ impl Namespace {
             let is_covered = self.covered_until_us(&event) > now_us;
             cuts.events += usize::from(now_us - event.at_us < window_us);
             cuts.extended += usize::from(is_covered);
-            self.extended.remove(event.position);
             self.leave_retention(event);
             if self.has_exact_rules && is_covered && !self.leaving.is_empty() {
                 // Unless the caller pins the event, its rule may now cover an earlier one.
@@ -440,20 +457,27 @@ impl Namespace {
     }
 
     /// Handles an event that has left the queue. It may still be pinned for a durable subscriber.
-    fn leave_retention(&mut self, event: EventMeta) {
-        self.rechecks.remove(event.position);
+    fn leave_retention(&mut self, mut event: EventMeta) {
+        self.unindex(&event);
+        (event.is_protected, event.review_us) = (false, 0);
         self.low_water_mark = self.low_water_mark.max(event.position);
         if self.subscribers.by_name.is_empty() {
             self.forget_event(&event);
         } else {
-            self.leaving.push_back(event);
+            self.leaving.push(event);
         }
+    }
+
+    /// Must be called directly after an event was removed from the queue.
+    fn unindex(&mut self, event: &EventMeta) {
+        self.extended.note_removal(&self.events, event);
+        self.rechecks.remove(event.position);
     }
 
     /// Drops a retained or pinned event whose payload is lost.
     pub(super) fn lose(&mut self, event: &EventMeta) {
         if self.events.remove(event.position).is_some() {
-            self.extended.remove(event.position);
+            self.unindex(event);
         } else if self.pinned.remove(&event.position).is_some() {
             self.pinned_bytes -= u64::from(event.bytes);
         }
@@ -487,7 +511,7 @@ impl Namespace {
     /// Removes one pin from an event. Returns the bytes charged for the event, and whether that was
     /// its last pin.
     pub(super) fn unpin(&mut self, position: Position) -> (u64, bool) {
-        let Some(pinned) = self.pinned.get_mut(&position) else {
+        let Some(pinned) = self.pinned.value_mut(&position) else {
             debug_assert!(false, "an event in a subscriber's list is pinned");
             return (0, false);
         };
@@ -501,7 +525,7 @@ impl Namespace {
         position: Position,
         budget: &mut Budget,
     ) -> Option<EventMeta> {
-        let event = self.pinned.remove(&position)?.event;
+        let (_, PinnedEvent { event, .. }) = self.pinned.remove(&position)?;
         budget.spend(event.work());
         self.pinned_bytes -= u64::from(event.bytes);
         self.forget_event(&event);

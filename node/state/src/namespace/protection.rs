@@ -5,18 +5,18 @@
 //! Each change that may affect this schedules a *recheck*, and evictions wait for the due rechecks.
 //! Below that level, an event never loses its protection.
 
-use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::Position;
 
 use super::aging::time_limit_us;
 use super::{EventMeta, Namespace};
 use crate::codec::{Reader, SnapshotError, Writer};
+use crate::sorted::SortedMap;
 
 /// The charged events whose protection must be decided again, each with a log time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Rechecks {
-    by_event: OrdMap<Position, u64>,
-    by_time: OrdSet<(u64, Position)>,
+    by_event: SortedMap<Position, u64>,
+    by_time: SortedMap<(u64, Position), ()>,
 }
 
 impl Rechecks {
@@ -26,24 +26,48 @@ impl Rechecks {
 
     fn insert(&mut self, position: Position, due_us: u64) {
         self.remove(position);
-        self.by_event.insert(position, due_us);
-        self.by_time.insert((due_us, position));
+        self.by_event.insert((position, due_us));
+        self.by_time.insert(((due_us, position), ()));
     }
 
-    pub(crate) fn remove(&mut self, position: Position) {
-        if let Some(due_us) = self.by_event.remove(&position) {
+    pub(super) fn remove(&mut self, position: Position) {
+        if let Some((_, due_us)) = self.by_event.remove(&position) {
             self.by_time.remove(&(due_us, position));
         }
     }
 
     pub(super) fn pop_due(&mut self, now_us: u64) -> Option<Position> {
-        let &(_, position) = self.by_time.get_min().filter(|it| it.0 <= now_us)?;
+        let &((due_us, position), ()) = self.by_time.at(0)?;
+        if due_us > now_us {
+            return None;
+        }
         self.remove(position);
         Some(position)
     }
 }
 
 impl Namespace {
+    pub(crate) fn write_protected(&self, out: &mut Writer) {
+        let count = self.events.protected_count();
+        out.count(count);
+        for event in self.events.iter().filter(|it| it.is_protected).take(count) {
+            out.position(event.position);
+        }
+    }
+
+    /// The events must have been restored and charged.
+    pub(crate) fn read_protected(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
+        for _ in 0..from.count()? {
+            let (index, event) = self.events.items().find(&from.position()?);
+            if event.is_none() || index >= self.events.charged_count() {
+                return Err(SnapshotError::Invalid("protected event"));
+            }
+            self.events
+                .change_protection(index, |it| it.is_protected = true);
+        }
+        Ok(())
+    }
+
     pub(crate) fn write_rechecks(&self, out: &mut Writer) {
         out.count(self.rechecks.len());
         for (position, due_us) in self.rechecks.by_event.iter() {
@@ -68,20 +92,28 @@ impl Namespace {
         !self.room_rules.all().is_empty() || self.events.protected_count() > 0
     }
 
-    /// Decides whether a charged event is protected. Returns the work done.
+    /// Decides on an event that is charged, or that is about to be. Returns the work done.
     pub(super) fn update_protection(&mut self, position: Position, now_us: u64) -> usize {
         if !self.uses_protection() {
             return 0;
         }
-        let event = self.events.get(position).expect("the event is retained");
+        let (index, event) = self.events.items().find(&position);
+        let event = event.expect("the event is retained");
         let (until_us, work) = (self.covered_until_us(event), event.rooms.len());
-        let review_us = self.next_review_us(event);
-        if self.has_exact_rules && now_us < until_us && until_us < review_us {
+        let review_us = match index < self.extended.len() {
+            true => event.review_us,
+            false => event.at_us + self.retention.max_us,
+        };
+        let is_protected = now_us < until_us;
+        if self.has_exact_rules && is_protected && until_us < review_us {
             self.rechecks.insert(position, until_us);
         } else {
             self.rechecks.remove(position);
         }
-        self.events.set_protected(position, now_us < until_us);
+        if event.is_protected != is_protected {
+            self.events
+                .change_protection(index, |it| it.is_protected = is_protected);
+        }
         work
     }
 

@@ -25,6 +25,7 @@ mod released;
 mod retention;
 mod room_rules;
 mod script;
+mod sizes;
 mod slices;
 mod steps;
 mod thin;

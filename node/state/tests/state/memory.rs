@@ -80,6 +80,11 @@ const WORKLOADS: &str = "\
     20000 | retention_count=10000 | publish server / to=room:{n}
     10000 | retention_count=1 | publish server / to=room:{n}
     10000 | retention_ms=1 room_rules=/:*:0:1 | publish server / to=room:{n}
+    20000 | retention_ms=1 room_rules=/:*:9000000:0 | publish server / to=room:{t}
+    500 | retention_count=1 | publish server /{n} to=a;publish server /{n} to=b
+    500 | lifecycle_records=0 | connect s1 /{n} as=u rooms=a;away s1#1
+    2000 | lifecycle_records=0 retention_ms=1 room_rules=/:*:9000000:0 | connect s1 / as=u{n} \
+        recovery=off;publish s1#1 / to=a;publish s1#1 / to=b;publish s1#1 / to=c;away s1#1
     5000 | | revoke identity=user-{n} for=1000000
     5000 | lifecycle_records=0 | connect s1 /
     5000 | lifecycle_records=0 | connect s1 / as=user-{n} rooms=room:{t}
@@ -297,7 +302,7 @@ fn deleted_namespaces_do_not_fill_the_memory() {
 #[test]
 fn a_delayed_measurement_rejects_only_heavy_namespaces() {
     let mut group = Group::configured(FEATURE_LEVEL, "");
-    repeat(&mut group, 0..600, "publish server /busy to={rooms}");
+    repeat(&mut group, 0..900, "publish server /busy to={rooms}");
     group.line(&format!("memory {CAPACITY} own=0"));
     let results = group.ops(&["publish server /busy", "publish server /quiet"]);
     assert_eq!(results, [OVERLOADED, OpResult::Done]);

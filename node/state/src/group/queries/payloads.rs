@@ -39,8 +39,8 @@ impl GroupState {
         let last = Position::new(*indexes.end(), u32::MAX);
         let mut payloads = Vec::new();
         for namespace in self.namespaces.values() {
-            let pinned = namespace.pinned.range(first..=last);
-            let pinned = pinned.map(|(_, pinned)| &pinned.event);
+            let pinned = namespace.pinned.values_from(first).map(|it| &it.event);
+            let pinned = pinned.take_while(|event| event.position <= last);
             let retained = namespace.events.starting_at(first);
             let retained = retained.take_while(|event| event.position <= last);
             let events = pinned.chain(retained).filter(|event| !event.is_deleted);

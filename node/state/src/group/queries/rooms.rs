@@ -1,7 +1,7 @@
 //! Queries of room members and their changes, and lists of rooms and namespaces.
 
 use std::collections::BTreeSet;
-use std::ops::{Bound, Deref};
+use std::ops::Deref;
 use std::sync::Arc;
 
 use roomcast_types::ids::{Position, SocketId};
@@ -63,8 +63,8 @@ impl GroupState {
         let Some(namespace) = self.namespaces.get(namespace) else {
             return Vec::new();
         };
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rooms = namespace.rooms.range::<_, str>((start, Bound::Unbounded));
+        let start = after.map_or(0, |name| namespace.rooms.count_through(name));
+        let rooms = namespace.rooms.iter_from(start);
         let shown = rooms.filter(|(_, room)| !room.private && !room.members.is_empty());
         let found = shown.filter(|(name, _)| contains_ignore_case(name, &search));
         let counted = found.map(|(name, room)| (Arc::clone(name), room.members.len()));

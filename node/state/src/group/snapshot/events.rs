@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use roomcast_types::ids::Position;
+
 use crate::accounts::Owner;
 use crate::codec::{Reader, SnapshotError, Writer};
-use crate::encoding::read_event;
 use crate::namespace::{EventMeta, Namespace, PinnedEvent};
 use crate::room::Track;
 use crate::versions::{FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_UNTRUSTED_USERS};
@@ -35,7 +36,7 @@ pub(super) fn write_events(
             .iter()
             .for_each(|room| out.count(rooms[&**room]));
         if version >= FORMAT_OF_UNTRUSTED_USERS {
-            out.flag(namespace.pinned.contains_key(&event.position));
+            out.flag(namespace.pinned.get(&event.position).is_some());
             out.flag(event.is_deleted);
             let next = owners.len();
             let number = *owners.entry(&event.owner).or_insert(next);
@@ -54,7 +55,6 @@ pub(super) fn read_events(
     from: &mut Reader<'_>,
     version: u8,
     namespace: &mut Namespace,
-    rooms: &[Arc<str>],
 ) -> Result<(), SnapshotError> {
     let has_flags = version >= FORMAT_OF_UNTRUSTED_USERS;
     let pinned = match version {
@@ -63,7 +63,7 @@ pub(super) fn read_events(
     };
     let mut owners = Vec::new();
     for number in 0..from.count()? {
-        let mut event = read_event(from, rooms)?;
+        let mut event = read_event(from, namespace)?;
         let (mut is_pinned, mut is_deleted) = (number < pinned, false);
         if has_flags {
             (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
@@ -88,6 +88,34 @@ pub(super) fn read_events(
     Ok(())
 }
 
+/// Reads the fields that every format has, and adds the event to its rooms.
+fn read_event(
+    from: &mut Reader<'_>,
+    namespace: &mut Namespace,
+) -> Result<EventMeta, SnapshotError> {
+    let (position, at_us, bytes) = (from.position()?, from.past_time()?, from.int32()?);
+    let rooms = from.list(|from| {
+        let room = namespace.rooms.at_mut(from.count()?);
+        let (name, room) = room.ok_or(SnapshotError::Invalid("room"))?;
+        restore_position(&mut room.track, position)?;
+        Ok(Arc::clone(name))
+    })?;
+    if rooms.is_empty() {
+        restore_position(&mut namespace.broadcasts, position)?;
+    }
+    Ok(EventMeta {
+        position,
+        at_us,
+        bytes,
+        rooms: rooms.as_slice().into(),
+        owner: None,
+        is_deleted: false,
+        deposit: 0,
+        is_protected: false,
+        review_us: 0,
+    })
+}
+
 fn read_owner(from: &mut Reader<'_>, known: &mut Vec<Owner>) -> Result<Owner, SnapshotError> {
     let number = from.count()?;
     if number == known.len() {
@@ -105,16 +133,6 @@ fn restore_event(
     if namespace.newest() >= Some(event.position) {
         return Err(SnapshotError::Invalid("event position"));
     }
-    if event.rooms.is_empty() {
-        restore_position(&mut namespace.broadcasts, &event)?;
-    }
-    for name in event.rooms.iter() {
-        let room = namespace
-            .rooms
-            .get_mut(name)
-            .ok_or(SnapshotError::Invalid("room"))?;
-        restore_position(&mut room.track, &event)?;
-    }
     namespace.usage.add_event(&event);
     let bytes = u64::from(event.bytes);
     if is_pinned {
@@ -122,15 +140,15 @@ fn restore_event(
         let (position, pin_count) = (event.position, 0);
         namespace
             .pinned
-            .insert(position, PinnedEvent { event, pin_count });
+            .push((position, PinnedEvent { event, pin_count }));
     } else {
         namespace.events.push_back(event);
     }
     Ok(())
 }
 
-fn restore_position(track: &mut Track, event: &EventMeta) -> Result<(), SnapshotError> {
-    if track.restore(event.position) {
+fn restore_position(track: &mut Track, position: Position) -> Result<(), SnapshotError> {
+    if track.restore(position) {
         Ok(())
     } else {
         Err(SnapshotError::Invalid("event position"))
