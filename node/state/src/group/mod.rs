@@ -485,11 +485,16 @@ impl GroupState {
             false => (Budget::UNLIMITED, 0),
         };
         let has_exact_rules = self.has_exact_rules();
+        // Evictions in one namespace may delete a dormant one, which must have the new rules.
+        for name in &names {
+            if let Some(namespace) = self.namespaces.get_mut(name) {
+                Arc::make_mut(namespace).configure_retention(&self.settings, has_exact_rules);
+            }
+        }
         for name in names {
             let (settings, has_shares) = (&self.settings, self.has_shares());
             if let Some(namespace) = self.namespaces.get_mut(&name) {
                 let namespace = Arc::make_mut(namespace);
-                namespace.configure_retention(settings, has_exact_rules);
                 let charges_max = has_shares.then_some(usize::MAX);
                 // The operator has asked for these evictions, so they raise no alert.
                 namespace.enforce_size(

@@ -142,3 +142,18 @@ fn changed_rules_neither_hide_nor_invent_gaps_of_forgotten_rooms_and_namespaces(
         }
     }
 }
+
+#[test]
+fn a_namespace_that_is_deleted_while_a_rule_is_added_keeps_its_gaps() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    for n in 0..64 {
+        group.ops(&[&format!("publish server /{n} to=inbox x")]);
+    }
+    expire(&mut group);
+    group.ops(&[&format!("publish server / to=job {}", "x".repeat(2_000))]);
+    group.line(&format!("configure retention_bytes=1000 {INBOX}"));
+    let state = &group.state;
+    assert!(state.namespace_counts().all(|it| &*it.name != "/0"));
+    let page = state.room_events("/0", "inbox", HistoryFrom::Oldest, 1);
+    assert!(!page.complete);
+}
