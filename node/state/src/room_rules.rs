@@ -37,10 +37,7 @@ impl RoomRules {
     pub(super) fn of_namespace(&self, namespace: &str) -> Self {
         let mut rules = self.all().to_vec();
         rules.retain(|rule| specificity(&rule.namespaces, namespace).is_some());
-        rules.sort_by_key(|rule| {
-            let rooms = rule.rooms.strip_suffix('*').map_or(usize::MAX, str::len);
-            std::cmp::Reverse((specificity(&rule.namespaces, namespace), rooms))
-        });
+        rules.sort_by_key(|rule| std::cmp::Reverse(precedence(rule)));
         Self::of_valid(rules)
     }
 
@@ -87,14 +84,22 @@ impl RoomRules {
     }
 }
 
-/// Whether a room may match both rules.
-pub(super) fn overlap(one: &command::RoomRetention, other: &command::RoomRetention) -> bool {
+/// Whether a room may match both rules, and then gets the first.
+pub(super) fn shadows(one: &command::RoomRetention, other: &command::RoomRetention) -> bool {
     let meet = |one: &str, other: &str| {
         specificity(one, other)
             .or(specificity(other, one))
             .is_some()
     };
-    meet(&one.namespaces, &other.namespaces) && meet(&one.rooms, &other.rooms)
+    precedence(one) > precedence(other)
+        && meet(&one.namespaces, &other.namespaces)
+        && meet(&one.rooms, &other.rooms)
+}
+
+/// A room gets the matching rule with the highest precedence.
+fn precedence(rule: &command::RoomRetention) -> (usize, usize) {
+    let of = |pattern: &str| pattern.strip_suffix('*').map_or(usize::MAX, str::len);
+    (of(&rule.namespaces), of(&rule.rooms))
 }
 
 fn patterns(rule: &command::RoomRetention) -> (&str, &str) {

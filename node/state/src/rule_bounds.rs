@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roomcast_types::ids::Position;
 
 use crate::codec::{Reader, SnapshotError, Writer};
-use crate::room_rules::{RoomRules, overlap};
+use crate::room_rules::{RoomRules, shadows};
 
 /// Empty below `LEVEL_OF_EXACT_RULES`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(super) struct RuleBounds {
 
 impl RuleBounds {
     /// Adopts changed rules. A new rule may get any room, so it starts at `highest`, the bound of
-    /// all rooms. An existing rule can get only the rooms of removed rules.
+    /// all rooms. An existing rule can get only the rooms of removed rules that shadowed it.
     pub(super) fn adopt(&mut self, rules: &RoomRules, highest: Position) {
         if self.rules == *rules {
             return;
@@ -29,7 +29,7 @@ impl RuleBounds {
                 .rules
                 .number_of(rule)
                 .map_or(highest, |it| self.bounds[it]);
-            let inherited = removed.iter().filter(|(other, _)| overlap(rule, other));
+            let inherited = removed.iter().filter(|(other, _)| shadows(other, rule));
             inherited.fold(own, |bound, (_, other)| bound.max(**other))
         });
         self.bounds = bounds.collect();

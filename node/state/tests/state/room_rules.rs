@@ -157,3 +157,12 @@ fn a_namespace_that_is_deleted_while_a_rule_is_added_keeps_its_gaps() {
     let page = state.room_events("/0", "inbox", HistoryFrom::Oldest, 1);
     assert!(!page.complete);
 }
+
+#[test]
+fn removing_a_less_specific_rule_causes_no_gap_in_the_rooms_of_another() {
+    let mut group = Group::configured(FEATURE_LEVEL, &format!("{INBOX},/*:*:1000:0"));
+    publish(&mut group, 10_500, |n| format!("order{n}"));
+    expire(&mut group);
+    group.line(&format!("configure {INBOX}"));
+    assert!(is_complete(&group, "inbox") && !is_complete(&group, "order0"));
+}
