@@ -103,6 +103,17 @@ impl Accounts {
         self.shares.len() + self.identities.len()
     }
 
+    /// Whether a publisher has an item in a room.
+    pub(super) fn has_share(&self, room: &str, owner: Option<&str>) -> bool {
+        let room = self.rooms.get(room).map(|it| it.id);
+        let owner = match owner {
+            Some(name) => self.identities.get(name).map(|it| it.id),
+            None => Some(SERVER),
+        };
+        let id = room.zip(owner);
+        id.is_some_and(|id| self.shares.get(&id).is_some())
+    }
+
     /// Returns the weight of all items.
     pub(super) fn weight(&self) -> u64 {
         self.weight

@@ -273,6 +273,13 @@ impl<T: Item> FairQueue<T> {
         }
     }
 
+    /// Whether the accounts have a protected item of a publisher in a room. Accounts that are yet
+    /// to be discarded do not count, because a replica that read a snapshot lacks them.
+    pub(super) fn has_protected_share(&self, room: &str, owner: Option<&str>) -> bool {
+        let [_, protected] = &self.accounts;
+        self.unweighed != Some(Position::ZERO) && protected.has_share(room, owner)
+    }
+
     pub(super) fn begin_rebuild(&mut self) {
         self.former_accounts = self.account_count();
         self.unweighed = Some(Position::ZERO);

@@ -276,19 +276,21 @@ impl GroupState {
             publish
                 .rooms
                 .iter()
-                .filter_map(|it| namespace.rooms.get(&**it))
+                .filter_map(|it| namespace.rooms.find(&**it).1)
         };
         let pins = match publish.rooms.is_empty() {
             true => lagging(subscribers.len(), &mut subscribers.values()),
             false => rooms()
-                .map(|it| lagging(it.subscribers.len(), &mut it.subscribers.iter()))
+                .map(|(_, it)| lagging(it.subscribers.len(), &mut it.subscribers.iter()))
                 .sum(),
         };
-        let busiest = rooms().map(|room| &room.track).max_by_key(|it| it.len());
-        let has_share = busiest.filter(|_| has_rule).is_some_and(|track| {
+        let busiest = rooms().max_by_key(|(_, room)| room.track.len());
+        let has_share = busiest.filter(|_| has_rule).is_some_and(|(name, room)| {
+            let (track, owner) = (&room.track, scope.owner());
             let sample = (0..track.len()).rev().take(SAMPLED_EVENTS);
             let mut sample = sample.filter_map(|index| namespace.event(track.get(index)?));
-            sample.any(|event| event.owner == scope.owner())
+            sample.any(|event| event.owner == owner)
+                || namespace.events.has_protected_share(name, owner.as_deref())
         });
         footprint::deposit(has_rule, !has_share, pins.min(subscribers.len()))
     }

@@ -166,3 +166,19 @@ fn removing_a_less_specific_rule_causes_no_gap_in_the_rooms_of_another() {
     group.line(&format!("configure {INBOX}"));
     assert!(is_complete(&group, "inbox") && !is_complete(&group, "order0"));
 }
+
+#[test]
+fn publishers_that_take_turns_in_a_room_pay_for_their_shares_once() {
+    let mut group = Group::configured(FEATURE_LEVEL, INBOX);
+    for n in 1..=8 {
+        group.ops(&[&format!("connect s{n} pid=p{n} / as=user{n}")]);
+    }
+    let lines = Vec::from_iter((1..=8).map(|n| format!("publish s{n}#1 / to=inbox x")));
+    let round = Vec::from_iter(lines.iter().map(String::as_str));
+    group.ops(&round);
+    group.line("tick +600000");
+    let before = group.state.memory_bytes();
+    group.ops(&round.repeat(50));
+    assert_eq!(retained(&group, "inbox"), 408);
+    assert!(group.state.memory_bytes() - before <= 400 * 150);
+}
