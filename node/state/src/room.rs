@@ -99,13 +99,14 @@ impl Track {
         self.readable.get(index)
     }
 
-    /// Returns the events that have exactly `count` readable events after them.
-    pub(super) fn displaced(&self, count: usize) -> Vec<Position> {
+    /// Returns the events that have exactly `count` readable events after them. It omits the
+    /// deleted events from `deleted_before` on.
+    pub(super) fn displaced(&self, count: usize, deleted_before: Position) -> Vec<Position> {
         let Some(index) = self.len().checked_sub(count) else {
             return Vec::new();
         };
         let readable = index.checked_sub(1).and_then(|index| self.get(index));
-        let end = self.get(index).unwrap_or(Position::MAX);
+        let end = self.get(index).unwrap_or(Position::MAX).min(deleted_before);
         let deleted = self.deleted.after(readable.unwrap_or_default());
         let deleted = deleted.take_while(|position| *position < end);
         readable.into_iter().chain(deleted).collect()

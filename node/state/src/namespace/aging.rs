@@ -110,13 +110,16 @@ impl Namespace {
         now_us: u64,
         budget: &mut Budget,
     ) {
-        if self.events.charged_count() == 0 {
+        if self.extended.len() == 0 && !self.needs_rechecks() {
             return;
         }
         for name in rooms {
-            let last = self.room_rules.of_room(name).map_or(0, |rule| rule.last);
-            let room = self.rooms.get(name).filter(|_| last > 0);
-            let displaced = room.map(|room| room.track.displaced(last as usize));
+            let Some(rule) = self.room_rules.of_room(name).filter(|it| it.last > 0) else {
+                continue;
+            };
+            let end = self.deleted_before(rule, Position::MAX);
+            let room = self.rooms.get(name);
+            let displaced = room.map(|room| room.track.displaced(rule.last as usize, end));
             for position in displaced.into_iter().flatten() {
                 self.recheck(position);
                 if budget.has_work() {
@@ -125,6 +128,15 @@ impl Namespace {
                     self.extended.set(&mut self.events, index, now_us);
                 }
             }
+        }
+    }
+
+    /// Returns the end of the deleted events that a change at a position can affect. A rule without
+    /// a time limit covers no deleted event, but the released levels review them too.
+    pub(super) fn deleted_before(&self, rule: &RoomRetention, change: Position) -> Position {
+        match self.has_exact_rules && rule.retention_ms == 0 {
+            true => Position::ZERO,
+            false => change,
         }
     }
 

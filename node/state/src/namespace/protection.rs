@@ -130,9 +130,14 @@ impl Namespace {
         limits.max().unwrap_or(0)
     }
 
+    /// Whether a change in a room can affect the protection of an event.
+    pub(super) fn needs_rechecks(&self) -> bool {
+        self.has_exact_rules && self.uses_protection() && self.events.charged_count() > 0
+    }
+
     /// Has an event's protection decided again before the next eviction.
     pub(super) fn recheck(&mut self, position: Position) {
-        if self.has_exact_rules && self.uses_protection() && self.events.is_charged(position) {
+        if self.needs_rechecks() && self.events.is_charged(position) {
             self.rechecks.insert(position, 0);
         }
     }
@@ -140,13 +145,16 @@ impl Namespace {
     /// Rechecks the events that are among their rooms' last ones again, after a later event was
     /// deleted or dropped.
     pub(super) fn recheck_predecessors(&mut self, gone: &EventMeta) {
+        if !self.needs_rechecks() {
+            return;
+        }
         for name in gone.rooms.iter() {
-            let last = self.room_rules.of_room(name).map_or(0, |rule| rule.last);
-            if last > 0
-                && self.displacer(gone.position, name, last).is_none()
+            if let Some(rule) = self.room_rules.of_room(name).filter(|it| it.last > 0)
+                && self.displacer(gone.position, name, rule.last).is_none()
                 && let Some(room) = self.rooms.get(name)
             {
-                for position in room.track.displaced(last as usize - 1) {
+                let end = self.deleted_before(rule, gone.position);
+                for position in room.track.displaced(rule.last as usize - 1, end) {
                     self.recheck(position);
                 }
             }

@@ -182,3 +182,37 @@ fn publishers_that_take_turns_in_a_room_pay_for_their_shares_once() {
     assert_eq!(retained(&group, "inbox"), 408);
     assert!(group.state.memory_bytes() - before <= 400 * 150);
 }
+
+/// Asserts that the later of 1,000 steps allocate about as much as the earlier ones.
+fn assert_linear(mut step: impl FnMut()) {
+    let mut half = || allocation_counter::measure(|| (0..500).for_each(|_| step())).bytes_total;
+    let (first, second) = (half(), half());
+    assert!(second < first * 3 / 2, "{first} bytes, then {second}");
+}
+
+#[test]
+fn deleting_a_last_value_does_not_visit_the_values_that_were_deleted_before() {
+    let with_gauge = |level: u32, rule: &str| {
+        let mut group = Group::configured(level, &format!("room_rules=/:gauge:{rule}"));
+        publish(&mut group, 1, |_| "gauge".into());
+        group.line("tick +600000");
+        group
+    };
+    for level in [8, FEATURE_LEVEL] {
+        let mut group = with_gauge(level, "9000000:1");
+        publish(&mut group, 1_000, |_| "gauge".into());
+        let (first, mut left) = (group.index - 9, 1_000_u64);
+        assert_linear(|| {
+            left -= 1;
+            group.ops(&[&format!("delete / 7:{}.{}", first + left / 100, left % 100)]);
+        });
+        assert_eq!(retained(&group, "gauge"), 1);
+    }
+    let mut group = with_gauge(FEATURE_LEVEL, "0:1");
+    assert_linear(|| {
+        let delete = format!("delete / 7:{}.0", group.index + 1);
+        group.ops(&["publish server / to=gauge x"]);
+        group.ops(&[&delete]);
+    });
+    assert_eq!(retained(&group, "gauge"), 1);
+}
