@@ -3,11 +3,15 @@
 //! Connections are cut, frozen and made half-open. Nodes are killed, paused and drained. Every
 //! fault is repaired afterwards.
 //!
+//! - `damage`: flipped bits.
 //! - `disks`: disks that fill, hang, or are restored from an older copy.
 //! - `members`: members and gateways that join and leave.
+//! - `phases`: the faults that each part of a run allows.
 
+mod damage;
 mod disks;
 mod members;
+mod phases;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +23,10 @@ use rand::seq::IndexedRandom;
 use roomcast_testkit::proxy::Route;
 use tokio::time::{Instant, sleep};
 
+pub use self::damage::Damage;
 pub use self::members::INDEXES;
+pub use self::phases::LONG_RUN;
+use self::phases::Phase;
 use crate::cluster::Cluster;
 use crate::operator::Operator;
 use crate::subscriber::Subscriber;
@@ -28,7 +35,7 @@ use crate::subscriber::Subscriber;
 const DRAINED_WITHIN: Duration = Duration::from_secs(40);
 
 /// Each fault with its weight and the name that enables it. Connection faults are always enabled.
-const TROUBLES: [(Fault, u32, &str); 21] = [
+const TROUBLES: [(Fault, u32, &str); 22] = [
     (Fault::Cut, 30, ""),
     (Fault::CloseByClient, 10, ""),
     (Fault::HalfOpen, 15, ""),
@@ -42,6 +49,7 @@ const TROUBLES: [(Fault, u32, &str); 21] = [
     (Fault::FullDisk, 5, FULL),
     (Fault::OldDisk, 4, OLD),
     (Fault::FrozenDisk, 5, FROZEN),
+    (Fault::FlipBits, 10, "flip"),
     (Fault::AddNode, 12, MEMBERS),
     (Fault::RemoveNode, 12, MEMBERS),
     (Fault::WipeNode, 14, MEMBERS),
@@ -93,6 +101,8 @@ pub enum Fault {
     OldDisk,
     /// A node's disk hangs for a while.
     FrozenDisk,
+    /// Bits flip in a member's files.
+    FlipBits,
     /// A new node joins.
     AddNode,
     /// A member is removed.
@@ -115,7 +125,7 @@ fn pick(rng: &mut StdRng, indexes: &[usize]) -> usize {
     indexes[rng.random_range(0..indexes.len())]
 }
 
-/// The fault injector. It injects one fault at a time, so that faults never overlap.
+/// The fault injector. It injects one fault at a time. Only flipped bits outlast their step.
 #[derive(Debug)]
 pub struct Chaos {
     rng: StdRng,
@@ -127,11 +137,13 @@ pub struct Chaos {
     rooms: Vec<String>,
     /// Changes the membership, and knows which indexes are members and gateways.
     pub operator: Operator,
+    /// The flipped bits and their repairs.
+    pub damage: Damage,
 }
 
 impl Chaos {
     /// Creates an injector. The same seed and the same `kinds` of node faults give the same
-    /// choices.
+    /// choices in the first phase.
     ///
     /// # Errors
     /// When a kind is unknown.
@@ -153,22 +165,26 @@ impl Chaos {
             faults: faults.map(|(fault, weight, _)| (*fault, *weight)).collect(),
             rooms,
             operator,
+            damage: Damage::default(),
         })
     }
 
-    /// Injects faults until `end`. All nodes are up and ready afterwards.
+    /// Injects faults for `period`. All nodes are up and ready afterwards.
     ///
     /// # Errors
-    /// When a node cannot be started again or is not ready in time.
+    /// When a node cannot be started again or is not ready in time, or a repair is overdue.
     pub async fn run(
         &mut self,
         cluster: &mut Cluster,
         subscribers: &[Subscriber],
-        end: Instant,
+        period: Duration,
     ) -> io::Result<()> {
         let started = Instant::now();
-        while Instant::now() < end {
-            let fault = self.choose();
+        let has_flips = self.counts.contains_key(&Fault::FlipBits);
+        while started.elapsed() < period || self.lacks_first_flip() {
+            self.damage.poll(cluster).await?;
+            let phase = Phase::at(started.elapsed(), period, has_flips);
+            let fault = self.choose(phase);
             *self.counts.entry(fault).or_default() += 1;
             if fault >= Fault::Kill {
                 println!(
@@ -178,7 +194,7 @@ impl Chaos {
                     self.operator.gateways()
                 );
             }
-            self.inject(fault, cluster, subscribers).await?;
+            self.inject(fault, phase, cluster, subscribers).await?;
             // A pause after a membership change would hide readiness that comes too early.
             if fault < Fault::AddNode {
                 sleep(Duration::from_millis(self.rng.random_range(200..1_500))).await;
@@ -187,12 +203,24 @@ impl Chaos {
         for subscriber in subscribers {
             subscriber.proxy.route(Route::RoundRobin);
         }
+        if period >= LONG_RUN {
+            self.damage.restart_damaged(cluster).await?;
+        }
         cluster.wait_all_ready().await
     }
 
-    fn choose(&mut self) -> Fault {
+    fn lacks_first_flip(&self) -> bool {
+        self.counts.get(&Fault::FlipBits) == Some(&0)
+    }
+
+    fn choose(&mut self, phase: Phase) -> Fault {
+        if phase.allows(Fault::FlipBits) && self.lacks_first_flip() {
+            return Fault::FlipBits;
+        }
         let weight = |(fault, weight): &(Fault, u32)| match self.counts[fault] {
             _ if !members::is_possible(*fault, &self.operator) => 0,
+            _ if !phase.allows(*fault) => 0,
+            _ if *fault == Fault::FlipBits && self.damage.is_pending() => 0,
             0 => weight * FIRST_TIME_FACTOR,
             _ => *weight,
         };
@@ -204,6 +232,7 @@ impl Chaos {
     async fn inject(
         &mut self,
         fault: Fault,
+        phase: Phase,
         cluster: &mut Cluster,
         subscribers: &[Subscriber],
     ) -> io::Result<()> {
@@ -223,6 +252,11 @@ impl Chaos {
             Fault::FullDisk => disks::fill(&mut self.rng, cluster, &members).await,
             Fault::OldDisk => disks::restore(&mut self.rng, cluster, &members).await,
             Fault::FrozenDisk => disks::freeze(&mut self.rng, cluster, &members).await,
+            Fault::FlipBits => {
+                self.damage
+                    .inject(&mut self.rng, cluster, &members, phase)
+                    .await
+            }
             Fault::MoveRooms => {
                 for subscriber in self.some(subscribers) {
                     self.move_room(subscriber).await;

@@ -25,6 +25,7 @@
 //! - `client`: the common interface of all clients.
 //! - `cluster`: a cluster of node processes.
 //! - `consumer`: a consumer of the lifecycle stream.
+//! - `data_files`: a node's files, and flipped bits in them.
 //! - `disk`: disks that can be filled or frozen.
 //! - `external`: the driver of third-party clients.
 //! - `fixture`: the fixture that most tests share.
@@ -59,6 +60,7 @@ pub mod churn;
 pub mod client;
 pub mod cluster;
 pub mod consumer;
+pub mod data_files;
 pub mod disk;
 pub mod external;
 pub mod fixture;

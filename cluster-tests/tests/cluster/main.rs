@@ -18,6 +18,7 @@ mod check_command;
 mod client_wire;
 mod closes;
 mod contract;
+mod damage;
 mod diagnostics;
 mod disk;
 mod disk_copies;

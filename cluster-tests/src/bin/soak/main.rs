@@ -4,8 +4,14 @@
 //!
 //! Environment: `MINUTES` (5), `SEED` (random), `DISCOVERY` (`seeds` for an even seed, `static` for
 //! an odd one), and `KINDS`, the node faults (by default all of
-//! `kill,pause,drain,full,old,frozen,members,gateways`). `full` and `frozen` are skipped if the
-//! user may not mount file systems.
+//! `kill,pause,drain,full,old,frozen,flip,members,gateways`). `full` and `frozen` are skipped if
+//! the user may not mount file systems.
+//!
+//! - `rules`: rooms with room rules.
+//! - `usage`: memory and disk use over time.
+
+mod rules;
+mod usage;
 
 use std::io;
 use std::process::ExitCode;
@@ -14,7 +20,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use roomcast_cluster_tests::chaos::{Chaos, FROZEN, FULL, INDEXES};
+use roomcast_cluster_tests::chaos::{Chaos, FROZEN, FULL, INDEXES, LONG_RUN};
 use roomcast_cluster_tests::churn::{Churn, ChurnSpec};
 use roomcast_cluster_tests::client::{Client, State};
 use roomcast_cluster_tests::cluster::ClusterSpec;
@@ -31,6 +37,9 @@ use roomcast_cluster_tests::subscriber::{ClientKind, Subscriber, SubscriberSpec}
 use roomcast_testkit::proxy::Route;
 use tokio::time::{Instant, interval};
 
+use self::rules::Rules;
+use self::usage::Usage;
+
 /// The nodes that bootstrap the cluster.
 const NODES: usize = 3;
 const ROOMS: usize = 6;
@@ -45,11 +54,13 @@ const TOLD_WITHIN: Duration = Duration::from_secs(30);
 /// The stream consumer moves to the next node after this time, unless a fault moves it earlier.
 const FOLLOWER_STAY: Duration = Duration::from_secs(5);
 /// The default of `KINDS`.
-const KINDS: &str = "kill,pause,drain,full,old,frozen,members,gateways";
+const KINDS: &str = "kill,pause,drain,full,old,frozen,flip,members,gateways";
 /// The size of each node's own disk, if it has one. Space is allocated only when written.
 const DISK_BYTES: u64 = 4 << 30;
 /// The deadline for connecting, before any fault is injected.
 const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
+/// Clients publish this many times less often in a long run, which leaves CPU time for other jobs.
+const LONG_RUN_SLOWDOWN: u64 = 5;
 /// Failed commands that the summary shows.
 const EXAMPLES_MAX: usize = 10;
 
@@ -67,6 +78,17 @@ struct Participants {
 struct Check {
     what: String,
     passed: bool,
+}
+
+impl Check {
+    fn of(subject: &str, result: Result<(), impl std::fmt::Display>) -> Self {
+        let passed = result.is_ok();
+        let what = match result {
+            Ok(()) => subject.to_owned(),
+            Err(error) => format!("{subject}: {error}"),
+        };
+        Self { what, passed }
+    }
 }
 
 fn room(number: usize) -> String {
@@ -92,7 +114,8 @@ fn targets(rng: &mut StdRng) -> Vec<Target> {
     targets
 }
 
-fn publish_spec(rng: &mut StdRng) -> PublishSpec {
+fn publish_spec(rng: &mut StdRng, is_long: bool) -> PublishSpec {
+    let slowdown = if is_long { LONG_RUN_SLOWDOWN } else { 1 };
     PublishSpec {
         targets: targets(rng),
         bodies: vec![
@@ -101,7 +124,9 @@ fn publish_spec(rng: &mut StdRng) -> PublishSpec {
             Body::Text(6_000),
             Body::Binary(700),
         ],
-        pace: Some(Duration::from_millis(rng.random_range(15..60))),
+        pace: Some(Duration::from_millis(
+            rng.random_range(15..60_u64) * slowdown,
+        )),
         in_flight: rng.random_range(1..12),
         seed: rng.random(),
     }
@@ -133,7 +158,12 @@ async fn subscriber(
 
 /// Starts subscribers of every client kind in the first namespace and some in the second, churn in
 /// both, and publishers on every node.
-async fn populate(fixture: &mut Fixture, second: &Oracle, rng: &mut StdRng) -> Participants {
+async fn populate(
+    fixture: &mut Fixture,
+    second: &Oracle,
+    rng: &mut StdRng,
+    is_long: bool,
+) -> Participants {
     let client_kinds = [fixture.official(), ClientKind::Sdk, ClientKind::Raw];
     let mut participants = Participants::default();
     for number in 0..SUBSCRIBERS_PER_KIND * client_kinds.len() {
@@ -169,21 +199,23 @@ async fn populate(fixture: &mut Fixture, second: &Oracle, rng: &mut StdRng) -> P
     for node in 0..NODES {
         let client =
             publishing_client(fixture, &mut participants, node, "/", &fixture.oracle).await;
-        fixture
-            .publishers
-            .push(Publisher::start(client, &fixture.oracle, publish_spec(rng)));
+        fixture.publishers.push(Publisher::start(
+            client,
+            &fixture.oracle,
+            publish_spec(rng, is_long),
+        ));
         let client =
             publishing_client(fixture, &mut participants, node, SECOND_NAMESPACE, second).await;
         participants
             .publishers
-            .push(Publisher::start(client, second, publish_spec(rng)));
+            .push(Publisher::start(client, second, publish_spec(rng, is_long)));
     }
     // One subscriber of each client kind also publishes.
     for subscriber in fixture.subscribers.iter().take(3) {
         let publisher = Publisher::start(
             subscriber.client.clone(),
             &fixture.oracle,
-            publish_spec(rng),
+            publish_spec(rng, is_long),
         );
         fixture.publishers.push(publisher);
     }
@@ -222,11 +254,12 @@ async fn follow(fixture: &Fixture, namespace: &str, lifecycle: &Lifecycle) -> St
     StreamConsumer::start(spec, lifecycle).await
 }
 
-/// Injects faults until the end of the run, and prints progress periodically.
+/// Injects faults until the end of the run, and periodically prints progress and takes samples.
 async fn make_trouble(
     fixture: &mut Fixture,
     second: &Oracle,
-    mut chaos: Chaos,
+    chaos: &mut Chaos,
+    usage: &mut Usage,
     period: Duration,
 ) -> io::Result<()> {
     let started = Instant::now();
@@ -234,6 +267,7 @@ async fn make_trouble(
     let progress = async {
         loop {
             ticks.tick().await;
+            usage.sample(started.elapsed()).await;
             let acked = oracle.acked_count() + second.acked_count();
             println!(
                 "soak: {:>4} s, {acked} acknowledged",
@@ -242,7 +276,7 @@ async fn make_trouble(
         }
     };
     let ended = tokio::select! {
-        ended = chaos.run(&mut fixture.cluster, &fixture.subscribers, started + period) => ended,
+        ended = chaos.run(&mut fixture.cluster, &fixture.subscribers, period) => ended,
         () = progress => unreachable!("progress is endless"),
     };
     for (fault, count) in &chaos.counts {
@@ -254,6 +288,38 @@ async fn make_trouble(
         println!("  {failure}");
     }
     ended
+}
+
+/// Runs the faults and the room rules together. A failed step ends both.
+async fn run(
+    fixture: &mut Fixture,
+    second: &Oracle,
+    chaos: &mut Chaos,
+    rules: &mut Rules,
+    period: Duration,
+) -> Vec<Check> {
+    let (apis, mut usage) = (fixture.cluster.apis(), Usage::new(&fixture.cluster));
+    let faults = make_trouble(fixture, second, chaos, &mut usage, period);
+    let mut retained = Ok(());
+    let rounds = async {
+        retained = rules.run(&apis, period).await;
+        if let Err(error) = &retained {
+            println!("soak: a room rule failed: {error}");
+        }
+        Ok::<(), io::Error>(())
+    };
+    let ended = tokio::try_join!(faults, rounds).map(drop);
+    println!("soak: {} reads of the rooms with rules", rules.reads);
+    usage.print();
+    let mut checks = vec![Check::of("room rules", retained)];
+    if let Err(error) = &ended {
+        // The publishers of a cluster that has stopped do not finish, so no summary may follow.
+        println!("soak: a step failed: {error}");
+    } else if period >= LONG_RUN {
+        usage.check_flat(&fixture.cluster.running(), period, &mut checks);
+    }
+    checks.push(Check::of("faults", ended));
+    checks
 }
 
 fn check_report(namespace: &str, report: &Report, checks: &mut Vec<Check>) {
@@ -360,12 +426,12 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
         kinds.join(", ")
     );
     let window = format!("{}s", RESUME_WINDOW.as_secs());
-    let mut spec = ClusterSpec::new(INDEXES).flag("--resume-window", &window);
+    let mut spec = rules::configure(ClusterSpec::new(INDEXES)).flag("--resume-window", &window);
     if kinds.iter().any(|kind| kind == FULL || kind == FROZEN) {
         spec.disk_bytes = Some(DISK_BYTES);
     }
     let (operator, cluster) = Operator::bootstrap(spec, discovery, NODES).await?;
-    let chaos = Chaos::new(seed, operator, (0..ROOMS).map(room).collect(), &kinds)?;
+    let mut chaos = Chaos::new(seed, operator, (0..ROOMS).map(room).collect(), &kinds)?;
     let mut fixture = Fixture::on(cluster)?;
     let second = Oracle::new();
     let lifecycles = [
@@ -376,17 +442,9 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
     for (namespace, lifecycle) in &lifecycles {
         followers.push(follow(&fixture, namespace, lifecycle).await);
     }
-    let participants = populate(&mut fixture, &second, &mut rng).await;
-    let ended = make_trouble(&mut fixture, &second, chaos, period).await;
-    if let Err(error) = &ended {
-        // The publishers of a cluster that has stopped do not finish, so no summary may follow.
-        println!("soak: a step failed: {error}");
-    }
-    let passed = ended.is_ok();
-    let what = ended
-        .err()
-        .map_or("every node came back".to_owned(), |error| error.to_string());
-    let mut checks = vec![Check { what, passed }];
+    let participants = populate(&mut fixture, &second, &mut rng, period >= LONG_RUN).await;
+    let mut rules = Rules::default();
+    let mut checks = run(&mut fixture, &second, &mut chaos, &mut rules, period).await;
     for churn in participants.churn {
         churn.finish().await;
     }
@@ -403,6 +461,13 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
         check_lifecycle(namespace, lifecycle, &mut checks).await;
     }
     check_clients(&fixture.subscribers, &mut checks);
+    // The last repair and the expiry of events have overlapped with the wait for the lifecycle.
+    let members = chaos.operator.members();
+    let repaired = chaos.damage.wait_repaired(&fixture.cluster, &members).await;
+    println!("soak: {}", chaos.damage);
+    checks.push(Check::of("repairs", repaired));
+    let retained = rules.check_at_rest(&fixture.cluster).await;
+    checks.push(Check::of("room rules at rest", retained));
     Ok(checks)
 }
 

@@ -1,0 +1,114 @@
+//! Nodes repair damaged files from each other, and report the damage.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::data_files::{self, Flip};
+use roomcast_cluster_tests::http::{self, metric};
+use roomcast_cluster_tests::operator::command;
+use roomcast_testkit::wait::{ensure, eventually};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+const LIMIT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(100);
+const EVENTS: usize = 40;
+
+fn text(number: usize) -> String {
+    format!("event {number} of the test")
+}
+
+/// Waits until a node's log has an intact copy of an event, and returns its location.
+async fn wait_stored(cluster: &Cluster, node: usize, number: usize) -> (PathBuf, u64) {
+    let text = text(number);
+    eventually(LIMIT, POLL, || async {
+        for path in data_files::list(&cluster.data_dir(node).join("log")) {
+            let bytes = data_files::written(&path);
+            if let Some(at) = bytes
+                .windows(text.len())
+                .position(|it| it == text.as_bytes())
+            {
+                return Ok((path, at as u64));
+            }
+        }
+        Err(format!("node {} lacks {text}", node + 1))
+    })
+    .await
+}
+
+async fn publish(cluster: &Cluster, number: usize) {
+    let text = text(number);
+    let body = json!({"rooms": ["r"], "event": "e", "args": [text], "key": number.to_string()});
+    eventually(LIMIT, POLL, || async {
+        let response = http::post(cluster.addrs[0].api, "/v1/publish", &body.to_string()).await;
+        let is_done = response.as_ref().is_ok_and(|it| it.status == 200);
+        ensure(is_done, format!("{response:?}"))
+    })
+    .await;
+}
+
+async fn assert_whole_history(cluster: &Cluster) {
+    for api in cluster.apis() {
+        let body = eventually(LIMIT, POLL, || async {
+            match http::get(api, "/v1/history?room=r&limit=500").await {
+                Ok(response) if response.status == 200 => Ok(response.body),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+        let page: Value = serde_json::from_str(&body).unwrap();
+        let events = page["events"].as_array().unwrap().iter();
+        let texts = Vec::from_iter(events.map(|event| event["args"][0].as_str().unwrap()));
+        assert_eq!(texts, Vec::from_iter((0..EVENTS).map(text)));
+        assert_eq!(page["complete"], json!(true));
+    }
+}
+
+#[tokio::test]
+async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reported() {
+    let spec = ClusterSpec::new(3)
+        .flag("--groups", "1")
+        .flag("--retention-min", "10m");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    for number in 0..EVENTS {
+        publish(&cluster, number).await;
+        // The log gets a checkpoint every second. Without a later one, damage puts a disk in doubt.
+        sleep(POLL).await;
+    }
+    for node in 0..3 {
+        wait_stored(&cluster, node, EVENTS - 1).await;
+    }
+    let mut flips = Vec::new();
+    for node in 0..3 {
+        cluster.nodes[node].kill9().unwrap();
+        let (path, at) = wait_stored(&cluster, node, node).await;
+        flips.push(Flip::inject(path, at, 0).unwrap());
+    }
+    cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
+    assert_whole_history(&cluster).await;
+
+    for name in [
+        "roomcast_damage_found_total",
+        "roomcast_damage_repaired_total",
+    ] {
+        let is_counted = |sums: &[f64]| sums.iter().all(|sum| *sum >= 1.0);
+        cluster
+            .wait_metric((name, &["kind=\"log\""]), is_counted)
+            .await
+            .unwrap();
+    }
+    eventually(LIMIT, POLL, || async {
+        let status = command(&cluster, 0, &["status"]).await.unwrap().text;
+        let is_found = status.contains("has found damaged data");
+        let is_repaired = !status.contains("not repaired yet") && !flips.iter().any(Flip::remains);
+        ensure(is_found && is_repaired, status)
+    })
+    .await;
+    for node in 0..3 {
+        wait_stored(&cluster, node, node).await;
+        let metrics = cluster.metrics(node).await;
+        assert_eq!(metric(&metrics, "roomcast_events_lost_total", &[]), 0.0);
+    }
+    assert_whole_history(&cluster).await;
+}
