@@ -100,7 +100,7 @@ async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reporte
     }
     eventually(LIMIT, POLL, || async {
         let status = command(&cluster, 0, &["status"]).await.unwrap().text;
-        let is_found = status.contains("has found damaged data");
+        let is_found = status.contains("has repaired 1 of 1 damaged files");
         let is_repaired = !status.contains("not repaired yet") && !flips.iter().any(Flip::remains);
         ensure(is_found && is_repaired, status)
     })

@@ -288,10 +288,10 @@ impl LocalNode {
         self.is_complete.load(Ordering::Relaxed) && !self.lacks_events()
     }
 
-    /// Whether this node still has to fetch the retained events of a snapshot.
+    /// Whether this node still has to fetch retained events, after a snapshot install or damage.
     pub(super) fn lacks_events(&self) -> bool {
         let mut groups = self.started().iter();
-        groups.any(|group| group.state.lacks_entries())
+        groups.any(|group| group.wal.needs_repair() || group.state.lacks_entries())
     }
 }
 

@@ -137,14 +137,14 @@ fn report(dir: &str, disk: &Disk) -> String {
     }
     if lacking > 0 {
         output.push_str(&format!(
-            "\nthe events of {lacking} log entries are missing: this node had received a \
-             snapshot, but not yet all of its events"
+            "\nthe events of {lacking} log entries are missing: they are damaged, or this node \
+             had received a snapshot, but not yet all of its events"
         ));
     }
     if disk.may_be_old() {
         output.push_str(
             "\nthis disk is a copy or has lost the end of its log: the node may have had newer \
-             entries",
+             entries (a damaged entry after the snapshot ends its group's log)",
         );
     }
     output

@@ -151,7 +151,7 @@ impl Diagnostics {
         let round_trips = RoundTrip::all(node, &now);
         let mut problems = problems::detect(node, &self.history.lock().readings, &now);
         for problem in &mut problems {
-            let details = self.details(problem, &round_trips);
+            let details = self.details(problem, &round_trips, &now);
             let details = details
                 .iter()
                 .map(|text| problems::with_node_id(node, text));
@@ -165,7 +165,7 @@ impl Diagnostics {
     }
 
     /// What this node knows about a problem in addition to the metric of its rule.
-    fn details(&self, problem: &Problem, round_trips: &[RoundTrip]) -> Vec<String> {
+    fn details(&self, problem: &Problem, round_trips: &[RoundTrip], now: &Reading) -> Vec<String> {
         let Some(cluster) = self.cluster.get() else {
             return Vec::new();
         };
@@ -173,6 +173,13 @@ impl Diagnostics {
             "Overloaded" => super::overload::details(cluster, &problem.what),
             "NotReady" => Vec::from_iter(cluster.ready().err()),
             "DiskDamaged" => cluster.consensus().damaged_files(),
+            "DamageFound" => {
+                let found = now.sum("roomcast_damage_found_total").unwrap_or(0.0);
+                let repaired = now.sum("roomcast_damage_repaired_total").unwrap_or(0.0);
+                vec![format!(
+                    "this node has repaired {repaired} of {found} damaged files"
+                )]
+            }
             "DiskInDoubt" => Vec::from_iter(cluster.consensus().doubt()),
             "OtherCluster" | "OtherClusterIsOlder" => {
                 Vec::from_iter(cluster.consensus().other_cluster())

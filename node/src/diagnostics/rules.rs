@@ -195,6 +195,19 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
+        what: "this node lacks retained events, so they have fewer copies than usual",
+        help: "the node fetches them after a snapshot install or a repair; that needs free disk \
+             space and a running member that has them",
+        see: "guides/disks.md#damaged-files",
+        minutes: 30,
+        ..rule(
+            "EventsMissing",
+            "roomcast_history_holes",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
         what: "this node has found damaged data on its disk",
         help: "the node repairs its files from the other nodes; check the disk's health, and \
              replace the node if the damage recurs",

@@ -129,8 +129,8 @@ impl Consensus {
         files
     }
 
-    /// Starts to replace the damaged files. Returns the index up to which each group must be purged,
-    /// so that [`Self::reclaim`] can finish that. The list is empty if the log is intact.
+    /// Starts to replace the damaged files. Returns the index up to which each group must be
+    /// purged, so that [`Self::reclaim`] can finish. The list is empty if the log is intact.
     ///
     /// # Errors
     /// A disk operation failed.

@@ -105,7 +105,13 @@ impl<'a> Source<'a> {
             return Err(Status::data_loss("the snapshot is older than requested"));
         }
         let (writes, snapshots) = (&self.local.writes, files.snapshots.clone());
-        let mut writer = writes.run(move || snapshots.begin(meta)).await?;
+        let mut writer = writes
+            .run(move || {
+                snapshots
+                    .empty_damaged()
+                    .and_then(|()| snapshots.begin(meta))
+            })
+            .await?;
         let mut next = Some(first.data);
         while let Some(data) = next {
             writer = writes

@@ -253,8 +253,8 @@ impl LogStore {
         (self.first()..self.next()).contains(&index)
     }
 
-    /// Reads one page, on a blocking thread if it is not cached. If its first entry is damaged, this
-    /// waits for another replica's copy. The page is empty if none arrives in time.
+    /// Reads one page, on a blocking thread if it is not cached. If its first entry is damaged,
+    /// this waits for another replica's copy. The page is empty if none arrives in time.
     pub(crate) async fn read_page(&self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
         // Apply always ends with a request for an empty range, which must not wake another thread.
         if from >= to || self.log.is_cached(from) {
@@ -288,7 +288,8 @@ impl LogStore {
                     entries.push(entry);
                 }
                 // The entry precedes the log, or was purged or truncated in the meantime.
-                None if entries.is_empty() || index < self.first() || index >= self.next() => {}
+                None if !self.holds(index) => {}
+                None if entries.is_empty() && self.log.lacking(&[index]) == [index] => {}
                 None => return Err(missing(index)),
             }
         }

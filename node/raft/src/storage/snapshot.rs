@@ -238,6 +238,17 @@ impl SnapshotStore {
         self.empty.handle.file.sync_all()
     }
 
+    /// Frees the space of the snapshot that was damaged at start-up, for its replacement. The name
+    /// stays, because it tells the next start how far this node's state reached. Blocks.
+    pub(crate) fn empty_damaged(&self) -> io::Result<()> {
+        for (index, path) in files(&self.dir)? {
+            if index.is_some() && index == self.damaged_at_start && self.current().is_none() {
+                File::options().write(true).open(path)?.set_len(0)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes the snapshot that was damaged at start-up, after the group can start without it.
     /// Blocks.
     pub(crate) fn remove_damaged(&self) -> io::Result<()> {

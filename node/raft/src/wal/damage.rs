@@ -1,23 +1,20 @@
 //! Records which of the log's files are damaged, and searches the files of a running node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use nix::errno::Errno;
 use parking_lot::Mutex;
-use roomcast_platform::metrics;
+use roomcast_platform::{files, metrics};
 
 use super::frame::{Kind, Position};
 use super::log::Wal;
 use super::segment::{SegmentError, SegmentReader};
 use super::segment_id::SegmentId;
 
-/// Whether a read failed because stored bytes are wrong or unreadable. File systems with checksums
-/// report a mismatch as `EIO` or `EBADMSG`.
+/// Whether a read failed because stored bytes are wrong or unreadable.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
-    let code = error.raw_os_error().map(Errno::from_raw);
-    matches!(code, Some(Errno::EIO | Errno::EBADMSG))
+    files::is_damage(error)
         || matches!(
             error.kind(),
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
@@ -29,6 +26,8 @@ pub(crate) fn is_damage(error: &io::Error) -> bool {
 pub(super) struct DamagedFiles {
     /// The offset of the damage that was found first.
     offsets: Mutex<BTreeMap<SegmentId, u32>>,
+    /// The retained entries that the rewrite of their file has failed to read.
+    failed: Mutex<BTreeSet<Position>>,
     /// See [`Wal::take_replaced`].
     was_replaced: AtomicBool,
 }
@@ -44,11 +43,22 @@ impl DamagedFiles {
 
     /// Records that a file no longer belongs to the log.
     pub(super) fn removed(&self, id: SegmentId) {
-        if self.offsets.lock().remove(&id).is_some() {
+        let mut offsets = self.offsets.lock();
+        if offsets.remove(&id).is_some() {
+            self.failed.lock().retain(|at| at.segment != id);
             tracing::info!(file = %id.name(), "a damaged file of the log has been replaced");
             self.was_replaced.store(true, Ordering::Release);
             metrics::damage_repaired("log").increment(1);
         }
+    }
+
+    /// Records that an entry could not be read for a rewrite. Returns true the first time.
+    pub(super) fn fails_first(&self, entry: Position) -> bool {
+        self.failed.lock().insert(entry)
+    }
+
+    pub(super) fn contains(&self, id: SegmentId) -> bool {
+        self.offsets.lock().contains_key(&id)
     }
 
     pub(super) fn ids(&self) -> Vec<SegmentId> {
@@ -98,7 +108,13 @@ impl Wal {
         Ok(purge)
     }
 
-    /// Whether a damaged file was replaced since the last call. Retained entries may then be missing.
+    /// Whether a file is damaged, or [`Self::take_replaced`] has yet to report its replacement.
+    pub(crate) fn needs_repair(&self) -> bool {
+        let damaged = &self.shared.damaged;
+        !damaged.offsets.lock().is_empty() || damaged.was_replaced.load(Ordering::Acquire)
+    }
+
+    /// Whether a damaged file was replaced since the last call. Retained entries may be missing.
     pub(crate) fn take_replaced(&self) -> bool {
         self.shared
             .damaged
@@ -124,8 +140,18 @@ impl Wal {
         };
         let next = self.verify_part(Position { segment, offset }, bytes, end);
         let next = next.unwrap_or_else(|error| {
-            // The file was deleted in the meantime, or the process has no file descriptor left.
             tracing::debug!(%error, "cannot verify a file of the log");
+            let is_damaged = match &error {
+                // The writer may not have created the newest segment yet.
+                SegmentError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
+                    segment != end.segment
+                }
+                SegmentError::Io { source, .. } => is_damage(source),
+                _ => true,
+            };
+            if is_damaged {
+                self.shared.report_damage(Position { segment, offset });
+            }
             None
         });
         let (segment, offset) = next.map_or((segment.next(), 0), |offset| (segment, offset));

@@ -48,6 +48,8 @@ impl Wal {
         due.retain(|(_, contents)| contents.is_due);
         let first = due.partition_point(|(id, _)| *id <= *cursor);
         due.rotate_left(first);
+        // A repair does not wait for an erasure.
+        due.sort_by_cached_key(|(id, _)| !self.shared.damaged.contains(*id));
         let (mut inspected, mut read) = (0, 0);
         for (id, contents) in due {
             let mut file = Removable::new(id, contents);
@@ -94,7 +96,10 @@ impl Wal {
         file: &Removable,
         history: &dyn RetainedHistory,
     ) -> io::Result<bool> {
-        if !file.id.is_archive() || file.contents.bytes > EMPTY_ARCHIVE_BYTES + file.frame_bytes() {
+        if !file.id.is_archive()
+            || self.shared.damaged.contains(file.id)
+            || file.contents.bytes > EMPTY_ARCHIVE_BYTES + file.frame_bytes()
+        {
             return Ok(false);
         }
         for (entry, parts) in file.with_parts() {
@@ -103,6 +108,6 @@ impl Wal {
                 return Ok(false);
             }
         }
-        Ok(!self.shared.damaged.ids().contains(&file.id))
+        Ok(true)
     }
 }

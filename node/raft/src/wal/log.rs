@@ -111,6 +111,12 @@ impl Shared {
                 self.report_damage(slot.position);
                 Ok(None)
             }
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound
+                    && self.damaged.contains(slot.position.segment) =>
+            {
+                Ok(None)
+            }
             read => read.map(Some),
         }
     }

@@ -203,6 +203,14 @@ impl Wal {
         history: &dyn RetainedHistory,
         reclaimed: &mut Reclaimed,
     ) -> io::Result<()> {
+        // One pass finds all damaged entries, so that the next call succeeds.
+        let damaged = files
+            .iter()
+            .filter(|it| self.shared.damaged.contains(it.id));
+        let entries = damaged.flat_map(|it| &it.retained);
+        if entries.filter(|it| self.read_retained(it).is_err()).count() > 0 {
+            return Ok(());
+        }
         reclaimed.copied += self.archive(files, history)?;
         self.remove(files)?;
         reclaimed.segments += files.len();
@@ -236,7 +244,7 @@ impl Wal {
     /// Whether Raft needs one of these entries of a file. Their indexes alone do not decide that:
     /// they may have been truncated, and a quiet group never purges that far.
     fn has_unpurged(&self, id: SegmentId, group: GroupId, (first, last): (u64, u64)) -> bool {
-        let is_damaged = self.shared.damaged.ids().contains(&id);
+        let is_damaged = self.shared.damaged.contains(id);
         let index = self.shared.groups[group as usize].lock();
         // Without the damaged file, the next start could not explain the holes.
         if is_damaged && index.marks.first() < index.marks.next().min(last + 1) {
@@ -320,9 +328,8 @@ impl Wal {
         entry: &RetainedEntry,
     ) -> io::Result<Option<(Header, Bytes)>> {
         let file = entry.slot.position.segment;
-        let was_damaged = self.shared.damaged.ids().contains(&file);
         let stored = self.shared.read(entry.group, entry.index, entry.slot)?;
-        if stored.is_none() && !was_damaged {
+        if stored.is_none() && self.shared.damaged.fails_first(entry.slot.position) {
             // A single failed read must not cost what may be the only copy.
             return Err(io::Error::other(format!("{} is damaged", file.name())));
         }
@@ -402,7 +409,10 @@ impl Wal {
         })?;
         for segment in removed {
             shared.files.forget(segment.id);
-            shared.disk.remove(&segment.id.name())?;
+            match shared.disk.remove(&segment.id.name()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
         }
         shared.disk.sync_names()
     }

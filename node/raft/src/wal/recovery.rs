@@ -18,7 +18,7 @@ use super::frame::{Frame, HEADER_BYTES, Header, Kind, Position};
 use super::gap::Gap;
 use super::index::{EntryId, Index, Marks, SavedVote, Slot};
 use super::options::Options;
-use super::segment::{End, Scanned, SegmentError, SegmentReader, UNFINISHED};
+use super::segment::{End, SEALED, Scanned, SegmentError, SegmentReader, UNFINISHED};
 use super::segment_id::SegmentId;
 use super::sync_marker::{COPY_NAME, SyncMarker};
 use super::tail::decode_marks;
@@ -89,7 +89,8 @@ pub(super) fn recover(
         }
     }
     let newest = present.iter().rev().find(|id| !id.is_archive()).copied();
-    let segments = live_segments(disk, options, newest, &present)?;
+    let durable = newest.map_or(0, |id| sync_marker.durable_offset(id));
+    let segments = live_segments(disk, options, newest, durable, &present)?;
     let mut replay = Replay {
         disk,
         options,
@@ -103,7 +104,7 @@ pub(super) fn recover(
         damaged: DamagedFiles::default(),
     };
     for id in segments.iter().filter(|id| !id.is_archive()) {
-        replay.log_segment(*id, Some(*id) == newest)?;
+        replay.log_segment(*id, if Some(*id) == newest { durable } else { SEALED })?;
     }
     for id in segments.iter().filter(|id| id.is_archive()) {
         replay.archive(*id)?;
@@ -136,6 +137,7 @@ fn live_segments(
     disk: &dyn Disk,
     options: &Options,
     newest: Option<SegmentId>,
+    durable: u32,
     present: &BTreeSet<SegmentId>,
 ) -> Result<BTreeSet<SegmentId>, OpenError> {
     let Some(newest) = newest else {
@@ -155,7 +157,8 @@ fn live_segments(
         if !present.contains(&id) {
             break;
         }
-        let listed = listed_segments(disk, options, id, id != newest, present)?;
+        let durable = if id == newest { durable } else { SEALED };
+        let listed = listed_segments(disk, options, id, durable, present)?;
         if !listed.is_empty() {
             live_segments.extend(listed);
             break;
@@ -174,13 +177,13 @@ fn listed_segments(
     disk: &dyn Disk,
     options: &Options,
     id: SegmentId,
-    is_sealed: bool,
+    durable: u32,
     present: &BTreeSet<SegmentId>,
 ) -> Result<BTreeSet<SegmentId>, OpenError> {
     let mut reader = SegmentReader::open(disk, id, options.owner)?;
     let mut segments = BTreeSet::new();
     loop {
-        let frame = match reader.scan(is_sealed)? {
+        let frame = match reader.scan(durable)? {
             Scanned::Frame(frame) => frame,
             Scanned::Damage { may_truncate } => {
                 if may_truncate || segments.is_empty() {
@@ -188,7 +191,11 @@ fn listed_segments(
                 }
                 continue;
             }
-            Scanned::End(_) if is_sealed => return Ok(present.clone()),
+            Scanned::End(_) if durable == SEALED => return Ok(present.clone()),
+            // The damaged last frame may have recorded a deletion.
+            Scanned::End(End::Torn) if reader.position().offset < durable => {
+                return Ok(&segments & present);
+            }
             Scanned::End(_) => return Ok(segments),
         };
         let named = u32::try_from(frame.head.index).map(SegmentId);
@@ -260,13 +267,14 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    fn log_segment(&mut self, id: SegmentId, is_newest: bool) -> Result<(), OpenError> {
+    fn log_segment(&mut self, id: SegmentId, durable: u32) -> Result<(), OpenError> {
+        let is_newest = id.next() == self.next;
         let mut reader = SegmentReader::open(self.disk, id, self.options.owner)?;
         let follows = self.before.is_none_or(|before| before.next() == id);
         let is_first = self.before.is_none();
         self.before = Some(id);
         let known = follows && !is_first;
-        let end = self.read(&mut reader, !is_newest, |replay, position, frame| {
+        let end = self.read(&mut reader, durable, |replay, position, frame| {
             replay.frame(position, frame, known)
         })?;
         self.check_early_checkpoint()
@@ -289,7 +297,7 @@ impl Replay<'_> {
     fn read(
         &mut self,
         reader: &mut SegmentReader,
-        is_sealed: bool,
+        durable: u32,
         mut take: impl FnMut(&mut Self, Position, &Frame) -> Result<(), String>,
     ) -> Result<Option<End>, SegmentError> {
         if !reader.has_valid_header {
@@ -298,13 +306,13 @@ impl Replay<'_> {
         }
         loop {
             let position = reader.position();
-            let frame = match reader.scan(is_sealed)? {
+            let frame = match reader.scan(durable)? {
                 Scanned::Frame(frame) => frame,
                 Scanned::Damage { may_truncate } => {
                     self.skipped(position, may_truncate);
                     continue;
                 }
-                Scanned::End(_) if is_sealed => {
+                Scanned::End(_) if durable == SEALED => {
                     self.skipped(position, true);
                     self.sealed(position);
                     return Ok(None);
@@ -493,7 +501,7 @@ impl Replay<'_> {
 
     fn archive(&mut self, id: SegmentId) -> Result<(), OpenError> {
         let mut reader = SegmentReader::open(self.disk, id, self.options.owner)?;
-        self.read(&mut reader, true, |replay, position, frame| {
+        self.read(&mut reader, SEALED, |replay, position, frame| {
             let (group, index) = (frame.head.group, frame.head.index);
             let len = u32::try_from(frame.payload.len()).unwrap_or(u32::MAX);
             if let Some(entries) = replay.groups.get_mut(group as usize) {

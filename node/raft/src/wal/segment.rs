@@ -25,6 +25,8 @@ pub(super) const SEGMENT_HEADER_BYTES: u32 = 32;
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
 /// The unit in which a disk fails to read.
 const SECTOR_BYTES: u64 = 4096;
+/// The durable offset of a sealed file.
+pub(super) const SEALED: u32 = u32::MAX;
 /// File name suffix of a segment that has no header yet. Recovery deletes such files.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
@@ -209,21 +211,24 @@ impl SegmentReader {
         }))
     }
 
-    /// Returns the next frame, skips damage, or reports the end. If the file `is_sealed`, all of it
-    /// was durable. Otherwise it may end with a torn write.
-    pub(super) fn scan(&mut self, is_sealed: bool) -> Result<Scanned, SegmentError> {
+    /// Returns the next frame, skips damage, or reports the end. The file was durable at least up
+    /// to the offset `durable`. It may end with a torn write after that.
+    pub(super) fn scan(&mut self, durable: u32) -> Result<Scanned, SegmentError> {
         if let Some(frame) = self.next_frame()? {
             return Ok(Scanned::Frame(frame));
         }
         let (bad, end) = (self.position(), self.end()?);
-        if end == End::Clean || !(is_sealed || self.was_durable(bad)?) {
+        let is_marked = end == End::Torn && (durable == SEALED || self.was_durable(bad)?);
+        if end == End::Clean || !(is_marked || bad.offset < durable) {
             return Ok(Scanned::End(end));
         }
         let Some(found) = self.next_valid(bad)? else {
             return Ok(Scanned::End(end));
         };
-        let header = self.bytes(self.offset, HEADER_BYTES)?.first_chunk();
-        let len = header.map_or(0, |header| UnverifiedHeader::read(header).len);
+        if !is_marked && found.offset > durable {
+            return Ok(Scanned::End(end));
+        }
+        let len = self.payload_len(bad, found)?;
         let declared = u32::try_from(self.offset + (HEADER_BYTES + len) as u64).unwrap_or(0);
         // The declared end is preferred, because a client's payload can imitate a frame.
         let declared = Position {
@@ -238,6 +243,26 @@ impl SegmentReader {
         self.seek(next.offset);
         let may_truncate = declared != found || len == 0;
         Ok(Scanned::Damage { may_truncate })
+    }
+
+    /// Returns the length that a damaged frame declares. If the checksum shows that the frame ends
+    /// at `next`, only that field is damaged, and the true length is returned.
+    fn payload_len(&mut self, bad: Position, next: Position) -> Result<usize, SegmentError> {
+        let offset = u64::from(bad.offset);
+        let Some(mut header) = self.bytes(offset, HEADER_BYTES)?.first_chunk().copied() else {
+            return Ok(0);
+        };
+        let declared = UnverifiedHeader::read(&header).len;
+        let len = next.offset - bad.offset - HEADER_BYTES as u32;
+        header[..4].copy_from_slice(&len.to_le_bytes());
+        let corrected = UnverifiedHeader::read(&header);
+        if corrected.is_plausible() {
+            let payload = self.bytes(offset + HEADER_BYTES as u64, corrected.len)?;
+            if corrected.verify(bad, &header, payload).is_some() {
+                return Ok(corrected.len);
+            }
+        }
+        Ok(declared)
     }
 
     /// Returns the first valid frame that can follow a damaged one.

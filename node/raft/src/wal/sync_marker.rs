@@ -112,6 +112,12 @@ impl SyncMarker {
         if is_short { self.record_loss() } else { Ok(()) }
     }
 
+    /// Returns the offset up to which the newest segment is known to be durable.
+    pub(super) fn durable_offset(&self, newest: SegmentId) -> u32 {
+        let Position { segment, offset } = lock_for_io(&self.files).position;
+        if segment == newest { offset } else { 0 }
+    }
+
     /// Records a loss durably, because the log will look intact at the next startup.
     pub(super) fn record_loss(&self) -> io::Result<()> {
         let mut files = lock_for_io(&self.files);

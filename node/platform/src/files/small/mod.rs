@@ -6,7 +6,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -152,8 +152,14 @@ enum Found {
 
 impl Found {
     fn read(dir: &Path, name: &str) -> io::Result<Self> {
-        match fs::read(dir.join(name)) {
-            Ok(bytes) => Ok(Self::of(&bytes)),
+        let mut bytes = Vec::new();
+        let read = File::open(dir.join(name)).and_then(|mut file| {
+            // A length of 0 means the whole file.
+            crate::os::uncache(&file, 0, 0);
+            file.read_to_end(&mut bytes)
+        });
+        match read {
+            Ok(_) => Ok(Self::of(&bytes)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::Missing),
             Err(error) if is_damage(&error) => Ok(Self::Damaged),
             Err(error) => Err(error),

@@ -308,7 +308,7 @@ fn an_erasure_copies_a_bounded_amount_per_call_and_waits_for_free_space() {
 }
 
 #[test]
-fn a_damaged_file_does_not_stop_the_erasure_of_the_others() {
+fn an_erasure_also_replaces_a_damaged_file() {
     let run = Run::new(0);
     let damaged = SegmentId(0).name();
     run.disk.flip(&damaged, 1_000, 0);
@@ -318,5 +318,6 @@ fn a_damaged_file_does_not_stop_the_erasure_of_the_others() {
     }
     let mut segments = run.disk.files();
     segments.retain(|(name, _)| name.starts_with("log-"));
-    assert_eq!((segments.len(), &segments[0].0), (2, &damaged));
+    assert_eq!(segments.len(), 1);
+    assert!(run.wal.take_replaced());
 }

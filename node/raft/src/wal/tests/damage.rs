@@ -257,9 +257,59 @@ fn a_missing_file_and_a_file_of_another_log_are_rejected() {
     assert!(opened.unwrap_err().to_string().contains("another node"));
 }
 
-/// Damage to the last batch, which no mark covers, is truncated and reported as a loss.
 #[test]
-fn damage_in_the_last_batch_after_a_crash_is_cut_off_and_reported() {
+fn a_file_that_disappears_from_an_open_log_is_replaced() {
+    let (closed, _) = closed_log();
+    for (name, _) in closed
+        .files()
+        .iter()
+        .filter(|it| !it.0.starts_with("synced"))
+    {
+        let disk = closed.copy();
+        let wal = open(&disk).unwrap();
+        wal.sync().unwrap();
+        super::super::disk::Disk::remove(&disk, name).unwrap();
+        verify(&wal);
+        assert!(wal.damaged_files().concat().contains(name), "{name}");
+        replace_damaged(&wal);
+        assert!(wal.needs_repair() && wal.take_replaced() && !wal.needs_repair());
+        wal.close();
+        assert_eq!(open(&disk).unwrap().damaged_files(), [""; 0]);
+    }
+}
+
+/// With frames of 64 bytes, most wrong lengths point at the start of another frame.
+#[test]
+fn a_flipped_bit_in_a_length_costs_only_its_entry() {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    let record = |index| Record {
+        id: EntryId { term: 1, index },
+        kind: 0,
+        payload: Bytes::from(vec![7; 32]),
+    };
+    durably(|done| wal.group(0).append((0..20).map(record).collect(), done)).unwrap();
+    let at = wal.shared.groups[0].lock().slot(2).unwrap().position;
+    wal.close();
+    let intact = open(&disk.copy()).unwrap();
+    for bit in 0..32 {
+        let damaged = disk.copy();
+        damaged.flip(
+            &at.segment.name(),
+            at.offset as usize + bit / 8,
+            bit as u8 % 8,
+        );
+        assert_eq!(
+            count_lost(&open(&damaged).unwrap(), &intact, ""),
+            1,
+            "bit {bit}"
+        );
+    }
+}
+
+/// No mark covers the last batch, but the file `synced` does.
+#[test]
+fn damage_in_the_last_batch_after_a_crash_is_reported_and_later_entries_stay() {
     let disk = SimulatedDisk::default();
     let wal = open(&disk).unwrap();
     wal.sync().unwrap();
@@ -268,6 +318,7 @@ fn damage_in_the_last_batch_after_a_crash_is_cut_off_and_reported() {
     let end = wal.shared.tail.lock().synced.offset as usize;
     Step::Append(0, 1, 3).run(&wal).unwrap();
     let crashed = disk.copy();
+    let last = wal.shared.groups[0].lock().slot(6).unwrap().position.offset as usize;
     let later = wal.shared.tail.lock().synced.offset as usize;
     wal.close();
     for byte in end..later {
@@ -275,10 +326,8 @@ fn damage_in_the_last_batch_after_a_crash_is_cut_off_and_reported() {
         damaged.flip("log-0000000000", byte, 1);
         let wal = open(&damaged).unwrap();
         let next = wal.group(0).marks().next();
-        assert!(
-            wal.has_loss() && (4..=7).contains(&next),
-            "byte {byte}: {next}"
-        );
+        assert!(wal.has_loss(), "byte {byte}");
+        assert_eq!(next, if byte < last { 7 } else { 6 }, "byte {byte}");
         wal.close();
     }
     for byte in super::super::segment::SEGMENT_HEADER_BYTES as usize..end {
