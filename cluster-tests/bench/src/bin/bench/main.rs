@@ -7,12 +7,13 @@
 //! - `RUNS` (3), and `PERIOD_S` (10) per measurement.
 //! - `SOCKETS` (1000) in the room, and `CONNECTS` (10000) idle connections or presence watchers.
 //! - `SESSIONS` (100000) in `loss`, `thin` and `fleet`.
+//! - `EVENTS` (1000000,10000000) lists the sizes in `inboxes`.
 //! - `PEERS=1` measures other servers in the same runs. `BESIDE` selects some, separated by `;`.
 //! - `NATS_SERVER` is the program that `publishers` compares with. `ROOMCAST_BIN` is ours.
 //! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers` and
 //!   `compression`, and from those that `PEERS=1` skips unless they are named:
 //!   `meta,doors,restart,replay,kept,gateways,growth,halls,upgrade,slow,durable,observed,threads`,
-//!   `loss,presence,thin,fleet`.
+//!   `loss,presence,thin,fleet,state,inboxes`.
 //! - `TMPDIR` holds the data, and should be on a real disk.
 //!
 //! With the argument `overload`, the program runs only that module, which has its own options.
@@ -44,6 +45,7 @@ mod rooms;
 mod servers;
 mod session;
 mod slow;
+mod state;
 mod table;
 mod thin;
 
@@ -62,9 +64,10 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Time for allocators and logs to settle.
 const REST: Duration = Duration::from_secs(3);
 /// Long measurements that run only on Roomcast.
-const ALONE: [&str; 17] = [
+const ALONE: [&str; 19] = [
     "doors", "restart", "replay", "kept", "gateways", "growth", "upgrade", "slow", "durable",
-    "observed", "threads", "halls", "meta", "loss", "presence", "thin", "fleet",
+    "observed", "threads", "halls", "meta", "loss", "presence", "thin", "fleet", "state",
+    "inboxes",
 ];
 
 struct Settings {
@@ -73,6 +76,7 @@ struct Settings {
     sockets: usize,
     connects: usize,
     sessions: usize,
+    events: String,
     peers: bool,
     beside: Option<String>,
     only: Option<String>,
@@ -91,6 +95,7 @@ impl Settings {
             sockets: number("SOCKETS", 1_000),
             connects: number("CONNECTS", 10_000),
             sessions: number("SESSIONS", 100_000),
+            events: text("EVENTS").unwrap_or_else(|| "1000000,10000000".to_owned()),
             peers: number("PEERS", 0) > 0,
             beside: text("BESIDE"),
             only: text("ONLY"),
@@ -165,6 +170,7 @@ async fn run(
         if settings.measures("kept") {
             retention::disk_usage(settings, table).await?;
         }
+        state::run(settings, table).await?;
         run_with_gateways(settings, table).await?;
         if settings.measures("presence") {
             presence::presence(settings, table).await?;
