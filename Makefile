@@ -54,6 +54,7 @@ AUTOBAHN := $(INTEROP)/autobahn
 PYTHON2 ?= python2.7
 MANUAL := cluster-tests/manual
 SITE := .ci/site
+MUTANTS := .ci/mutants
 # This client needs OpenSSL, so it has its own workspace, lock file and target directory.
 INTEROP_RUST := $(INTEROP)/rust_socketio
 # Servers that `make bench PEERS=1` measures in the same runs.
@@ -70,7 +71,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 
 .PHONY: help run example quick build test check generate lint verify fix deny cluster interop rust-client balancers chart e2e-k8s \
 	guard page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
-	sim sim-planted sim-check sim-program example-stream examples docs bench-programs release \
+	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill \
 	differential bench-node release-node python python-lint client-dependencies
@@ -174,11 +175,12 @@ verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING)
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS)
 	$(VENV)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 	$(VENV)/bin/mypy --strict --no-error-summary $(SITE)
 	$(VENV)/bin/mypy --strict --no-error-summary $(PACKAGING)
+	$(VENV)/bin/mypy --strict --no-error-summary $(MUTANTS)
 
 MYPY_SDK := $(abspath $(VENV))/bin/mypy --no-error-summary
 
@@ -237,6 +239,14 @@ sim-check: sim-program ## The simulation's part of `make test-all`: regression s
 sim-program:
 	@.ci/reuse "$(TARGET)" "$(OPTIMISED)"
 	@$(CARGO) build --config cluster-tests/sim/optimised.toml --target-dir "$(OPTIMISED)" $(SIM_PACKAGE) -p roomcast
+
+mutants: export PATH := $(PATH):$(CURDIR)/.tools/cargo-mutants/bin
+mutants: $(VENV)/ready ## Count how many of 240 random mutants the tests catch (docs/internals/testing.md)
+	@$(CARGO) mutants --version >/dev/null 2>&1 \
+		|| $(CARGO) install cargo-mutants@27.1.0 --locked --debug --root .tools/cargo-mutants
+	@.ci/reuse "$(TARGET)" "$(TARGET)/mutants"
+	@exec $(VENV)/bin/python -B $(MUTANTS)/run.py "$(TARGET)/mutants" --jobs $(UNIT_THREADS) --only '$(ONLY)' \
+		$(SEED:%=--seed %) $(AGAIN:%=--again) $(ALSO:%=--package %)
 
 cluster: test-programs releases interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
 	@$(RUST_TESTS) anyCluster $(ONLY)
