@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::api;
 use crate::checks::durability::{CHECKPOINT, ENTRY, HEADER_BYTES, number};
@@ -126,7 +126,9 @@ async fn is_repaired(run: &Run) -> Result<(), String> {
         api::ready(&node).await?;
         // The backfill looks for missing entries once a second.
         sleep(Duration::from_millis(1_500)).await;
-        let metrics = api::request((node.host.get(), 4000), "/metrics", None).await;
+        let metrics = api::request((node.host.get(), 4000), "/metrics", None);
+        let metrics = timeout(Duration::from_secs(4), metrics).await;
+        let metrics = metrics.map_err(|error| error.to_string())?;
         let metrics = metrics.map_err(|error| error.to_string())?;
         let names = [
             "history_holes",

@@ -365,13 +365,13 @@ impl Group {
     /// progress, unless the disk is low on space. Otherwise a transfer that outlasts the log would
     /// be followed by another one, forever.
     pub(crate) async fn purge(&self, upto: u64) -> Result<(), SnapshotError> {
-        let upto = match self.wal.space() {
-            Space::Enough => self.transfers.hold(upto, &self.matched()),
-            Space::Low | Space::Exhausted => {
-                self.transfers.clear();
-                upto
-            }
-        };
+        // A former leader replicates to nobody.
+        let targets = self.raft.metrics().borrow_watched().replication.clone();
+        let targets = targets
+            .filter(|_| self.wal.space() == Space::Enough)
+            .unwrap_or_default();
+        self.transfers.retain(|to| targets.contains_key(&to));
+        let upto = self.transfers.hold(upto, &self.matched());
         let purge = self.raft.trigger().purge_log(upto).await;
         purge.map_err(|_| SnapshotError::Stopped)
     }

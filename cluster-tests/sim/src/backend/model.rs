@@ -154,8 +154,12 @@ impl Model {
         let mut readable = Vec::from_iter(self.of_room(room, range.clone()));
         readable.retain(|number| !self.events[*number].is_deleted);
         let listed = self.identify(page, &readable)?;
-        if listed.len() > count || page.has_more && listed.len() < count {
+        if listed.len() > count || page.has_more && listed.is_empty() {
             return Err(format!("the page {listed:?} has the wrong size"));
+        }
+        // An event that expires during the read ends the page early.
+        if page.has_more && !matches!(query, Query::Before { .. }) {
+            return Ok(());
         }
         // Such a page says nothing about older events.
         let is_cut = page.has_more || matches!(query, Query::Last(_)) && listed.len() == count;

@@ -120,9 +120,13 @@ impl Generations {
         if stored.outdated {
             barrier.close();
         } else if (is_copy || stored.doubtful) && !is_vouched_for {
+            let reason = match is_copy {
+                true => "is a copy and may be old",
+                false => "is still in doubt after damage or a copy",
+            };
             tracing::warn!(
                 dir = %dir.display(),
-                "this data directory is a copy and may be old: the node does not vote until it \
+                "this data directory {reason}: the node does not vote until it \
                  has caught up. If the copy was made after the node last stopped, create an empty \
                  file `newest` in the directory and restart the node"
             );

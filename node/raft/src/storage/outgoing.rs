@@ -69,9 +69,9 @@ impl OutgoingSnapshots {
         transfers.retain(|receiver, transfer| *receiver != to || transfer.installed);
     }
 
-    /// Forgets all transfers, so that they retain no log. They restart with a newer snapshot.
-    pub(crate) fn clear(&self) {
-        self.by_receiver.lock().clear();
+    /// Forgets the transfers to all other nodes, so that they retain no log.
+    pub(crate) fn retain(&self, is_receiver: impl Fn(NodeId) -> bool) {
+        self.by_receiver.lock().retain(|to, _| is_receiver(*to));
     }
 
     /// The oldest snapshot that is being sent.
