@@ -74,6 +74,30 @@ groups:
         annotations:
           summary: "the disk may hold outdated data: this node does not vote until it has caught up"
           description: "wait for the node to catch up, and start any other node that does not respond; see docs/guides/lost-disks.md"
+      - alert: RoomcastDiskDamaged
+        expr: "roomcast_damaged_files > 0"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "a file in the data directory is damaged and not repaired yet"
+          description: "a repair normally takes less than a minute; it needs a quorum and free disk space; see docs/guides/disks.md#damaged-files"
+      - alert: RoomcastEventsMissing
+        expr: "roomcast_history_holes > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "this node lacks retained events, so they have fewer copies than usual"
+          description: "the node fetches them after a snapshot install or a repair; that needs free disk space and a running member that has them; see docs/guides/disks.md#damaged-files"
+      - alert: RoomcastDamageFound
+        expr: "increase(roomcast_damage_found_total[5m]) > 0 or (roomcast_damage_found_total unless roomcast_damage_found_total offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "this node has found damaged data on its disk"
+          description: "the node repairs its files from the other nodes; check the disk's health, and replace the node if the damage recurs; see docs/guides/disks.md#damaged-files"
       - alert: RoomcastSlowPeer
         expr: "roomcast_peer_round_trip_seconds / ignoring (node) group_left roomcast_peer_round_trip_max_seconds > 1"
         for: 5m

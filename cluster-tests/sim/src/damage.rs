@@ -1,5 +1,6 @@
 //! Damages stored data, and checks that the nodes repair it. One copy of each entry stays intact.
 
+use std::cmp::Ordering;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use crate::world::disk::{Disk, SECTOR_BYTES, StoredFile};
 use crate::world::process::End;
 use crate::world::{clock, fired, note, one_in, pick, random, reached};
 
+const SYNC_MARKER: &str = "/log/synced";
+
 pub(crate) async fn inject(run: &Run, damage: Damage, step: &Step) {
     let _turn = run.operator.lost_disk.lock().await;
     run.until("repair", async || is_repaired(run).await).await;
@@ -27,6 +30,9 @@ pub(crate) async fn inject(run: &Run, damage: Damage, step: &Step) {
     let end = pick(&[None, None, Some(End::Killed), Some(End::PowerLost)]).flatten();
     let mut holds = Vec::new();
     for node in &nodes {
+        node.disk()
+            .expect("a member has a disk")
+            .write_back(SYNC_MARKER);
         if let Some(end) = &end {
             holds.push(node.hold());
             node.end(end.clone());
@@ -68,7 +74,7 @@ fn of_file(disk: &Disk, damage: Damage) -> Option<()> {
     // Most decisions depend on the end of the newest file.
     let last = candidates.len().checked_sub(1)? as u64;
     let file = &candidates[random(if one_in(2) { last } else { 0 }..last + 1) as usize];
-    let len = file.bytes.len() as u64;
+    let len = known_durable(disk, file)?;
     let at = random(
         if one_in(3) {
             len.saturating_sub(2_000)
@@ -78,13 +84,33 @@ fn of_file(disk: &Disk, damage: Damage) -> Option<()> {
     );
     note(format!("{damage:?} in {} at byte {at} of {len}", file.path));
     let sector = at / SECTOR_BYTES * SECTOR_BYTES;
-    let sectors = sector as usize..len.min(sector + SECTOR_BYTES * pick(&[1, 8])?) as usize;
+    let sectors = sector as usize
+        ..file
+            .bytes
+            .len()
+            .min((sector + SECTOR_BYTES * pick(&[1, 8])?) as usize);
     match damage {
         Damage::ZeroedSectors => disk.damage(&file.path, sectors, |_| 0),
         Damage::GarbledSectors => disk.damage(&file.path, sectors, |_| random(0..256) as u8),
         _ => flip(disk, &file.path, at as usize),
     }
     Some(())
+}
+
+/// The number of bytes in which damage may begin. After a power loss, no node can distinguish
+/// damage beyond the file `synced` from a torn write.
+fn known_durable(disk: &Disk, file: &StoredFile) -> Option<u64> {
+    let mut bytes = &file.bytes[..];
+    if let Some((_, segment)) = file.path.rsplit_once("/log-") {
+        let mut marker = files(disk, SYNC_MARKER).pop()?.bytes;
+        marker.resize(8, 0);
+        match segment.parse::<u64>().ok()?.cmp(&number(&marker[..4])) {
+            Ordering::Less => {}
+            Ordering::Equal => bytes = &bytes[..bytes.len().min(number(&marker[4..]) as usize)],
+            Ordering::Greater => return None,
+        }
+    }
+    Some(bytes.iter().rposition(|byte| *byte != 0)? as u64 + 1)
 }
 
 fn flip(disk: &Disk, path: &str, at: usize) {

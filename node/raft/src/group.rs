@@ -365,7 +365,7 @@ impl Group {
     /// progress, unless the disk is low on space. Otherwise a transfer that outlasts the log would
     /// be followed by another one, forever.
     pub(crate) async fn purge(&self, upto: u64) -> Result<(), SnapshotError> {
-        // A former leader replicates to nobody.
+        // A former leader has no targets.
         let targets = self.raft.metrics().borrow_watched().replication.clone();
         let targets = targets
             .filter(|_| self.wal.space() == Space::Enough)

@@ -33,6 +33,18 @@ impl Disk {
         stored.collect()
     }
 
+    /// Makes the files with this part in their paths durable, as the kernel does after a while.
+    pub(crate) fn write_back(&self, part: &str) {
+        let image = &mut *self.image.borrow_mut();
+        for (path, entry) in &image.names {
+            if let Entry::File(id) = entry
+                && path.to_string_lossy().contains(part)
+            {
+                image.files.get_mut(id).expect("a name has a file").sync();
+            }
+        }
+    }
+
     /// Replaces durable bytes. The page cache does not hide the change.
     pub(crate) fn damage(&self, path: &str, range: Range<usize>, change: impl Fn(u8) -> u8) {
         let image = &mut *self.image.borrow_mut();
