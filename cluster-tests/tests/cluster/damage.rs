@@ -85,6 +85,7 @@ async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reporte
         let (path, at) = wait_stored(&cluster, node, node).await;
         flips.push(Flip::inject(path, at, 0).unwrap());
     }
+    flips.push(Flip::inject(cluster.data_dir(0).join("node.json"), 20, 0).unwrap());
     cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
     assert_whole_history(&cluster).await;
 
@@ -100,7 +101,7 @@ async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reporte
     }
     eventually(LIMIT, POLL, || async {
         let status = command(&cluster, 0, &["status"]).await.unwrap().text;
-        let is_found = status.contains("has repaired 1 of 1 damaged files");
+        let is_found = status.contains("has repaired 2 of 2 damaged files");
         let is_repaired = !status.contains("not repaired yet") && !flips.iter().any(Flip::remains);
         ensure(is_found && is_repaired, status)
     })

@@ -35,7 +35,7 @@ async fn a_flood_is_rejected_at_the_smallest_members_limit_and_is_named_to_opera
     .await;
 
     let mut rejected = 0;
-    for number in 0..200 {
+    for number in 0..300 {
         let response = publish(gateway, "/flood", number, 1000).await;
         rejected += usize::from(response["error"]["code"] == "overloaded");
     }

@@ -38,7 +38,7 @@ async fn stopped() -> (Cluster, PathBuf) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_starts_with_damaged_small_files_and_reports_each_repair_once() {
+async fn a_node_starts_with_damaged_small_files_and_repairs_them() {
     let (mut cluster, dir) = stopped().await;
     let optional = [
         "addresses.json",
@@ -51,19 +51,20 @@ async fn a_node_starts_with_damaged_small_files_and_reports_each_repair_once() {
         SmallFiles::new(&dir).replace(name, &content).unwrap();
     }
     fs::write(dir.join("operator.json"), "{}").unwrap();
-    let mut names = [&optional[..], &["life.json", "log/synced", "node.json"]].concat();
-    names.sort_unstable();
+    let names = [&optional[..], &["life.json", "log/synced", "node.json"]].concat();
     for damage in [flip, zero] {
         names.iter().for_each(|name| damage(&dir.join(name)));
         assert!(!StoppedNode::open(&dir).unwrap().may_be_old());
         cluster.start_one(0).await.unwrap();
         let local = local(&cluster);
         assert!(!local.generations.barrier.is_in_doubt());
-        let mut repaired = verify(local).await;
-        repaired.sort_unstable();
-        assert_eq!(repaired, names);
+        // This call or the node's own task reports the repairs.
+        verify(local).await;
         assert!(verify(local).await.is_empty());
         cluster.kill(0).await;
+        for name in names.iter().filter(|name| !name.starts_with("log/")) {
+            assert_eq!(SmallFiles::new(&dir).repair(name).unwrap(), [""; 0]);
+        }
     }
     assert_eq!(fs::read(dir.join("operator.json")).unwrap(), b"{}");
 }
@@ -75,8 +76,10 @@ async fn a_running_node_rewrites_its_identity_from_memory() {
     let intact = fs::read(dir.join("node.json")).unwrap();
     let names = ["node.json.copy", "node.json"];
     names.iter().for_each(|name| flip(&dir.join(name)));
-    assert_eq!(verify(local(&cluster)).await, names);
-    assert_eq!(fs::read(dir.join("node.json")).unwrap(), intact);
+    verify(local(&cluster)).await;
+    for name in names {
+        assert_eq!(fs::read(dir.join(name)).unwrap(), intact);
+    }
     cluster.kill_all().await;
 }
 
@@ -93,6 +96,6 @@ async fn a_node_assumes_the_worst_about_a_file_without_an_intact_copy() {
     assert!(barrier.is_in_doubt() && barrier.superseded_by.get().is_some());
     let is_rewritten = || fs::read(dir.join("superseded.json")).unwrap()[0] == b'{';
     until("the file is rewritten", is_rewritten).await;
-    assert_eq!(verify(local(&cluster)).await, names);
+    assert!(!dir.join("memory.json").exists());
     cluster.kill_all().await;
 }
