@@ -117,3 +117,12 @@ pub(crate) async fn problems(node: &Node) -> Option<Vec<String>> {
 pub(crate) fn voter_count(status: &NodeReport) -> usize {
     status.nodes.iter().filter(|node| node.votes).count()
 }
+
+/// Returns a node's current metrics. Their order is not deterministic, so they bypass the network.
+pub(crate) async fn metrics(node: &Node) -> Result<String, String> {
+    // This request updates the gauges.
+    get(node, "/v1/problems")
+        .await
+        .map_err(|error| error.to_string())?;
+    Ok(node.process().ok_or("the node is down")?.metrics.render())
+}

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::api;
 use crate::checks::durability::{CHECKPOINT, ENTRY, HEADER_BYTES, number};
@@ -152,10 +152,7 @@ async fn is_repaired(run: &Run) -> Result<(), String> {
         api::ready(&node).await?;
         // The backfill looks for missing entries once a second.
         sleep(Duration::from_millis(1_500)).await;
-        let metrics = api::request((node.host.get(), 4000), "/metrics", None);
-        let metrics = timeout(Duration::from_secs(4), metrics).await;
-        let metrics = metrics.map_err(|error| error.to_string())?;
-        let metrics = metrics.map_err(|error| error.to_string())?;
+        let metrics = api::metrics(&node).await?;
         let names = [
             "history_holes",
             "damaged_files",
@@ -166,7 +163,7 @@ async fn is_repaired(run: &Run) -> Result<(), String> {
             let series = line.strip_prefix("roomcast_").unwrap_or_default();
             names.iter().any(|name| series.starts_with(name)) && !line.ends_with(" 0")
         };
-        match String::from_utf8_lossy(&metrics).lines().find(is_problem) {
+        match metrics.lines().filter(is_problem).min() {
             Some(line) => Err(format!("{} reports {line}", node.name)),
             None => Ok(()),
         }

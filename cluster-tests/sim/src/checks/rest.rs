@@ -57,9 +57,7 @@ async fn check_disk(run: &Run, node: &Node, retained: &BTreeSet<usize>) {
 
 /// The space that the retained events of all namespaces need, according to the node's state.
 async fn retained_bytes(node: &Node) -> Result<u64, String> {
-    let metrics = api::request((node.host.get(), 4000), "/metrics", None).await;
-    let metrics = metrics.map_err(|error| error.to_string())?;
-    let text = String::from_utf8_lossy(&metrics);
+    let text = api::metrics(node).await?;
     let sum = |series: &str| -> u64 {
         let lines = text.lines().filter(|line| line.starts_with(series));
         lines

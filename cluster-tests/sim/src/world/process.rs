@@ -67,7 +67,7 @@ pub(crate) struct Process {
     /// Replaces the runtime's clock during a pause.
     pub(super) manual_clock: Cell<Option<Duration>>,
     pub(super) recorder: Box<dyn metrics::Recorder>,
-    pub(super) metrics: Metrics,
+    pub(crate) metrics: Metrics,
     pub(super) heap: heap::Account,
     main: RefCell<Option<Main>>,
     runtime: OnceCell<Handle>,
