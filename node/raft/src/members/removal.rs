@@ -17,7 +17,7 @@ use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
 use crate::rules::rejoin::was_removed;
 use crate::storage::blocking::blocking;
-use crate::storage::identity::group_dir;
+use crate::storage::identity::snapshot_dir;
 use crate::storage::log_store::LogStore;
 use crate::storage::snapshot;
 use crate::types::{Content, LogId, RaftMembership};
@@ -78,7 +78,7 @@ pub(crate) fn last_membership(wal: &Wal, dir: &Path) -> io::Result<pb::LogEnd> {
         membership_log_id: id.map(log_id_to_wire),
         ..pb::LogEnd::default()
     };
-    let snapshot = match snapshot::newest(&group_dir(dir, 0).join("snapshots")) {
+    let snapshot = match snapshot::newest(&snapshot_dir(dir, 0)) {
         Err(error) if is_damage(&error) => None,
         newest => newest?.map(|file| file.meta),
     };

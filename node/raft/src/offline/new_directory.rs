@@ -21,7 +21,7 @@ use crate::api::StartError;
 use crate::peers::PeerAddress;
 use crate::settings::BACKFILL_STORE_BYTES;
 use crate::storage::identity::{
-    self, Identity, Stage, UNFINISHED, create_durably, group_dir, log_dir,
+    self, Identity, Stage, UNFINISHED, create_durably, log_dir, snapshot_dir,
 };
 use crate::storage::log_store::to_record;
 use crate::storage::snapshot::SnapshotStore;
@@ -218,7 +218,7 @@ impl NewDirectory {
             last_membership: StoredMembership::new(last, self.membership.clone()),
         };
         let write = || {
-            let dir = group_dir(&self.unfinished(), group).join("snapshots");
+            let dir = snapshot_dir(&self.unfinished(), group);
             create_durably(&self.unfinished(), &dir)?;
             let snapshots = SnapshotStore::open(dir)?;
             let mut writer = snapshots.begin(meta)?;

@@ -13,7 +13,7 @@ use super::{OfflineError, log_options};
 use crate::api::StartError;
 use crate::peers::PeerAddress;
 use crate::safety::generation;
-use crate::storage::identity::{self, Identity, Stage, group_dir, log_dir};
+use crate::storage::identity::{self, Identity, Stage, log_dir, snapshot_dir};
 use crate::storage::log_store::{LogStore, missing};
 use crate::storage::snapshot;
 use crate::types::Content;
@@ -121,7 +121,7 @@ impl StoppedNode {
 
     /// A group's newest snapshot. Blocks.
     pub fn snapshot(&self, group: GroupId) -> Result<Option<Snapshot>, OfflineError> {
-        let dir = group_dir(&self.dir, group).join("snapshots");
+        let dir = snapshot_dir(&self.dir, group);
         let read = || {
             let Some(file) = snapshot::newest(&dir)? else {
                 return Ok(None);
@@ -212,7 +212,7 @@ impl StoppedNode {
 fn first_hole(dir: &Path, wal: &Wal, group: GroupId) -> Option<u64> {
     let log = wal.group(group);
     log.first_hole(0)?;
-    let snapshot = snapshot::newest(&group_dir(dir, group).join("snapshots"));
+    let snapshot = snapshot::newest(&snapshot_dir(dir, group));
     let end = snapshot.ok().flatten().and_then(|it| it.meta.last_log_id);
     log.first_hole(end.map_or(0, |end| end.index + 1))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::GroupId;
 
-use crate::storage::identity::{create_durably, group_dir};
+use crate::storage::identity::{create_durably, snapshot_dir};
 use crate::storage::log_store::LogStore;
 use crate::storage::snapshot::SnapshotStore;
 use crate::types::LogId;
@@ -23,7 +23,7 @@ pub(crate) struct GroupFiles {
 impl GroupFiles {
     /// Opens a group's files. Blocks.
     pub(crate) fn open(data_dir: &Path, wal: &Wal, id: GroupId) -> io::Result<Self> {
-        let dir = group_dir(data_dir, id).join("snapshots");
+        let dir = snapshot_dir(data_dir, id);
         create_durably(data_dir, &dir)?;
         Ok(Self {
             id,

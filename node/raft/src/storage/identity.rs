@@ -219,9 +219,9 @@ pub(crate) fn log_dir(dir: &Path) -> PathBuf {
     dir.join("log")
 }
 
-/// The directory of a group's files.
-pub(crate) fn group_dir(dir: &Path, group: u32) -> PathBuf {
-    dir.join("groups").join(group.to_string())
+/// The directory of a group's snapshots.
+pub(crate) fn snapshot_dir(dir: &Path, group: u32) -> PathBuf {
+    dir.join("groups").join(group.to_string()).join("snapshots")
 }
 
 /// Creates the directory if necessary and locks it. Dropping the file releases the lock.

@@ -7,7 +7,7 @@ use openraft::RaftLogReader;
 use super::{Cluster, until};
 use crate::SnapshotError;
 use crate::settings::PAGE_BYTES;
-use crate::storage::identity::group_dir;
+use crate::storage::identity::snapshot_dir;
 
 /// openraft stops a group whose snapshot fails, which would stop the node.
 #[tokio::test(flavor = "multi_thread")]
@@ -16,7 +16,7 @@ async fn a_snapshot_on_a_full_disk_is_not_fatal_and_succeeds_later() {
     let mut cluster = Cluster::running(1).await;
     cluster.propose(0, "one").await;
     cluster.applied(0, 1).await;
-    let snapshots = group_dir(&cluster.specs[0].dir, 0).join("snapshots");
+    let snapshots = snapshot_dir(&cluster.specs[0].dir, 0);
     symlink("/dev/full", snapshots.join("snap-0.tmp")).unwrap();
     let consensus = cluster.node(0).consensus.clone();
     let refused = consensus.snapshot(0).await;

@@ -92,3 +92,10 @@ impl Group {
         self.batch(lines.iter().map(|line| script::operation(line)).collect())
     }
 }
+
+/// Replaces the state with its snapshot.
+pub(crate) fn reload(group: &mut Group) {
+    let decoded = GroupState::decode(&group.state.encode()).expect("its own snapshot");
+    assert!(decoded == group.state);
+    group.state = decoded;
+}

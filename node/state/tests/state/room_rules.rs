@@ -1,8 +1,8 @@
 //! Tests that other rooms cannot break what a room rule promises.
 
-use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom};
+use roomcast_state::{FEATURE_LEVEL, HistoryFrom};
 
-use crate::group::Group;
+use crate::group::{Group, reload};
 
 const INBOX: &str = "room_rules=/*:inbox*:9000000:0";
 
@@ -13,12 +13,6 @@ fn publish(group: &mut Group, count: usize, rooms: impl Fn(usize) -> String) {
         group.ops(&Vec::from_iter(batch.iter().map(String::as_str)));
     }
     reload(group);
-}
-
-fn reload(group: &mut Group) {
-    let decoded = GroupState::decode(&group.state.encode()).expect("its own snapshot");
-    assert!(decoded == group.state);
-    group.state = decoded;
 }
 
 fn flood(group: &mut Group) {

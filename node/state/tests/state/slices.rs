@@ -8,7 +8,7 @@ use roomcast_state::{
 };
 use roomcast_types::ids::SocketId;
 
-use crate::group::Group;
+use crate::group::{Group, reload};
 
 const SESSIONS: usize = 3_000;
 /// The most sessions, events or keys that one entry may handle.
@@ -279,13 +279,6 @@ fn revocation() -> command::Op {
         kept_ms: 1_000,
         ..command::Revoke::default()
     }))
-}
-
-/// Replaces the state with its snapshot.
-fn reload(group: &mut Group) {
-    let decoded = GroupState::decode(&group.state.encode()).expect("its own snapshot");
-    assert!(decoded == group.state);
-    group.state = decoded;
 }
 
 #[test]

@@ -26,8 +26,7 @@ pub(super) async fn measure(events: usize, empty: f64, table: &mut Table) -> io:
         table.add(&format!("{events} events in inboxes: {what}"), 1, value);
     };
     let (mut node, workload) = (Node::start().await?, Workload::inboxes(events));
-    let meter = Meter::start(&node.cluster);
-    let snapshots = timed("fill", meter, &mut add, node.fill(workload)).await?;
+    let snapshots = timed("fill", &node, &mut add, node.fill(workload)).await?;
     let log = node.metric("roomcast_log_written_bytes_total", &[]).await?;
     add("fill, MB written by snapshots", snapshots as f64 / 1e6);
     add("fill, MB written by the log", log / 1e6);
@@ -37,24 +36,20 @@ pub(super) async fn measure(events: usize, empty: f64, table: &mut Table) -> io:
     let cpu = node.cluster.nodes[0].pid().map(cpu_time);
     add("restart, CPU s", cpu.unwrap_or_default().as_secs_f64());
 
-    let meter = Meter::start(&node.cluster);
-    let bytes = timed("snapshot", meter, &mut add, node.snapshot()).await?;
+    let bytes = timed("snapshot", &node, &mut add, node.snapshot()).await?;
     add("snapshot, MB", bytes as f64 / 1e6);
 
-    let meter = Meter::start(&node.cluster);
-    let bytes = timed("backup", meter, &mut add, backup(&node)).await?;
+    let bytes = timed("backup", &node, &mut add, backup(&node)).await?;
     add("backup, MB", bytes as f64 / 1e6);
 
     node.cluster
         .start_as(1, &node.spec, &Role::of(&node.spec, 1))?;
-    let meter = Meter::start(&node.cluster);
-    let bytes = timed("new member", meter, &mut add, catch_up(&node)).await?;
+    let bytes = timed("new member", &node, &mut add, catch_up(&node)).await?;
     add("new member, MB backfilled", bytes / 1e6);
     // A second member remains a learner, so the first one keeps its majority.
     node.cluster.wipe(1)?;
 
-    let meter = Meter::start(&node.cluster);
-    let longest = timed("changed limit", meter, &mut add, change_limit(&node)).await?;
+    let longest = timed("changed limit", &node, &mut add, change_limit(&node)).await?;
     add(
         "changed limit, longest publish ms",
         longest.as_secs_f64() * 1e3,
@@ -65,10 +60,11 @@ pub(super) async fn measure(events: usize, empty: f64, table: &mut Table) -> io:
 /// Adds the duration of a step and the nodes' CPU time.
 async fn timed<T>(
     name: &str,
-    meter: Meter,
+    node: &Node,
     add: &mut impl FnMut(&str, f64),
     step: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
+    let meter = Meter::start(&node.cluster);
     let started = Instant::now();
     let result = step.await?;
     add(&format!("{name}, s"), started.elapsed().as_secs_f64());
