@@ -13,6 +13,8 @@ use super::segment_id::SegmentId;
 
 /// Minimum number of purged slots before the dense index is compacted.
 const COMPACT_SLOTS_MIN: usize = 1024;
+/// The cache copies payloads up to this size. They are slices of much larger receive buffers.
+const COPIED_PAYLOAD_BYTES_MAX: usize = 4096;
 
 /// Term and index of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +70,10 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.payload.len()
+    }
+
     pub(super) fn header(&self, group: GroupId) -> Header {
         Header {
             kind: Kind::Entry,
@@ -137,8 +143,11 @@ impl Index {
     }
 
     /// Adds the newest entry to the cache.
-    pub(super) fn cache(&mut self, record: Record) {
-        self.cache_bytes += record.payload.len();
+    pub(super) fn cache(&mut self, mut record: Record) {
+        if record.payload.len() <= COPIED_PAYLOAD_BYTES_MAX {
+            record.payload = Bytes::copy_from_slice(&record.payload);
+        }
+        self.cache_bytes += record.memory_bytes();
         self.cache.push_back(record);
     }
 
@@ -151,7 +160,7 @@ impl Index {
                 .slot(oldest.id.index)
                 .is_none_or(|slot| slot.is_written(written))
         {
-            self.cache_bytes -= oldest.payload.len();
+            self.cache_bytes -= oldest.memory_bytes();
             self.cache.pop_front();
         }
     }
@@ -164,7 +173,7 @@ impl Index {
             .is_some_and(|record| record.id.index <= index)
         {
             let removed = self.cache.pop_front();
-            self.cache_bytes -= removed.map_or(0, |record| record.payload.len());
+            self.cache_bytes -= removed.map_or(0, |record| record.memory_bytes());
         }
     }
 
@@ -177,7 +186,7 @@ impl Index {
             .is_some_and(|record| record.id.index >= next)
         {
             let removed = self.cache.pop_back();
-            self.cache_bytes -= removed.map_or(0, |record| record.payload.len());
+            self.cache_bytes -= removed.map_or(0, |record| record.memory_bytes());
         }
         let keep = usize::try_from(next.saturating_sub(self.first)).unwrap_or(usize::MAX);
         let removed = self.slots.range(keep.min(self.slots.len())..);
@@ -461,8 +470,21 @@ mod tests {
         let mut index = filled(0..10);
         index.evict(0, slot(4).position);
         assert!(index.cached(3).is_none() && index.cached(4).is_some());
-        index.evict(16, slot(100).position);
+        index.evict(2 * (size_of::<Record>() + 8), slot(100).position);
         assert!(index.cached(7).is_none() && index.cached(8).is_some());
+    }
+
+    #[test]
+    fn a_cached_entry_does_not_keep_its_receive_buffer() {
+        let buffer = Bytes::from(vec![7; 65_536]);
+        let mut index = Index::default();
+        index.cache(Record {
+            id: id(1, 0),
+            kind: 1,
+            payload: buffer.slice(..10),
+        });
+        assert!(buffer.is_unique());
+        assert_eq!(index.cached(0).unwrap().payload, buffer[..10]);
     }
 
     #[test]
