@@ -1,6 +1,6 @@
 //! Records which of the log's files are damaged, and searches the files of a running node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -26,8 +26,9 @@ pub(crate) fn is_damage(error: &io::Error) -> bool {
 pub(super) struct DamagedFiles {
     /// The offset of the damage that was found first.
     offsets: Mutex<BTreeMap<SegmentId, u32>>,
-    /// The retained entries that the rewrite of their file has failed to read.
-    failed: Mutex<BTreeSet<Position>>,
+    /// The retained entries whose last read for a rewrite failed. The value tells whether their
+    /// failures began in an earlier call of [`Wal::reclaim`].
+    failed: Mutex<BTreeMap<Position, bool>>,
     /// See [`Wal::take_replaced`].
     was_replaced: AtomicBool,
 }
@@ -45,16 +46,25 @@ impl DamagedFiles {
     pub(super) fn removed(&self, id: SegmentId) {
         let mut offsets = self.offsets.lock();
         if offsets.remove(&id).is_some() {
-            self.failed.lock().retain(|at| at.segment != id);
+            self.failed.lock().retain(|at, _| at.segment != id);
             tracing::info!(file = %id.name(), "a damaged file of the log has been replaced");
             self.was_replaced.store(true, Ordering::Release);
             metrics::damage_repaired("log").increment(1);
         }
     }
 
-    /// Records that an entry could not be read for a rewrite. Returns true the first time.
-    pub(super) fn fails_first(&self, entry: Position) -> bool {
-        self.failed.lock().insert(entry)
+    /// Records that a call of [`Wal::reclaim`] begins.
+    pub(super) fn begin_attempt(&self) {
+        self.failed.lock().values_mut().for_each(|it| *it = true);
+    }
+
+    /// Records a read for a rewrite. Returns true if it failed and a later attempt must repeat it.
+    pub(super) fn must_retry(&self, entry: Position, has_failed: bool) -> bool {
+        let mut failed = self.failed.lock();
+        if !has_failed {
+            failed.remove(&entry);
+        }
+        has_failed && !*failed.entry(entry).or_default()
     }
 
     pub(super) fn contains(&self, id: SegmentId) -> bool {

@@ -147,6 +147,7 @@ impl Wal {
     pub(crate) fn reclaim(&self, history: &dyn RetainedHistory) -> io::Result<Reclaimed> {
         let mut cursor = roomcast_platform::edge::lock_for_io(&self.shared.reclaiming);
         let mut reclaimed = Reclaimed::default();
+        self.shared.damaged.begin_attempt();
         // Neither step waits for a file that the other one cannot read.
         let compacted = self.compact(history, &mut cursor, &mut reclaimed);
         let rewritten = self.rewrite_due(history, &mut cursor.due, &mut reclaimed);
@@ -329,8 +330,9 @@ impl Wal {
     ) -> io::Result<Option<(Header, Bytes)>> {
         let file = entry.slot.position.segment;
         let stored = self.shared.read(entry.group, entry.index, entry.slot)?;
-        if stored.is_none() && self.shared.damaged.fails_first(entry.slot.position) {
-            // A single failed read must not cost what may be the only copy.
+        let damaged = &self.shared.damaged;
+        if damaged.must_retry(entry.slot.position, stored.is_none()) {
+            // A brief read error must not cost what may be the only copy.
             return Err(io::Error::other(format!("{} is damaged", file.name())));
         }
         Ok(stored.or_else(|| {

@@ -5,6 +5,7 @@ use roomcast_types::fuzz::Mutator;
 
 use super::*;
 use crate::wal::VerifyCursor;
+use crate::wal::frame::Position;
 
 /// Returns a small, cleanly closed log and its expected contents.
 fn closed_log() -> (SimulatedDisk, Vec<Expected>) {
@@ -275,6 +276,29 @@ fn a_file_that_disappears_from_an_open_log_is_replaced() {
         assert!(wal.needs_repair() && wal.take_replaced() && !wal.needs_repair());
         wal.close();
         assert_eq!(open(&disk).unwrap().damaged_files(), [""; 0]);
+    }
+}
+
+/// Two entries take turns to be unreadable, each for one whole call.
+#[test]
+fn brief_read_errors_cost_no_retained_entry() {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    Step::Append(0, 1, 40).run(&wal).unwrap();
+    Step::Purge(0, 39).run(&wal).unwrap();
+    let position = |index| wal.shared.groups[0].lock().slot(index).unwrap().position;
+    let flip = |at: Position| disk.flip(&at.segment.name(), at.offset as usize + 5, 0);
+    for at in [3, 6, 3, 6].map(position) {
+        flip(at);
+        verify(&wal);
+        wal.begin_replacement().unwrap();
+        wal.reclaim(&EveryThird).unwrap();
+        assert_eq!(wal.group(0).lacking(&[3, 6]), [0; 0]);
+        flip(at);
+    }
+    replace_damaged(&wal);
+    for index in [3, 6] {
+        assert!(wal.group(0).read(index).unwrap().is_some());
     }
 }
 
