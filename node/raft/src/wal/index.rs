@@ -542,4 +542,36 @@ mod tests {
         assert!(index.slot(30).is_some() && index.slot(1).is_some() && index.slot(51).is_none());
         assert_eq!((index.marks.next(), index.slot(90)), (91, None));
     }
+
+    #[test]
+    fn the_counted_cache_memory_equals_a_recount_after_every_change() {
+        let mut index = filled(0..10);
+        let each = size_of::<Record>() + 8;
+        let check = |index: &Index, expected: std::ops::Range<u64>| {
+            let cached = (0..10).filter(|at| index.cached(*at).is_some());
+            assert!(cached.eq(expected.clone()), "{expected:?}");
+            let slots = 12 * index.slots.capacity();
+            assert_eq!(index.memory_bytes(), slots + each * expected.count());
+        };
+        check(&index, 0..10);
+        index.truncate(8);
+        check(&index, 0..8);
+        index.evict_upto(1);
+        check(&index, 2..8);
+        index.evict(4 * each - 1, slot(100).position);
+        check(&index, 5..8);
+        index.purge(id(9, 50));
+        check(&index, 0..0);
+    }
+
+    #[test]
+    fn entries_before_a_gap_cost_only_an_index_and_a_slot_each() {
+        let mut index = filled(0..100);
+        index.marks.committed = index.marks.last;
+        index.purge(id(99, 500));
+        for n in 0..100_u8 {
+            assert_eq!(index.memory_bytes(), 20 * usize::from(100 - n));
+            index.forget(n.into());
+        }
+    }
 }

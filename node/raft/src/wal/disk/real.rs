@@ -241,4 +241,35 @@ mod tests {
             .unwrap();
         assert_eq!(grows.len().unwrap(), 10);
     }
+
+    #[test]
+    fn only_a_small_write_is_followed_by_zeros() {
+        for (size, len, zeros) in [
+            (10_000, 10, 9_990),
+            (300_000, 16_384, 262_144),
+            (300_000, 16_385, 0),
+        ] {
+            // Ones show which bytes were never written.
+            let mut bytes = vec![1_u8; size];
+            let file = RealFile::from(tempfile::tempfile().unwrap());
+            file.file.write_all_at(&bytes, 0).unwrap();
+            *file.unwritten.lock() = 0..size as u64;
+            file.write_at(0, &[vec![7; len].into()]).unwrap();
+            file.read_at(0, &mut bytes).unwrap();
+            assert_eq!(bytes.iter().filter(|byte| **byte == 0).count(), zeros);
+        }
+    }
+
+    #[test]
+    fn errors_of_the_system_reach_the_caller() {
+        // A pipe supports neither syncs nor positioned I/O.
+        let (reader, writer) = io::pipe().unwrap();
+        let file = RealFile::from(File::from(std::os::fd::OwnedFd::from(writer)));
+        assert!(file.sync().is_err());
+        assert!(file.read_at(0, &mut [0]).is_err());
+        assert!(file.write_at(0, &[vec![7].into()]).is_err());
+        let handle = File::from(std::os::fd::OwnedFd::from(reader));
+        let dir = PathBuf::new();
+        assert!(RealDisk { dir, handle }.sync_names().is_err());
+    }
 }

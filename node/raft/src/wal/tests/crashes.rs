@@ -233,3 +233,14 @@ fn a_torn_end_of_every_length_loses_the_last_batch_only() {
     assert_one_of(&wal, &[now], "before the last batch");
     wal.close();
 }
+
+#[test]
+fn dropping_the_last_handle_flushes_and_closes_the_log() {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    let log = wal.group(0);
+    log.append(records(0, 1, 0..3), Box::new(drop)).unwrap();
+    drop(wal);
+    assert!(log.append(records(0, 1, 3..4), Box::new(drop)).is_err());
+    assert_eq!(open(&disk.reboot(0)).unwrap().group(0).marks().next(), 3);
+}

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use roomcast_testkit::wait::until_blocking;
 
-use super::super::Space;
+use super::super::{Shortage, Space};
 use super::*;
 
 /// Timeout for every wait.
@@ -175,4 +175,22 @@ fn a_cancelled_start_does_not_wait_for_disk_space() {
     until_blocking("it waits", || wal.check_stall(Duration::from_millis(50)));
     let dropping = std::thread::spawn(move || drop(wal));
     until_blocking("the log is closed", || dropping.is_finished());
+}
+
+#[test]
+fn each_reserve_is_released_once_and_the_ballast_returns_with_ample_space() {
+    let disk = SimulatedDisk::default();
+    let wal = open_infallible(&disk);
+    wal.sync().unwrap();
+    let before = used(&disk);
+    for (free, ballast) in [(2047, 0), (2048, 512), (2047, 0), (9000, 512)] {
+        disk.set_capacity(Some(before + free));
+        wal.check_space().unwrap();
+        assert_eq!(wal.free_and_reserve(), (free, 4096));
+        assert_eq!(used(&disk), before + ballast, "{free}");
+        assert_eq!(wal.shared.release_reserve(Shortage::DiskSpace), ballast > 0);
+        assert_eq!(used(&disk), before);
+    }
+    assert!(wal.shared.release_reserve(Shortage::Files));
+    assert!(!wal.shared.release_reserve(Shortage::Files));
 }

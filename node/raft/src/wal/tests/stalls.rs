@@ -128,3 +128,18 @@ fn only_small_entries_pass_a_full_queue_and_only_until_it_has_doubled() {
     drop(stall);
     wal.close();
 }
+
+#[test]
+fn a_queue_is_full_at_its_limit_and_shortly_after_a_wait() {
+    // Without a running writer, the first checkpoint stays queued.
+    let disk = Arc::new(SimulatedDisk::default());
+    let (wal, _writer) = Wal::recover(disk, options(), Arc::new(|_: &str| {})).unwrap();
+    let queued = wal.waiting_bytes();
+    assert!(wal.is_full(queued) && !wal.is_full(queued + 1));
+    let (now, second) = (std::time::Instant::now(), Duration::from_secs(1));
+    // No time has elapsed since a future instant, however slowly the test runs.
+    for (waited, is_full) in [(now + 3600 * second, true), (now - 2 * second, false)] {
+        wal.shared.tail.lock().full_at = Some(waited);
+        assert_eq!(wal.is_full(queued + 1), is_full);
+    }
+}
