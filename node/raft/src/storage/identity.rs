@@ -315,4 +315,30 @@ mod tests {
         fs::write(dir.path().join(FILE_NAME), b"{\xff").unwrap();
         assert!(is_damaged(), "invalid UTF-8");
     }
+
+    #[test]
+    fn the_log_owner_depends_only_on_the_cluster_and_the_node() {
+        let owner = |cluster: &str, node, groups| {
+            let ready = Identity::ready(node, groups, &[]);
+            ready.entering(cluster, Origin::default()).log_owner()
+        };
+        assert_eq!(owner("a", 11, 1), owner("a", 11, 2));
+        for (cluster, node) in [("a", 12), ("b", 11), ("a1", 1)] {
+            assert_ne!(owner(cluster, node, 1), owner("a", 11, 1));
+        }
+    }
+
+    #[test]
+    fn a_directory_with_data_but_no_identity_is_not_new() {
+        for (name, is_new) in [
+            ("log/notes", true),
+            ("log/log-0000000003", false),
+            (UNFINISHED, false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            create_durably(dir.path(), &log_dir(dir.path())).unwrap();
+            fs::write(dir.path().join(name), "").unwrap();
+            assert_eq!(Identity::load(dir.path()).is_ok(), is_new, "{name}");
+        }
+    }
 }

@@ -610,4 +610,37 @@ mod tests {
             assert!(error.contains(&format!("{NAME} is damaged")), "{error}");
         }
     }
+
+    #[test]
+    fn an_error_that_is_not_damage_fails_the_start() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink("missing", dir.path().join(NAME)).unwrap();
+        let error = SnapshotStore::open(dir.path().to_owned()).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_snapshot_is_skipped_if_the_previous_one_would_not_fit_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
+        kept(&store, 5, b"old");
+        store.current.lock().as_mut().unwrap().state_len = u64::MAX;
+        let made = store.make(meta(9), &State(b"new")).unwrap();
+        assert_eq!((made.meta, store.skipped()), (meta(5), 1));
+    }
+
+    #[test]
+    fn a_damaged_snapshot_is_emptied_and_removed_but_its_replacement_is_not() {
+        for index in [4, 5] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join(NAME), "damaged").unwrap();
+            let store = SnapshotStore::open(dir.path().to_owned()).unwrap();
+            store.empty_damaged().unwrap();
+            assert!(fs::read(dir.path().join(NAME)).unwrap().is_empty());
+            kept(&store, index, b"new");
+            store.empty_damaged().unwrap();
+            store.remove_damaged().unwrap();
+            assert_eq!(newest(dir.path()).unwrap().unwrap().meta, meta(index));
+        }
+    }
 }

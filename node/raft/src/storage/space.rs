@@ -175,4 +175,31 @@ mod tests {
         assert!(fits_below_half(&entries, Some(2 * OVERDRAFT_RESERVE_BYTES)));
         assert!(!fits_below_half(&entries, Some(OVERDRAFT_RESERVE_BYTES)));
     }
+
+    #[test]
+    fn an_overdraft_admits_the_events_of_one_group_until_it_ends() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = crate::wal::Options {
+            groups: 2,
+            owner: 1,
+            reserve_bytes: u64::MAX,
+            segment_bytes: 4096,
+            cache_bytes: 0,
+        };
+        let wal = Wal::open(dir.path(), options, std::sync::Arc::new(|_: &str| {})).unwrap();
+        let events = [batch(Kind::Publish(Publish::default()))];
+        let admitted = || [0, 1].map(|group| admit(&wal, group, &events).is_ok());
+        assert_eq!(admitted(), [true, true]);
+        assert!(has_room_for_snapshot(&wal, u64::MAX));
+        assert_eq!(wal.check_space().unwrap(), Space::Exhausted);
+        let now = std::time::Instant::now();
+        let later = now + Duration::from_secs(3600);
+        for (until, admits) in [(Some(later), true), (None, false), (Some(now), false)] {
+            wal.allow_overdraft(0, until);
+            assert_eq!(admitted(), [admits, false]);
+            assert!(admit(&wal, 1, &[entry(None)]).is_ok());
+        }
+        let half = wal.free_and_reserve().0 / 2;
+        assert!(has_room_for_snapshot(&wal, half) && !has_room_for_snapshot(&wal, half + 1));
+    }
 }

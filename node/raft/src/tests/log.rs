@@ -148,3 +148,32 @@ async fn overwriting_an_applied_entry_is_detected_as_divergence() {
     store.start_after(Some(log_id(4, 2))).await.unwrap();
     assert!(divergence.has_diverged(), "a snapshot of what was replaced");
 }
+
+#[tokio::test]
+async fn a_page_of_commands_skips_missing_entries_and_reports_where_to_continue() {
+    let dir = tempfile::tempdir().unwrap();
+    let wal = open(dir.path());
+    let mut store = LogStore::new(wal.group(0), Arc::default());
+    let log = [(0, 3), (1, 10), (2, 10)].map(|(index, bytes)| LogEntry {
+        log_id: log_id(1, index),
+        content: Content::Command(Bytes::from(vec![7; bytes])),
+    });
+    store.blocking_append(log).await.unwrap();
+    assert!(store.are_cached(&[0, 2]) && !store.are_cached(&[0, 9]));
+    let indexes = [0, 8, 1, 2, 9];
+    for (bytes_max, count, examined) in [
+        (0, 1, 1),
+        (5, 1, 1),
+        (6, 1, 2),
+        (12, 1, 2),
+        (13, 2, 3),
+        (22, 2, 3),
+        (23, 3, 4),
+        (33, 3, 5),
+    ] {
+        let (page, next) = store.present_commands(&indexes, bytes_max).unwrap();
+        let found = page.iter().map(|entry| entry.log_id.index);
+        assert!(found.eq(0_u64..count), "{bytes_max}");
+        assert_eq!(next, examined, "{bytes_max}");
+    }
+}

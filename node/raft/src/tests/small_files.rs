@@ -9,7 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::local::LocalNode;
 use crate::offline::StoppedNode;
-use crate::storage::small_files::verify;
+use crate::storage::small_files::{repair_at_start, verify};
 
 fn local(cluster: &Cluster) -> &LocalNode {
     &cluster.node(0).consensus.member_state().unwrap().local
@@ -98,4 +98,18 @@ async fn a_node_assumes_the_worst_about_a_file_without_an_intact_copy() {
     until("the file is rewritten", is_rewritten).await;
     assert!(!dir.join("memory.json").exists());
     cluster.kill_all().await;
+}
+
+#[tokio::test]
+async fn a_start_reports_the_repair_of_its_own_files_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let own = ["memory.json", "node.json", "provider-keys-0.json"];
+    for name in own.into_iter().chain(["other.json", "provider-keys-0.bak"]) {
+        let files = SmallFiles::new(dir.path());
+        files.replace(name, &json!({"a": 1})).unwrap();
+        zero(&dir.path().join(name));
+    }
+    let files = SmallFiles::new(dir.path());
+    assert_eq!(repair_at_start(&files).await, own);
+    assert!(repair_at_start(&files).await.is_empty());
 }

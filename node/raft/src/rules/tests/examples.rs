@@ -391,3 +391,21 @@ fn neither_a_leftover_disk_nor_an_unrelated_cluster_stops_a_cluster() {
         "an old disk in a member's place"
     );
 }
+
+#[test]
+fn a_cluster_that_is_not_younger_yields_only_as_a_sole_voter_that_does_not_serve() {
+    for (own, other, claims, stops) in [
+        (cluster(5, 1, false), cluster(5, 2, true), true, true),
+        (cluster(5, 1, false), cluster(5, 1, true), true, false),
+        (cluster(5, 1, false), cluster(5, 2, false), true, false),
+        (cluster(5, 1, false), cluster(5, 2, true), false, false),
+        (cluster(5, 1, true), cluster(5, 2, true), true, false),
+        (cluster(5, 2, false), cluster(5, 2, true), true, false),
+    ] {
+        let side = Side {
+            cluster: &other,
+            claims,
+        };
+        assert_eq!(yields(&own, side), stops, "{own:?}, {side:?}");
+    }
+}
