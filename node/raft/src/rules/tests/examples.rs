@@ -409,3 +409,14 @@ fn a_cluster_that_is_not_younger_yields_only_as_a_sole_voter_that_does_not_serve
         assert_eq!(yields(&own, side), stops, "{own:?}, {side:?}");
     }
 }
+
+/// Forked logs can have different memberships at the same position.
+#[test]
+fn only_a_later_membership_ends_the_wait_for_a_voter() {
+    let own = [log(5, &[1, 2, 3])];
+    for (at, must_wait) in [(4, true), (5, true), (6, false)] {
+        let responses = [member(2, |it| it.log_ends = vec![log(at, &[1, 2])])];
+        let needed = needs(disk(&own), &responses, &[], Listened::ForStartingNodes);
+        assert_eq!(needed.is_err(), must_wait, "{at}");
+    }
+}
