@@ -63,3 +63,22 @@ impl Source {
         )
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_known_client_has_a_sender_and_only_the_server_has_its_origin() {
+        for (source, origin) in [(Source::SERVER, "server"), (Source::default(), "client")] {
+            assert_eq!((source.origin(), source.sender()), (origin, None));
+        }
+        let id = SocketId([1; 16]);
+        let client = Source::client(id, Some("ada"), Bytes::from_static(b"[12]"));
+        assert_eq!(client.origin(), "client");
+        let json = client.sender_json().unwrap().to_string();
+        for part in [r#""identity":"ada""#, "[12]", &id.to_string()] {
+            assert!(json.contains(part), "{json}");
+        }
+    }
+}
