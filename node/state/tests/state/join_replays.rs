@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use prost::Message;
 use roomcast_state::{
-    Effect, GroupState, JoinOutcome, OpResult, Refusal, ReplayPoint, ResumeRefusal, Verdict,
+    Effect, Event, GroupState, JoinOutcome, OpResult, Refusal, ReplayPoint, ResumeRefusal, Verdict,
 };
 use roomcast_types::ids::Position;
 
@@ -287,4 +287,86 @@ fn an_event_that_was_not_for_the_session_is_not_lost() {
     assert_eq!(log.resume("- / name=mail"), None);
     log.run(&format!("trim s1#1 join={join} last={sent}"));
     assert_eq!(log.resume("- / name=mail"), Some(Vec::new()));
+}
+
+#[test]
+fn a_join_replays_exactly_the_events_between_its_starting_point_and_itself() {
+    for start in 0..3 {
+        let mut log = Log::new("level=7");
+        let events = ["a,b"; 3].map(|rooms| log.publish(rooms));
+        log.run("connect s1 pid=p1 / rooms=c");
+        let (join, _) = log.run(&format!("join s1#1 a after=7:{}", events[start]));
+        let later = log.publish("a,b");
+        let session = log.state.session_by_id(&script::socket_id(1)).unwrap();
+        let expected = &events[start + 1..];
+        if expected.is_empty() {
+            assert_eq!(session.next_join_replay(Position::ZERO), None);
+            continue;
+        }
+        assert_eq!(
+            session.replay_start("a", events[start]),
+            Some(events[start])
+        );
+        assert_eq!(session.replay_start("a", Position::ZERO), None);
+        for at in events.into_iter().chain([later]) {
+            let is_end = session.ends_join_replay(ReplayPoint { join, event: at });
+            assert_eq!(is_end, at >= events[2]);
+            let mut event = Event::of(Default::default(), at, 0);
+            event.rooms = vec!["a".into(), "b".into()];
+            let rooms = session.replayed_rooms(join, &event).unwrap().join(",");
+            assert_eq!(rooms, if expected.contains(&at) { "a" } else { "" });
+            event.except = vec!["c".into()];
+            assert_eq!(session.replayed_rooms(join, &event), None);
+        }
+    }
+}
+
+#[test]
+fn a_join_skips_the_events_that_arrived_through_a_room_that_was_not_left() {
+    for has_left in [false, true] {
+        let mut log = Log::new("level=7");
+        let [unseen, replayed] = ["a,b"; 2].map(|rooms| log.publish(rooms));
+        log.run("connect s1 pid=p1 /");
+        log.run(&format!("join s1#1 a after=7:{unseen}"));
+        let live = log.publish("a,b");
+        let mut expected = vec![unseen];
+        if has_left {
+            log.run("leave s1#1 a");
+            expected.extend([replayed, live]);
+        }
+        let (join, _) = log.run("join s1#1 b after=7:1.0");
+        log.run("leave s1#1 a");
+        let from = ReplayPoint {
+            join,
+            event: Position::ZERO,
+        };
+        let page = log.state.join_replay_page(&script::socket_id(1), from, 9);
+        assert_eq!(page.unwrap().positions, expected);
+    }
+}
+
+#[test]
+fn only_an_incomplete_join_by_the_server_has_a_gap_notice() {
+    for (by, start, expected) in [("server", 0, "a"), ("server", 1, ""), ("client", 0, "")] {
+        let mut log = Log::new("level=7 retention_count=2");
+        let events = ["a"; 4].map(|room| log.publish(room));
+        log.run("connect s1 pid=p1 /");
+        let (join, _) = log.run(&format!("join s1#1 a by={by} after=7:{}", events[start]));
+        let session = log.state.session_by_id(&script::socket_id(1)).unwrap();
+        assert_eq!(session.rooms_with_gap(join).join(","), expected);
+    }
+}
+
+#[test]
+fn a_session_keeps_1024_replays_and_one_more_for_each_of_its_rooms() {
+    let mut log = Log::new("level=7 lifecycle_records=0");
+    log.publish("a");
+    log.run("connect s1 pid=p1 /");
+    let mut joins = Vec::new();
+    for _ in 0..1_027 {
+        joins.push(log.run("join s1#1 a after=7:1.0").0);
+        log.run("leave s1#1 a");
+    }
+    let session = log.state.session_by_id(&script::socket_id(1)).unwrap();
+    assert_eq!(session.next_join_replay(Position::ZERO), Some(joins[1]));
 }
