@@ -120,4 +120,24 @@ mod tests {
         (6..=6 + many).for_each(|index| ask(&mut recent_requests, index, 0));
         assert_eq!(kept(&recent_requests, 0, 1).len() as u64, many);
     }
+
+    #[test]
+    fn requests_that_fill_the_byte_limit_exactly_are_kept() {
+        let (mut requests, half) = (
+            RecentRequests::default(),
+            limits::QUESTIONS_KEPT_BYTES_MAX / 2,
+        );
+        (1..5).for_each(|index| ask(&mut requests, index, half));
+        assert_eq!(kept(&requests, 0, 1), [3, 4]);
+    }
+
+    #[test]
+    fn an_acknowledgement_is_expected_if_a_recipient_is_absent_or_there_are_too_many() {
+        let mut requests = RecentRequests::default();
+        (0..LOOKUPS_MAX as u64).for_each(|index| ask(&mut requests, index, 0));
+        assert!(requests.may_be_acknowledged(|_| false));
+        assert!(!requests.may_be_acknowledged(|_| true));
+        ask(&mut requests, 999, 0);
+        assert!(requests.may_be_acknowledged(|_| true));
+    }
 }

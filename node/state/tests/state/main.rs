@@ -1,10 +1,12 @@
 //! Black-box tests of the replicated state: readable transcripts, and random commands checked
 //! against a reference model, with snapshots taken along the way.
 
+mod boundaries;
 mod bounds;
 mod checks;
 mod compat;
 mod followers;
+mod footprints;
 mod formats;
 mod fuzz;
 mod group;

@@ -662,3 +662,34 @@ fn fuzz_queries_and_their_responses() {
         is_query | decode(&mutator.varint(response))
     });
 }
+
+#[test]
+fn a_gateway_keeps_the_copy_of_a_departed_session_for_thirty_seconds() {
+    let entry =
+        |line: &str, ops: &[&str]| Bytes::from(script::command(line, ops).unwrap().encode_to_vec());
+    for departure in [
+        entry("detach 10", &[]),
+        entry("batch 20 1", &["resume p1 /"]),
+    ] {
+        let mut replica = Replica::default();
+        replica.apply(&entry("found epoch=7 level=9 +5000", &[]));
+        let local = LocalState::thin_part(&replica.state, 1);
+        let mut gateway = Gateway { node: 1, local };
+        for (entry, is_held) in [
+            (entry("register 10 node=1 address=h:1", &[]), false),
+            (entry("register 20 node=2", &[]), false),
+            (entry("batch 10 1", &["connect s1 pid=p1 /"]), true),
+            (departure, true),
+            (tick(29_999_999), true),
+            (tick(1), false),
+        ] {
+            let index = replica.log.len() as u64;
+            replica.apply(&entry);
+            gateway.receive(&replica.page(1, index).expect("no gap"));
+            assert_eq!(
+                gateway.local.own_session(&script::socket_id(1)).is_some(),
+                is_held
+            );
+        }
+    }
+}
