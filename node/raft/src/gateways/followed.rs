@@ -176,7 +176,7 @@ impl FollowedGroup {
     pub(crate) fn remember(&self, commands: &[(u64, Bytes)]) {
         let mut recent = self.recent.lock();
         for (index, command) in commands {
-            recent.keep(*index, command.clone());
+            recent.keep(*index, command);
         }
     }
 
@@ -226,7 +226,7 @@ impl FollowedGroup {
         {
             let mut recent = self.recent.lock();
             let whole = commands.iter().filter(|c| !partial.contains(&c.index));
-            whole.for_each(|c| recent.keep(c.index, c.command.clone()));
+            whole.for_each(|c| recent.keep(c.index, &c.command));
         }
         if !commands.is_empty() {
             self.machine.apply(commands).await;
