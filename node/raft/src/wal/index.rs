@@ -13,8 +13,6 @@ use super::segment_id::SegmentId;
 
 /// Minimum number of purged slots before the dense index is compacted.
 const COMPACT_SLOTS_MIN: usize = 1024;
-/// The cache copies payloads up to this size. They are slices of much larger receive buffers.
-const COPIED_PAYLOAD_BYTES_MAX: usize = 4096;
 
 /// Term and index of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,10 +141,7 @@ impl Index {
     }
 
     /// Adds the newest entry to the cache.
-    pub(super) fn cache(&mut self, mut record: Record) {
-        if record.payload.len() <= COPIED_PAYLOAD_BYTES_MAX {
-            record.payload = Bytes::copy_from_slice(&record.payload);
-        }
+    pub(super) fn cache(&mut self, record: Record) {
         self.cache_bytes += record.memory_bytes();
         self.cache.push_back(record);
     }
@@ -472,19 +467,6 @@ mod tests {
         assert!(index.cached(3).is_none() && index.cached(4).is_some());
         index.evict(2 * (size_of::<Record>() + 8), slot(100).position);
         assert!(index.cached(7).is_none() && index.cached(8).is_some());
-    }
-
-    #[test]
-    fn a_cached_entry_does_not_keep_its_receive_buffer() {
-        let buffer = Bytes::from(vec![7; 65_536]);
-        let mut index = Index::default();
-        index.cache(Record {
-            id: id(1, 0),
-            kind: 1,
-            payload: buffer.slice(..10),
-        });
-        assert!(buffer.is_unique());
-        assert_eq!(index.cached(0).unwrap().payload, buffer[..10]);
     }
 
     #[test]

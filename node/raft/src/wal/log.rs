@@ -465,7 +465,11 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed, or the indexes are not consecutive. Nothing is appended.
-    pub(crate) fn append(&self, records: Vec<Record>, done: OnDurable) -> io::Result<()> {
+    pub(crate) fn append(&self, mut records: Vec<Record>, done: OnDurable) -> io::Result<()> {
+        // A received payload is a slice of a larger buffer, which the cache would keep uncounted.
+        for record in &mut records {
+            record.payload = Bytes::copy_from_slice(&record.payload);
+        }
         let mut index = self.index().lock();
         let mut before = index.marks.last.map(|last| last.index);
         for record in &records {

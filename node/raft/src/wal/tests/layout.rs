@@ -82,3 +82,14 @@ fn each_sync_is_recorded_once_by_the_next_batch() {
     put(&mut tail, 10);
     assert_eq!(take(&mut tail)[8], Kind::Entry as u8);
 }
+
+#[test]
+fn a_cached_entry_does_not_keep_its_receive_buffer() {
+    let wal = open(&SimulatedDisk::default()).unwrap();
+    let buffer = Bytes::from(vec![7; 65_536]);
+    let mut received = records(0, 1, 0..1);
+    received[0].payload = buffer.slice(..10);
+    durably(|done| wal.group(0).append(received, done)).unwrap();
+    assert!(wal.group(0).is_cached(0));
+    assert!(buffer.is_unique());
+}
