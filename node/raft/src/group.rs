@@ -371,6 +371,8 @@ impl Group {
             .filter(|_| self.wal.space() == Space::Enough)
             .unwrap_or_default();
         self.transfers.retain(|to| targets.contains_key(&to));
+        let is_damaged = |index| self.log.unreadable.contains(index);
+        self.transfers.forget_blocked(is_damaged);
         let upto = self.transfers.hold(upto, &self.matched());
         let purge = self.raft.trigger().purge_log(upto).await;
         purge.map_err(|_| SnapshotError::Stopped)

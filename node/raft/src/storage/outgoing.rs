@@ -74,6 +74,13 @@ impl OutgoingSnapshots {
         self.by_receiver.lock().retain(|to, _| is_receiver(*to));
     }
 
+    /// Forgets the receivers whose next entry is damaged. They need a newer snapshot, which Raft
+    /// sends only after it has purged that entry.
+    pub(crate) fn forget_blocked(&self, is_damaged: impl Fn(u64) -> bool) {
+        let mut transfers = self.by_receiver.lock();
+        transfers.retain(|_, it| !(it.installed && is_damaged(it.reached + 1)));
+    }
+
     /// The oldest snapshot that is being sent.
     pub(crate) fn oldest(&self) -> Option<SnapshotFile> {
         let transfers = self.by_receiver.lock();
@@ -156,6 +163,15 @@ mod tests {
         assert_eq!(state(), (None, 90));
         transfers.began(2, &newer);
         transfers.ended(2);
+        assert_eq!(state(), (None, 90));
+
+        // A damaged entry ends the hold only after the receiver has reached it.
+        transfers.began(2, &newer);
+        transfers.forget_blocked(|_| true);
+        transfers.installed(2);
+        transfers.forget_blocked(|index| index != 8);
+        assert_eq!(state(), (None, 7));
+        transfers.forget_blocked(|index| index == 8);
         assert_eq!(state(), (None, 90));
     }
 }
