@@ -130,7 +130,13 @@ impl Node {
         // Only a start repairs an entry that is damaged before it is applied and has no copy.
         let is_damaged = self.disk().is_some_and(|it| it.damaged_file().is_some());
         let needs_start = is_damaged && process.last_error.borrow().contains("damaged");
-        let needs_start = needs_start && matches!(end, End::Exited(_));
+        let needs_start = needs_start
+            && match end {
+                End::Exited(_) => true,
+                // A start reads the log once to repair it, and again to apply it.
+                End::Refused(_) => process.was_damaged.get(),
+                _ => false,
+            };
         let is_excused =
             process.had_disk_error.get() || needs_start || is_expected || is_old_gateway;
         let name = &self.name;

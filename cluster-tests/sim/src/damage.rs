@@ -46,6 +46,9 @@ pub(crate) async fn inject(run: &Run, damage: Damage, step: &Step) {
             _ => of_file(&disk, damage),
         };
         if done.is_some() {
+            if let Some(process) = node.process() {
+                process.was_damaged.set(true);
+            }
             fired(&Action::Damage(damage).name());
         }
     }

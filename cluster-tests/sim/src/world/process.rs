@@ -63,6 +63,8 @@ pub(crate) struct Process {
     pub(crate) last_error: RefCell<String>,
     /// Whether a call to the disk has failed in this run.
     pub(crate) had_disk_error: Cell<bool>,
+    /// Whether its files were damaged after it started.
+    pub(crate) was_damaged: Cell<bool>,
     pub(crate) durable_log: RefCell<DurableLog>,
     /// Replaces the runtime's clock during a pause.
     pub(super) manual_clock: Cell<Option<Duration>>,
@@ -121,6 +123,7 @@ impl Process {
             wall_offset_ms: Cell::default(),
             last_error: RefCell::default(),
             had_disk_error: Cell::default(),
+            was_damaged: Cell::default(),
             durable_log: RefCell::default(),
             manual_clock: Cell::default(),
             recorder: Box::new(recorder),
