@@ -103,6 +103,18 @@ impl Accounts {
         self.shares.len() + self.identities.len()
     }
 
+    /// Frees as much as one item can add, and leaves the accounts unusable. Returns false if they
+    /// were empty.
+    pub(super) fn free_some(&mut self) -> bool {
+        self.rooms.remove_at(0);
+        self.identities.remove_at(0);
+        for _ in 0..2 {
+            self.ranking.accounts.remove_at(0);
+            self.ranking.lighter_shares.remove_at(0);
+        }
+        self.shares.remove_at(0).is_some()
+    }
+
     /// Whether a publisher has an item in a room.
     pub(super) fn has_share(&self, room: &str, owner: Option<&str>) -> bool {
         let room = self.rooms.get(room).map(|it| it.id);

@@ -63,6 +63,8 @@ pub(super) struct FairQueue<T: Item> {
     protected: Size,
     /// The accounts of the unprotected items, and those of the protected items.
     accounts: [Accounts; 2],
+    /// The former accounts, which a rebuild frees in steps. They are not part of a snapshot.
+    discarded: Vec<Accounts>,
     /// Set while the accounts are rebuilt: the items from this position on are in no account. At
     /// position zero, the old accounts have not been discarded yet.
     pub(super) unweighed: Option<Position>,
@@ -97,6 +99,7 @@ impl<T: Item> FairQueue<T> {
             uncharged: Size::default(),
             protected: Size::default(),
             accounts: [capacity.unit(); 2].map(Accounts::new),
+            discarded: Vec::new(),
             unweighed: None,
             former_accounts: 0,
         }
@@ -299,14 +302,17 @@ impl<T: Item> FairQueue<T> {
         let next = self.unweighed.take_if(|_| budget.has_work())?;
         if next == Position::ZERO {
             budget.spend(self.charged_count() / LOOKUPS_PER_UNIT);
-            self.accounts = [unit; 2].map(Accounts::new);
+            let former = std::mem::replace(&mut self.accounts, [unit; 2].map(Accounts::new));
+            self.discarded.extend(former);
         }
+        self.discarded.retain_mut(Accounts::free_some);
         budget.spend(1);
         let (index, _) = self.items.find(&next);
-        let item = self
-            .items
-            .at(index)
-            .filter(|_| index < self.charged_count())?;
+        if index >= self.charged_count() {
+            self.discarded = Vec::new();
+            return None;
+        }
+        let item = self.items.at(index)?;
         self.accounts[usize::from(item.is_protected())].add(item);
         self.unweighed = Some(item.position().next());
         Some(item.position())

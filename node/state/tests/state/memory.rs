@@ -307,3 +307,25 @@ fn a_delayed_measurement_rejects_only_heavy_namespaces() {
     let results = group.ops(&["publish server /busy", "publish server /quiet"]);
     assert_eq!(results, [OVERLOADED, OpResult::Done]);
 }
+
+#[test]
+fn a_changed_limit_frees_the_former_accounts_in_slices() {
+    let settings = "retention_ms=1 room_rules=/:*:9000000:0";
+    let mut group = Group::configured(FEATURE_LEVEL, settings);
+    repeat(&mut group, 0..20_000, "publish server / to=room:{n}");
+    (0..100).for_each(|_| group.line("tick +10"));
+    let change = format!("configure {settings} retention_count=500000");
+    let lines = std::iter::once(&*change).chain(["tick"; 100]);
+    let heap = Vec::from_iter(lines.map(|it| allocation_counter::measure(|| group.line(it))));
+    assert!(!group.state.has_backlog());
+    let freed = heap
+        .iter()
+        .map(|it| it.count_total as i64 - it.count_current);
+    assert!(freed.sum::<i64>() > 2_000, "nothing was rebuilt");
+    // The accounts take about 4 MB. Each entry replaces a part of them.
+    let mut grown = 0;
+    for entry in heap {
+        grown += entry.bytes_current;
+        assert!(grown.abs() < 1 << 20, "the heap changed by {grown} bytes");
+    }
+}
