@@ -43,6 +43,25 @@ pub(super) fn first_missing(files: &GroupFiles) -> Option<u64> {
     }
 }
 
+async fn truncate_from(files: &GroupFiles, index: u64) -> io::Result<()> {
+    let last = index
+        .checked_sub(1)
+        .and_then(|last| files.log.log.next_known(last));
+    files.log.clone().truncate_after(last.map(to_log_id)).await
+}
+
+/// Fails if no damaged file explains a hole after the snapshot. A lost purge explains only the
+/// holes that the snapshot covers.
+fn check_holes(files: &GroupFiles, wal: &Wal) -> io::Result<()> {
+    let is_damaged = wal.needs_repair() || files.snapshots.damaged_at_start.is_some();
+    match first_missing(files) {
+        Some(index) if files.log.holds(index) && !is_damaged => Err(io::Error::other(format!(
+            "entry {index} is missing, so this node's log is incomplete. {RECOVERY_ADVICE}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
 /// The members that one round of requests can ask.
 struct Sources<'a> {
     reachable: Vec<Source<'a>>,
@@ -68,9 +87,10 @@ impl<'a> AtStart<'a> {
     ) -> Result<Self, StartError> {
         let mut pending = Vec::new();
         for id in 0..groups {
-            let (dir, wal) = (local.data_dir.clone(), wal.clone());
-            let opened = blocking(move || GroupFiles::open(&dir, &wal, id)).await;
+            let (dir, shared) = (local.data_dir.clone(), wal.clone());
+            let opened = blocking(move || GroupFiles::open(&dir, &shared, id)).await;
             let mut files = opened.map_err(|error| start_error(id, &error))?;
+            check_holes(&files, wal).map_err(|error| start_error(id, &error))?;
             files.log.page_bytes = local.peers.memory.stream_page_bytes();
             pending.push(files);
         }
@@ -258,10 +278,7 @@ impl<'a> AtStart<'a> {
         );
         self.record_loss().await?;
         self.purge_holes(files).await?;
-        let last = index
-            .checked_sub(1)
-            .and_then(|last| files.log.log.next_known(last));
-        files.log.clone().truncate_after(last.map(to_log_id)).await
+        truncate_from(files, index).await
     }
 
     async fn record_loss(&self) -> io::Result<()> {
@@ -279,8 +296,13 @@ impl<'a> AtStart<'a> {
 
     /// Makes a complete group's files consistent with each other.
     async fn finish(&self, files: &GroupFiles) -> io::Result<()> {
+        // A lost end may have replaced the entries that the snapshot contradicts.
+        let (log, end) = (&files.log.log, files.snapshot_end());
+        if self.wal.has_loss() && end.is_some_and(|end| log.conflicts_with(from_log_id(&end))) {
+            truncate_from(files, log.marks().settled_next()).await?;
+        }
         self.purge_holes(files).await?;
-        let marks = files.log.log.marks();
+        let marks = log.marks();
         let last = marks.last.map(to_log_id).max(files.snapshot_end());
         if let Some(index) = files.snapshots.damaged_at_start {
             if last.is_none_or(|last| last.index < index) {

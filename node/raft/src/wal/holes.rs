@@ -31,6 +31,12 @@ impl GroupLog {
         self.index().lock().agrees_with(id)
     }
 
+    /// Whether this log certainly has another, uncommitted entry at the index of `id`.
+    pub(crate) fn conflicts_with(&self, id: EntryId) -> bool {
+        let differs = |own: EntryId| own.term < id.term || (own.index == id.index && own != id);
+        id.index >= self.marks().settled_next() && self.next_known(id.index).is_some_and(differs)
+    }
+
     /// Whether an earlier entry of this log is certainly in every log that contains `anchor`.
     pub(crate) fn leads_to(&self, id: EntryId, anchor: EntryId) -> bool {
         let entries = self.index().lock();

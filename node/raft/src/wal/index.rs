@@ -4,6 +4,7 @@
 //! the newest entries. Older payloads are read from the segments.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter::successors;
 
 use bytes::Bytes;
 use roomcast_types::ids::GroupId;
@@ -228,8 +229,16 @@ impl Index {
         if self.marks.last.map(|last| last.index) >= Some(upto.index) {
             return;
         }
+        // An archived entry is committed, even if damage has removed its commit mark.
+        let stored = successors(self.next_stored(committed), |at| self.next_stored(at + 1));
+        let archived: Vec<_> = stored
+            .take_while(|at| *at <= upto.index)
+            .filter_map(|at| Some((at, self.slot(at)?)))
+            .filter(|(_, slot)| slot.position.segment.is_archive())
+            .collect();
         self.truncate(committed.min(self.marks.next()));
         self.start_after_gap();
+        self.sparse.extend(archived);
         self.marks.last = Some(upto);
         self.terms.push_back((upto.index, upto.term));
     }

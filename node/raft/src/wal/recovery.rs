@@ -90,7 +90,17 @@ pub(super) fn recover(
     }
     let newest = present.iter().rev().find(|id| !id.is_archive()).copied();
     let durable = newest.map_or(0, |id| sync_marker.durable_offset(id));
-    let segments = live_segments(disk, options, newest, durable, &present)?;
+    let segments = match live_segments(disk, options, newest, durable, &present) {
+        // The lost frames may have recorded the deletion.
+        Err(OpenError::Missing { file }) if has_lost_end(disk, options, newest, sync_marker)? => {
+            tracing::warn!(
+                file,
+                "the log has lost its end; a missing file counts as deleted"
+            );
+            present.clone()
+        }
+        listed => listed?,
+    };
     let mut replay = Replay {
         disk,
         options,
@@ -121,6 +131,22 @@ pub(super) fn recover(
         catalog: replay.catalog,
         damaged: replay.damaged,
     })
+}
+
+/// Whether synced frames are missing at the end of the newest segment, or were at an earlier start.
+fn has_lost_end(
+    disk: &dyn Disk,
+    options: &Options,
+    newest: Option<SegmentId>,
+    sync_marker: &SyncMarker,
+) -> Result<bool, OpenError> {
+    let Some(newest) = newest else {
+        return Ok(false);
+    };
+    let durable = sync_marker.durable_offset(newest);
+    let mut reader = SegmentReader::open(disk, newest, options.owner)?;
+    while !matches!(reader.scan(durable)?, Scanned::End(_)) {}
+    Ok(reader.position().offset < durable || sync_marker.has_recorded_loss())
 }
 
 /// Deletes files that an interrupted deletion or an unfinished archive left behind.
@@ -192,10 +218,6 @@ fn listed_segments(
                 continue;
             }
             Scanned::End(_) if durable == SEALED => return Ok(present.clone()),
-            // The damaged last frame may have recorded a deletion.
-            Scanned::End(End::Torn) if reader.position().offset < durable => {
-                return Ok(&segments & present);
-            }
             Scanned::End(_) => return Ok(segments),
         };
         let named = u32::try_from(frame.head.index).map(SegmentId);
@@ -483,7 +505,9 @@ impl Replay<'_> {
 
     /// Checks that every entry that Raft has not purged is present, unless damage explains a hole.
     fn check(&self) -> Result<(), OpenError> {
-        let is_intact = self.damaged.ids().iter().all(|id| id.is_archive());
+        // A lost end may have recorded a purge.
+        let is_intact =
+            !self.sync_marker.loss() && self.damaged.ids().iter().all(|id| id.is_archive());
         for (group, index) in self.groups.iter().enumerate() {
             let marks = index.marks;
             if is_intact

@@ -118,6 +118,11 @@ impl SyncMarker {
         if segment == newest { offset } else { 0 }
     }
 
+    /// Like [`Self::loss`], but also valid before [`Self::check`].
+    pub(super) fn has_recorded_loss(&self) -> bool {
+        lock_for_io(&self.files).position == LOSS
+    }
+
     /// Records a loss durably, because the log will look intact at the next startup.
     pub(super) fn record_loss(&self) -> io::Result<()> {
         let mut files = lock_for_io(&self.files);

@@ -6,6 +6,8 @@ use roomcast_types::fuzz::Mutator;
 use super::*;
 use crate::wal::VerifyCursor;
 use crate::wal::frame::Position;
+use crate::wal::segment::SEGMENT_HEADER_BYTES;
+use crate::wal::tail::Tail;
 
 /// Returns a small, cleanly closed log and its expected contents.
 fn closed_log() -> (SimulatedDisk, Vec<Expected>) {
@@ -354,7 +356,7 @@ fn damage_in_the_last_batch_after_a_crash_is_reported_and_later_entries_stay() {
         assert_eq!(next, if byte < last { 7 } else { 6 }, "byte {byte}");
         wal.close();
     }
-    for byte in super::super::segment::SEGMENT_HEADER_BYTES as usize..end {
+    for byte in SEGMENT_HEADER_BYTES as usize..end {
         let damaged = crashed.copy();
         damaged.flip("log-0000000000", byte, 1);
         let wal = open(&damaged).unwrap();
@@ -364,6 +366,45 @@ fn damage_in_the_last_batch_after_a_crash_is_reported_and_later_entries_stay() {
     let wal = open(&before).unwrap();
     assert!(!wal.has_loss());
     wal.close();
+}
+
+/// The lost frames have recorded the purge and the deletions, so files and entries seem missing.
+#[test]
+fn a_log_opens_in_doubt_after_it_has_lost_any_synced_end() {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    Step::Append(0, 1, 40).run(&wal).unwrap();
+    wal.shared.put_durably(Tail::seal).unwrap();
+    for step in [Step::Append(0, 1, 2), Step::Purge(0, 39), Step::Reclaim] {
+        step.run(&wal).unwrap();
+    }
+    assert_eq!(wal.group(0).lacking(&[1]), [1]);
+    let (crashed, end) = (disk.copy(), wal.shared.tail.lock().synced);
+    for len in (SEGMENT_HEADER_BYTES..end.offset).rev() {
+        let damaged = crashed.copy();
+        damaged.cut(&end.segment.name(), len as usize);
+        // The first two starts end before their first write.
+        for _ in 0..2 {
+            let started = Wal::recover(Arc::new(damaged.clone()), options(), Arc::new(|_| {}));
+            let (wal, _) = started.unwrap_or_else(|error| panic!("{len} bytes: {error}"));
+            assert!(wal.has_loss(), "{len} bytes");
+        }
+        for _ in 0..2 {
+            let started = open(&damaged).unwrap_or_else(|error| panic!("{len} bytes: {error}"));
+            assert!(started.has_loss(), "{len} bytes");
+            for index in 0..42 {
+                let found = started.group(0).read(index).unwrap();
+                assert!(found.is_none() || found == wal.group(0).read(index).unwrap());
+            }
+        }
+        // A node purges up to its snapshot, and catches up.
+        let started = open(&damaged).unwrap();
+        Step::Jump(0, 1, 50).run(&started).unwrap();
+        assert_eq!(started.group(0).lacking(&[0, 3]), [0; 0], "{len} bytes");
+        started.clear_loss().unwrap();
+        started.close();
+        assert!(!open(&damaged).unwrap().has_loss(), "{len} bytes");
+    }
 }
 
 /// A killed process leaves a partial write. It was never acknowledged, so it is not a loss.

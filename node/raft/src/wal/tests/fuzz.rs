@@ -116,7 +116,7 @@ fn use_log(wal: &Wal) {
         let unpurged = marks.first()..marks.next();
         for index in (0..70).chain(unpurged.clone().take(1000)) {
             let is_hole = log.read(index).unwrap().is_none() && unpurged.contains(&index);
-            assert!(!is_hole || !wal.damaged_files().is_empty());
+            assert!(!is_hole || wal.has_loss() || !wal.damaged_files().is_empty());
         }
         let id = EntryId {
             term: marks.last.map_or(1, |last| last.term + 1),

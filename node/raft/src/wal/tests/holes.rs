@@ -58,3 +58,16 @@ fn a_substitute_is_served_and_counted_until_its_entry_is_removed() {
         assert_eq!(log.substitute_bytes(), 0, "{removal:?}");
     }
 }
+
+#[test]
+fn only_an_uncommitted_entry_of_another_term_conflicts() {
+    let wal = open(&SimulatedDisk::default()).unwrap();
+    for step in [Step::Append(0, 2, 5), Step::Committed(0, 2)] {
+        step.run(&wal).unwrap();
+    }
+    for (term, expected) in [(1, vec![3, 4]), (2, vec![]), (3, vec![3, 4])] {
+        let conflicts =
+            (0..7).filter(|&index| wal.group(0).conflicts_with(EntryId { term, index }));
+        assert_eq!(Vec::from_iter(conflicts), expected, "term {term}");
+    }
+}
