@@ -18,8 +18,9 @@ use crate::plan::Retention;
 use crate::run::Run;
 use crate::world::{clock, fail, pick};
 
-/// A node can lose its lease this long after a fault has ended.
-const AFTERMATH: Duration = Duration::from_secs(5);
+/// A node can lose its lease or a peer connection this long after a fault has ended. The keepalive
+/// of a half-open data connection fails after six seconds.
+const AFTERMATH: Duration = Duration::from_secs(7);
 
 pub(crate) async fn check(run: &'static Run, backend: JoinHandle<Option<Backend>>) {
     run.clients.phase.set(Phase::Finishing);
