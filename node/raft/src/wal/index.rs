@@ -230,10 +230,8 @@ impl Index {
             return;
         }
         // An archived entry is committed, even if damage has removed its commit mark.
-        let stored = successors(self.next_stored(committed), |at| self.next_stored(at + 1));
-        let archived: Vec<_> = stored
-            .take_while(|at| *at <= upto.index)
-            .filter_map(|at| Some((at, self.slot(at)?)))
+        let archived: Vec<_> = self
+            .stored(committed, upto.index)
             .filter(|(_, slot)| slot.position.segment.is_archive())
             .collect();
         self.truncate(committed.min(self.marks.next()));
@@ -392,6 +390,13 @@ impl Index {
         let dense = Some(dense).filter(|at| at - self.first < self.slots.len() as u64);
         let sparse = self.sparse.range(from..).next().map(|(index, _)| *index);
         dense.into_iter().chain(sparse).min()
+    }
+
+    /// Iterates over the stored entries from `first` to `last`, and skips gaps of any length.
+    pub(super) fn stored(&self, first: u64, last: u64) -> impl Iterator<Item = (u64, Slot)> {
+        successors(self.next_stored(first), |at| self.next_stored(at + 1))
+            .take_while(move |at| *at <= last)
+            .filter_map(|at| Some((at, self.slot(at)?)))
     }
 
     /// Whether the dense slots end with the last entry, as [`Self::push`] requires.

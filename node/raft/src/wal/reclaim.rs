@@ -251,11 +251,9 @@ impl Wal {
         if is_damaged && index.marks.first() < index.marks.next().min(last + 1) {
             return true;
         }
-        let first = index.next_stored(first.max(index.marks.first()));
-        std::iter::successors(first, |at| index.next_stored(at + 1))
-            .take_while(|at| *at <= last)
-            .filter_map(|at| index.slot(at))
-            .any(|slot| slot.position.segment == id)
+        index
+            .stored(first.max(index.marks.first()), last)
+            .any(|(_, slot)| slot.position.segment == id)
     }
 
     /// Inspects a bounded number of files, starting after `cursor` and wrapping around.
