@@ -122,12 +122,9 @@ async fn leadership_moves_on_request() {
     let mut cluster = Cluster::with_long_timeouts(3).await;
     let old = cluster.leader(1).await;
     let new = (old + 1) % 3;
-    let to = cluster.specs[new].id;
     let mut watched = cluster.node(new).consensus.watch(1);
     let consensus = &cluster.node(old).consensus;
-    // A new leader has not heard from every node yet.
-    until("it answers", || consensus.successors(1).contains(&to)).await;
-    consensus.transfer_leader(1, to).await.unwrap();
+    cluster.transfer_leader(1, new).await;
     until("the new leader leads", || {
         watched.borrow_and_update().leading
     })
@@ -144,9 +141,15 @@ async fn leadership_is_handed_only_to_a_node_that_can_take_it() {
     let ids = cluster.specs.iter().map(|spec| spec.id);
     let ids: Vec<_> = ids.collect();
     let (gone, alive) = ((leader + 1) % 3, (leader + 2) % 3);
-    cluster.kill(gone).await;
     let consensus = cluster.node(leader).consensus.clone();
-    until("it is missed", || consensus.successors(0) == [ids[alive]]).await;
+    // Otherwise, the node would count as missed until its first response arrives.
+    until("both respond", || consensus.successors(0).len() == 2).await;
+    cluster.kill(gone).await;
+    until("it is missed", || {
+        let obstacle = consensus.transfer_obstacle(0, ids[gone]);
+        obstacle.is_some_and(|it| it.contains("respond")) && consensus.successors(0) == [ids[alive]]
+    })
+    .await;
     for (to, why) in [
         (ids[leader], "leads"),
         (ids[gone], "respond"),
