@@ -19,6 +19,7 @@ mod repair;
 mod small_files;
 mod suite;
 mod transfer;
+mod uncommitted;
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

@@ -15,6 +15,7 @@ use crate::startup::open_log;
 use crate::storage::identity::Identity;
 use crate::storage::log_store::LogStore;
 use crate::types::{Content, LogEntry, log_id};
+use crate::wal::Wal;
 
 /// Copies a directory like `cp -a`. Files that a running node deletes meanwhile are skipped.
 fn copy(from: &Path, to: &Path) {
@@ -297,9 +298,8 @@ async fn copies_of_all_disks_start_together() {
     }
 }
 
-/// Appends an entry that no other node has to a stopped node's log, as if the node had been killed
-/// while leading.
-async fn leave_tail(cluster: &Cluster, slot: usize, group: GroupId) {
+/// Opens a stopped node's log. Each call starts a new segment.
+pub(super) async fn stopped_log(cluster: &Cluster, slot: usize) -> Wal {
     let spec = &cluster.specs[slot];
     let config = config(
         spec.id,
@@ -308,7 +308,13 @@ async fn leave_tail(cluster: &Cluster, slot: usize, group: GroupId) {
         cluster.timings,
     );
     let identity = Identity::load(&spec.dir).unwrap().unwrap();
-    let wal = open_log(&config, &identity).await.unwrap();
+    open_log(&config, &identity).await.unwrap()
+}
+
+/// Appends an entry that no other node has to a stopped node's log, as if the node had been killed
+/// while leading.
+async fn leave_tail(cluster: &Cluster, slot: usize, group: GroupId) {
+    let wal = stopped_log(cluster, slot).await;
     let mut store = LogStore::new(wal.group(group), Arc::default());
     let last = store.end().1.unwrap();
     let entry = LogEntry {

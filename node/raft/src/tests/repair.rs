@@ -9,7 +9,7 @@ use crate::offline::StoppedNode;
 const SNAPSHOTS: &str = "groups/0/snapshots";
 
 /// Flips a bit of a command in one of a node's directories.
-fn damage(cluster: &Cluster, slot: usize, dir: &str, number: usize) {
+pub(super) fn damage(cluster: &Cluster, slot: usize, dir: &str, number: usize) {
     let text = format!("<command {number}>");
     for file in fs::read_dir(cluster.specs[slot].dir.join(dir)).unwrap() {
         let path = file.unwrap().path();
