@@ -11,12 +11,14 @@ use crate::api;
 use crate::checks::durability::{CHECKPOINT, ENTRY, HEADER_BYTES, number};
 use crate::cluster::Node;
 use crate::plan::{Action, Damage, Step};
-use crate::run::Run;
+use crate::run::{LIVENESS_BOUND, Run};
 use crate::world::disk::{Disk, SECTOR_BYTES, StoredFile};
 use crate::world::process::End;
 use crate::world::{clock, fired, note, one_in, pick, random, reached};
 
 const SYNC_MARKER: &str = "/log/synced";
+/// A node's verification pauses after each file, and a simulated log can have hundreds of them.
+const VERIFICATION_PER_FILE: Duration = Duration::from_millis(250);
 
 pub(crate) async fn inject(run: &Run, damage: Damage, step: &Step) {
     let _turn = run.operator.lost_disk.lock().await;
@@ -55,7 +57,11 @@ pub(crate) async fn inject(run: &Run, damage: Damage, step: &Step) {
     sleep(Duration::from_millis(step.for_ms)).await;
     drop(holds);
     run.cluster.last_fault.set(clock::now());
-    run.until("repair", async || is_repaired(run).await).await;
+    let disks = nodes.iter().filter_map(|node| node.disk());
+    let count = disks.map(|disk| files(&disk, "/log/").len() as u32).max();
+    let bound = LIVENESS_BOUND + VERIFICATION_PER_FILE * count.unwrap_or_default();
+    run.within(bound, "repair", async || is_repaired(run).await)
+        .await;
     run.cluster.last_fault.set(clock::now());
     reached("all damage repaired");
 }

@@ -20,7 +20,7 @@ use crate::world::{self, clock, fail, network, note};
 use crate::{api, checks, faults, moments};
 
 /// How long anything may take while no fault is active.
-const LIVENESS_BOUND: Duration = Duration::from_secs(60);
+pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(60);
 /// A bound for the whole run, in case a wait has none.
 const RUN_BOUND: Duration = Duration::from_secs(1_800);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -160,7 +160,7 @@ impl Run {
         self.within(LIVENESS_BOUND, promise, attempt).await
     }
 
-    async fn within<T>(
+    pub(crate) async fn within<T>(
         &self,
         bound: Duration,
         promise: &str,
