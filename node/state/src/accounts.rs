@@ -149,7 +149,10 @@ impl Accounts {
         let is_same_share = |(_, one): &(u64, &T), (_, other): &(u64, &T)| {
             one.room() == other.room() && one.owner() == other.owner()
         };
-        for run in items.chunk_by_mut(is_same_share) {
+        let mut runs = Vec::from_iter(items.chunk_by_mut(is_same_share));
+        // Ascending names fill the leaves of the tree.
+        runs.sort_unstable_by_key(|run| run[0].1.room());
+        for run in runs {
             run.sort_unstable_by_key(|(_, item)| item.position());
             self.change(run[0].1, |share| {
                 run.iter().for_each(|(_, item)| share.add(*item, unit));

@@ -292,7 +292,7 @@ impl GroupState {
             namespace.rooms.push((Arc::clone(&name), room));
             Ok(name)
         })?;
-        read_events(from, version, &mut namespace)?;
+        read_events(from, version, &mut namespace, &names)?;
         read_shares(from, version, &mut namespace)?;
         if version >= FORMAT_OF_EXACT_RULES {
             namespace

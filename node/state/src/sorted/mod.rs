@@ -151,7 +151,7 @@ mod tests {
 
     use super::*;
 
-    /// Eight of these fill a leaf, so a few thousand need four levels.
+    /// Nine of these fill a leaf, so a few thousand need four levels.
     type Large = (usize, [usize; 31]);
 
     const KEYS: usize = 3_001;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Keyed;
 
-/// The most bytes of a leaf's items. The first change after a clone copies them.
+/// About the most bytes of a leaf's items. The first change after a clone copies them.
 const LEAF_BYTES: usize = 2_048;
 
 const CHILDREN_MAX: usize = 16;
@@ -29,9 +29,10 @@ pub(super) struct Child<T: Keyed> {
 }
 
 impl<T: Keyed> Node<T> {
+    /// A leaf that splits at its end keeps as many items as fit into `LEAF_BYTES`.
     const ITEMS_MAX: usize = {
         assert!(LEAF_BYTES / size_of::<T>() >= 4 * ENTRIES_MIN);
-        LEAF_BYTES / size_of::<T>()
+        LEAF_BYTES / size_of::<T>() + ENTRIES_MIN - 1
     };
 
     pub(super) fn len(&self) -> usize {

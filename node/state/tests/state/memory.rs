@@ -117,7 +117,9 @@ fn the_counted_memory_is_close_to_the_heap_for_every_kind_of_growth() {
             "{percent:?} % of {} bytes each: {workload}",
             counted / count as i64
         );
-        if !percent.iter().all(|percent| (40..=110).contains(percent)) {
+        let is_close = percent.iter().all(|percent| (40..=110).contains(percent));
+        // Decoding needs temporary lists.
+        if !is_close || 100 * decoded.bytes_max as i64 / counted > 125 {
             wrong.push(workload);
         }
     }

@@ -49,7 +49,7 @@ fn events_rooms_and_namespaces_are_compact() {
         (
             "event with a rule",
             heap(RULE, 20_000, 2_000, 1) / 20_000,
-            150,
+            140,
         ),
         (
             "room with four events",

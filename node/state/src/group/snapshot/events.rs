@@ -51,19 +51,24 @@ pub(super) fn write_events(
     }
 }
 
+/// `names` lists the namespace's rooms in order.
 pub(super) fn read_events(
     from: &mut Reader<'_>,
     version: u8,
     namespace: &mut Namespace,
+    names: &[Arc<str>],
 ) -> Result<(), SnapshotError> {
     let has_flags = version >= FORMAT_OF_UNTRUSTED_USERS;
     let pinned = match version {
         4..FORMAT_OF_UNTRUSTED_USERS => from.count()?,
         _ => 0,
     };
-    let mut owners = Vec::new();
+    let (mut owners, mut deleted) = (Vec::new(), Vec::new());
+    // Each event changes a room, and a vector is much faster to change than the tree.
+    let mut tracks = Vec::with_capacity(names.len());
+    tracks.extend(namespace.rooms.iter().map(|(_, room)| room.track.clone()));
     for number in 0..from.count()? {
-        let mut event = read_event(from, namespace)?;
+        let mut event = read_event(from, names, &mut tracks, &mut namespace.broadcasts)?;
         let (mut is_pinned, mut is_deleted) = (number < pinned, false);
         if has_flags {
             (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
@@ -81,27 +86,33 @@ pub(super) fn read_events(
             return Err(SnapshotError::Invalid("event position"));
         }
         restore_event(namespace, event, is_pinned)?;
-        if is_deleted {
-            namespace.delete(position);
-        }
+        deleted.extend(is_deleted.then_some(position));
     }
+    for (index, track) in tracks.into_iter().enumerate() {
+        let (_, room) = namespace.rooms.at_mut(index).expect("it has a track");
+        room.track = track;
+    }
+    deleted.into_iter().for_each(|it| namespace.delete(it));
     Ok(())
 }
 
 /// Reads the fields that every format has, and adds the event to its rooms.
 fn read_event(
     from: &mut Reader<'_>,
-    namespace: &mut Namespace,
+    names: &[Arc<str>],
+    tracks: &mut [Track],
+    broadcasts: &mut Track,
 ) -> Result<EventMeta, SnapshotError> {
     let (position, at_us, bytes) = (from.position()?, from.past_time()?, from.int32()?);
     let rooms = from.list(|from| {
-        let room = namespace.rooms.at_mut(from.count()?);
-        let (name, room) = room.ok_or(SnapshotError::Invalid("room"))?;
-        restore_position(&mut room.track, position)?;
+        let number = from.count()?;
+        let room = names.get(number).zip(tracks.get_mut(number));
+        let (name, track) = room.ok_or(SnapshotError::Invalid("room"))?;
+        restore_position(track, position)?;
         Ok(Arc::clone(name))
     })?;
     if rooms.is_empty() {
-        restore_position(&mut namespace.broadcasts, position)?;
+        restore_position(broadcasts, position)?;
     }
     Ok(EventMeta {
         position,
