@@ -204,9 +204,9 @@ mod tests {
                 assert_eq!(list.last(), set.last().copied());
                 assert!(list.after(at).eq(set.iter().copied().filter(|it| *it > at)));
             }
-            let mut anew = Positions::default();
-            set.iter().for_each(|it| anew.push(*it));
-            assert_eq!(list, anew);
+            let mut rebuilt = Positions::default();
+            set.iter().for_each(|it| rebuilt.push(*it));
+            assert_eq!(list, rebuilt);
         }
     }
 }

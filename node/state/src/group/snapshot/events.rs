@@ -64,7 +64,7 @@ pub(super) fn read_events(
         _ => 0,
     };
     let (mut owners, mut deleted) = (Vec::new(), Vec::new());
-    // Each event changes a room, and a vector is much faster to change than the tree.
+    // The vector saves one descent of the tree of rooms for each event.
     let mut tracks = Vec::with_capacity(names.len());
     tracks.extend(namespace.rooms.iter().map(|(_, room)| room.track.clone()));
     for number in 0..from.count()? {
