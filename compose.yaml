@@ -4,6 +4,7 @@ name: roomcast
 
 x-settings: &settings
   ROOMCAST_MODE: development
+  ROOMCAST_STRICT: "on"
   ROOMCAST_DATA_DIR: /var/lib/roomcast/node
   ROOMCAST_CLIENT_ADDR: 0.0.0.0:3000
   ROOMCAST_API_ADDR: 0.0.0.0:4000

@@ -57,7 +57,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk is nearly full: new writes are rejected"
-          description: "free space on the data directory's disk or enlarge it, or lower retention or retention-bytes; if lowering them frees no space within a minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks"
+          description: "free space on the data directory's disk or enlarge it, or lower retention or retention-bytes and run `roomcast config confirm`; if that frees no space within a minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks"
       - alert: RoomcastPeerDown
         expr: "roomcast_peer_up < 1"
         for: 5m
@@ -218,14 +218,30 @@ groups:
         annotations:
           summary: "TLS handshakes on the peer port are failing, from another node or an unknown host: {{ $labels.reason }}"
           description: "compare the peer certificates of the nodes; see docs/guides/tls.md#peer-port"
+      - alert: RoomcastEventsHidden
+        expr: "roomcast_events_hidden > 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a change of retention hides events: they are deleted when its grace period ends"
+          description: "to restore the events, put the previous retention settings back; to delete them now, run `roomcast config confirm`; see docs/guides/monitoring.md#hidden-events"
+      - alert: RoomcastAccessSettingsDiffer
+        expr: "roomcast_access_differences > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "access settings differ between nodes: a client's permissions depend on its node"
+          description: "unless a change is still rolling out, give every node the same value of the setting that `roomcast status` names; see docs/guides/monitoring.md#differing-access-settings"
       - alert: RoomcastFileRefused
         expr: "roomcast_file_refused > 0"
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "the changed file for {{ $labels.key }} is invalid: its previous contents stay in effect"
-          description: "look up the error in the node's server log, and correct the file; see docs/guides/settings.md"
+          summary: "the changed file for {{ $labels.key }} is invalid: its previous contents stay in effect only until the node restarts"
+          description: "look up the error in the node's server log, and correct the file before the node restarts; for the key `config`, then send SIGHUP again; see docs/guides/settings.md"
       - alert: RoomcastTokenKeysMissing
         expr: "roomcast_provider_keys < 1"
         for: 1m

@@ -67,8 +67,8 @@ tests:
                 the disk is nearly full: new writes are rejected
               description: >-
                 free space on the data directory's disk or enlarge it, or lower retention or
-                retention-bytes; if lowering them frees no space within a minute, you must free
-                space or enlarge the disk; see docs/guides/disks.md#full-disks
+                retention-bytes and run `roomcast config confirm`; if that frees no space within a
+                minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks
 
   - name: memory that is nearly used up for five minutes, by each node's own limit
     interval: 1m
@@ -282,3 +282,39 @@ tests:
               description: >-
                 raise peer-round-trip on all nodes, or fix the network between them; see
                 docs/guides/monitoring.md#round-trips
+
+  - name: hidden events are reported until they are restored or deleted
+    interval: 1m
+    input_series:
+      - series: 'roomcast_events_hidden{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0 5x3 0x3
+    alert_rule_test:
+      - alertname: RoomcastEventsHidden
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
+            exp_annotations:
+              summary: >-
+                a change of retention hides events: they are deleted when its grace period ends
+              description: >-
+                to restore the events, put the previous retention settings back; to delete them now,
+                run `roomcast config confirm`; see docs/guides/monitoring.md#hidden-events
+      - {alertname: RoomcastEventsHidden, eval_time: 6m}
+
+  - name: access settings that differ only during a rollout raise no alert
+    interval: 1m
+    input_series:
+      - series: 'roomcast_access_differences{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x20 0 1x40
+    alert_rule_test:
+      - {alertname: RoomcastAccessSettingsDiffer, eval_time: 20m}
+      - alertname: RoomcastAccessSettingsDiffer
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
+            exp_annotations:
+              summary: >-
+                access settings differ between nodes: a client's permissions depend on its node
+              description: >-
+                unless a change is still rolling out, give every node the same value of the setting
+                that `roomcast status` names; see docs/guides/monitoring.md#differing-access-settings

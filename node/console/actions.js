@@ -2,11 +2,12 @@
 // Actions that change the cluster. Each opens a confirmation dialog that describes the effect,
 // focuses the Cancel button, and then shows the result or the error.
 
-import { act } from "./api.js";
+import { Refusal, act } from "./api.js";
 import { cluster } from "./cluster.js";
 import { byId, element, note, patch } from "./dom.js";
+import { nodeName, withHostNames } from "./names.js";
 import { wake } from "./poll.js";
-import { several } from "./words.js";
+import { capitalised, several } from "./words.js";
 
 /**
  * @typedef {object} Question
@@ -15,6 +16,14 @@ import { several } from "./words.js";
  * @property {string} button
  * @property {() => Promise<string>} act runs the action and returns a success message
  */
+
+/** @param {unknown} error */
+function failure(error) {
+  const why = error instanceof Refusal ? error : new Refusal(0, "incomplete response");
+  const message = withHostNames(why.message);
+  if (why.uncertain) return note("away", `Outcome unknown: ${message}. Repeat the request.`);
+  return note("bad", why.denied ? `Not applied: ${message}.` : `Failed: ${message}`);
+}
 
 /** @param {Question} question */
 function ask({ title, says, button, act: carryOut }) {
@@ -35,8 +44,9 @@ function ask({ title, says, button, act: carryOut }) {
       go.remove();
       wake();
     } catch (error) {
-      patch(outcome, [note("bad", `Failed: ${/** @type {Error} */ (error).message}`)]);
-      go.disabled = false;
+      patch(outcome, [failure(error)]);
+      // The same token would be denied again, and nodes raise an alert on repeated denials.
+      go.disabled = error instanceof Refusal && error.denied;
     }
     close.textContent = "Close";
     close.focus();
@@ -65,10 +75,11 @@ function warning(id) {
 
 /** @param {number} id */
 export function drain(id) {
+  const name = nodeName(id);
   const sessions = cluster.nodes.get(id)?.series?.now.sessions;
   const clients = sessions ? `Its ${several(sessions, "client")}` : "Its clients";
   ask({
-    title: `Drain node ${id}?`,
+    title: `Drain ${name}?`,
     says: [
       paragraph(
         `${clients} will reconnect to other nodes and recover without missing events. ` +
@@ -76,10 +87,10 @@ export function drain(id) {
       ),
       warning(id),
     ],
-    button: `Drain node ${id}`,
+    button: `Drain ${name}`,
     act: async () => {
       await act("/v1/drain", {}, { node: id });
-      return `Node ${id} is draining.`;
+      return `${capitalised(name)} is draining.`;
     },
   });
 }
@@ -133,6 +144,55 @@ export function disconnect(namespace, { id, identity, rooms }) {
     act: async () => {
       await act("/v1/disconnect-sockets", { namespace, rooms: [id], close: true });
       return "The socket is disconnected.";
+    },
+  });
+}
+
+/** @param {string} identity */
+export function revoke(identity) {
+  ask({
+    title: `Revoke ${identity}?`,
+    says: [
+      paragraph(
+        "All sessions of this user end, in every namespace. " +
+          "The tokens that the user has now are rejected for 30 days.",
+      ),
+      paragraph(
+        "The user can reconnect with a token that has a later issue time (iat), or where no " +
+          "token is required. To keep the user out, first block the account in your login service.",
+      ),
+    ],
+    button: "Revoke",
+    act: async () => {
+      await act("/v1/revoke", { identity });
+      return "The user's tokens are revoked, and the sessions have ended.";
+    },
+  });
+}
+
+/**
+ * @param {string} namespace
+ * @param {import("./answers.js").Logged} logged
+ * @param {string} preview the event's arguments, as the list shows them
+ * @param {() => void} onDeleted
+ */
+export function deleteEvent(namespace, { offset, event }, preview, onDeleted) {
+  ask({
+    title: "Delete this event?",
+    says: [
+      paragraph(element("b", {}, event), " ", element("code", {}, preview)),
+      paragraph(
+        "Event ",
+        element("code", {}, offset),
+        ` in ${namespace} is removed permanently from the history and replays of all its rooms. `,
+        "Clients that have already received the event keep it.",
+      ),
+    ],
+    button: "Delete",
+    act: async () => {
+      await act("/v1/delete-event", { namespace, offset });
+      onDeleted();
+      return "The event is deleted.";
     },
   });
 }

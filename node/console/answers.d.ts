@@ -75,6 +75,8 @@ export interface Problems {
   problems: Problem[];
   unreached: { node: number; message: string }[];
   round_trips: RoundTrip[];
+  config_warnings?: { text: string; nodes: number[] }[];
+  hosts?: { node: number; host: string; gateway: boolean }[];
 }
 
 export type Values = (number | null)[];
@@ -153,6 +155,7 @@ export interface Logged {
   args: unknown[];
   attachments: string[];
   at: number;
+  sender: { identity: string | null } | null;
 }
 
 export interface Lifecycle {

@@ -7,6 +7,8 @@ const KEPT_AS = "roomcast-token";
 // After this timeout, a hung node counts as unreachable.
 const ANSWER_MS = 8000;
 const [UNKNOWN, FORBIDDEN] = [401, 403];
+// A node or a proxy reports with these statuses that a request may have been applied.
+const UNCERTAIN = [502, 504];
 
 /** @typedef {Record<string, string | number | boolean | null | undefined>} Query */
 
@@ -22,6 +24,10 @@ export class Refusal extends Error {
 
   get silent() {
     return this.status === 0;
+  }
+
+  get uncertain() {
+    return this.silent || UNCERTAIN.includes(this.status);
   }
 
   get denied() {

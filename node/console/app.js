@@ -8,11 +8,13 @@ import { byId, element, patch } from "./dom.js";
 import { showExplain } from "./explain.js";
 import { groups } from "./groups.js";
 import { wanted } from "./links.js";
+import { nodeName } from "./names.js";
 import { nodes } from "./nodes.js";
 import { plots } from "./plots.js";
 import { showProblems } from "./problems.js";
 import { showRooms } from "./rooms.js";
 import { showSettings } from "./settings.js";
+import { capitalised } from "./words.js";
 
 /**
  * @param {Element} place
@@ -61,7 +63,7 @@ function route() {
 function showAnswering() {
   const { status, failure } = cluster;
   const node = byId("node");
-  node.textContent = status ? `Node ${status.node_id}` : "…";
+  patch(node, [status ? capitalised(nodeName(status.node_id)) : "…"]);
   node.className = `state ${failure?.silent ? "bad" : status ? "good" : ""}`;
   node.title = status ? `Serves this page; version ${status.version}` : "";
   document.body.classList.toggle("stale", failure !== null);

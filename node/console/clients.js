@@ -4,7 +4,8 @@
 import { read } from "./api.js";
 import { cluster } from "./cluster.js";
 import { element, note, section } from "./dom.js";
-import { address, namespaceLink, socketLink } from "./links.js";
+import { identityLink, namespaceLink, socketLink } from "./links.js";
+import { nodeName, shortName, withHostNames } from "./names.js";
 import { keep } from "./poll.js";
 import { table } from "./table.js";
 import { time } from "./words.js";
@@ -30,7 +31,9 @@ async function everywhere(path, key, query = {}) {
     members.map(({ id }) => read(path, { ...query, node: id })),
   );
   const failures = answers.flatMap((answer, index) =>
-    answer.status === "rejected" ? [`node ${members[index].id}: ${answer.reason.message}`] : [],
+    answer.status === "rejected"
+      ? [`${nodeName(members[index].id)}: ${withHostNames(answer.reason.message)}`]
+      : [],
   );
   const items = answers.flatMap((answer, index) =>
     answer.status === "fulfilled"
@@ -47,7 +50,7 @@ async function everywhere(path, key, query = {}) {
 const SLOW = [
   ["Socket", ({ namespace, socket, identity }) => socketLink(namespace, socket, identity), "name"],
   ["Namespace", ({ namespace }) => namespaceLink(namespace)],
-  ["Node", ({ node }) => node],
+  ["Node", ({ node }) => shortName(node)],
   ["Delivered up to", ({ delivered }) => element("code", {}, delivered)],
 ];
 
@@ -55,7 +58,7 @@ const SLOW = [
 function who({ namespace, identity, socket }) {
   if (namespace === null || (identity === null && socket === null)) return identity ?? "–";
   if (socket) return socketLink(namespace, socket, identity);
-  return element("a", { href: address("explain", { namespace, identity }) }, identity);
+  return identity && identityLink(namespace, identity);
 }
 
 /** @param {string} text */
@@ -67,7 +70,7 @@ const REFUSED = [
   ["Type", ({ kind, event }) => (event ? `${kind} ${event}` : kind)],
   ["Client", who],
   ["Namespace", ({ namespace }) => (namespace === null ? "–" : namespaceLink(namespace))],
-  ["Node", ({ node }) => node],
+  ["Node", ({ node }) => shortName(node)],
   ["Reason", ({ code, message }) => element("span", {}, message, small(code)), "wide"],
 ];
 

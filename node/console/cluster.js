@@ -44,6 +44,11 @@ export function watch(show, signal) {
   show();
 }
 
+/** @type {Promise<void>} resolves after the first attempt to read the host names */
+export const hostsRead = new Promise((done) =>
+  watchers.add(() => (cluster.problems ?? cluster.problemsFailure ?? cluster.failure) && done()),
+);
+
 const tell = () => watchers.forEach((show) => show());
 
 /** @param {unknown} error */

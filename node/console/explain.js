@@ -1,10 +1,12 @@
 // @ts-check
 // The Explain view: a timeline for a socket, identity, offset or key that shows what was delivered.
 
-import { disconnect } from "./actions.js";
+import { disconnect, revoke } from "./actions.js";
 import { read } from "./api.js";
+import { hostsRead } from "./cluster.js";
 import { element, note, section } from "./dom.js";
 import { address, namespaceLink, roomLink } from "./links.js";
+import { withHostNames } from "./names.js";
 import { keep, wake } from "./poll.js";
 import { shortened, time } from "./words.js";
 
@@ -65,13 +67,22 @@ function told({ lines, verdict }) {
       "li",
       { class: one.level },
       element("time", {}, one.at_ms === null ? "" : time(one.at_ms)),
-      element("span", {}, one.text),
+      element("span", {}, withHostNames(one.text)),
     );
   return [
-    verdict && element("p", { class: "verdict" }, verdict),
+    verdict && element("p", { class: "verdict" }, withHostNames(verdict)),
     element("ol", { class: "story" }, ...lines.map(line)),
   ];
 }
+
+/** @param {string | null | undefined} identity a guest has none, and cannot be revoked */
+const revokeButton = (identity) =>
+  identity &&
+  element(
+    "button",
+    { type: "button", class: "danger", onclick: () => revoke(identity) },
+    "Revoke user…",
+  );
 
 /**
  * @param {string} namespace
@@ -108,6 +119,7 @@ function facts(namespace, socket) {
       { type: "button", class: "danger", onclick: () => disconnect(namespace, socket) },
       "Disconnect…",
     ),
+    revokeButton(identity),
   ];
 }
 
@@ -117,7 +129,7 @@ function facts(namespace, socket) {
  * @param {AbortSignal} signal
  */
 export function showExplain(place, parameters, signal) {
-  const { namespace = "/", socket } = parameters;
+  const { namespace = "/", socket, identity } = parameters;
   place.append(section("Why did an event not arrive?", form(parameters)));
   if (!FIELDS.some(([name]) => parameters[name])) {
     const hint =
@@ -127,14 +139,24 @@ export function showExplain(place, parameters, signal) {
     return;
   }
   const answer = element("div", {});
-  const explain = () => read("/v1/explain", { namespace, ...parameters });
+  const explain = async () =>
+    (await Promise.all([read("/v1/explain", { namespace, ...parameters }), hostsRead]))[0];
   keep(answer, EXPLAIN_MS, explain, told, signal);
   if (!socket) {
+    if (identity) {
+      const user = [element("b", {}, identity), revokeButton(identity)];
+      place.append(section("User", element("div", { class: "bar-above" }, ...user)));
+    }
     place.append(section("Timeline", answer));
     return;
   }
   const card = element("div", {});
-  const find = async () => (await read("/v1/sockets", { namespace, room: socket })).sockets[0];
+  const find = async () => {
+    /** @type {{sockets: import("./answers.js").Socket[]}} */
+    const { sockets } = await read("/v1/sockets", { namespace, room: socket });
+    // Other sockets can be members of this socket's room.
+    return sockets.find(({ id }) => id === socket);
+  };
   keep(card, SOCKET_MS, find, (found) => facts(namespace, found), signal);
   const halves = element("div", { class: "halves" }, section("Timeline", answer));
   halves.append(section("Socket", card));

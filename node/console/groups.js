@@ -5,6 +5,7 @@ import { handOver } from "./actions.js";
 import { cluster } from "./cluster.js";
 import { element, note, section } from "./dom.js";
 import { namespaceLink } from "./links.js";
+import { shortName } from "./names.js";
 import { table } from "./table.js";
 import { count } from "./words.js";
 
@@ -38,7 +39,7 @@ const GROUP = [
 /** @type {import("./table.js").Column<Backend>[]} */
 const BACKEND = [
   ["Backend", ({ name }) => name],
-  ["Node", ({ node }) => node, "figure"],
+  ["Node", ({ node }) => shortName(node)],
   ["Open calls", ({ open_calls: calls }) => count(calls), "figure"],
   [
     "Namespaces",

@@ -39,3 +39,10 @@ export const roomLink = (namespace, room) =>
  */
 export const socketLink = (namespace, socket, identity) =>
   element("a", { href: address("explain", { namespace, socket }) }, identity ?? socket);
+
+/**
+ * @param {string} namespace
+ * @param {string} identity
+ */
+export const identityLink = (namespace, identity) =>
+  element("a", { href: address("explain", { namespace, identity }) }, identity);

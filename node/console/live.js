@@ -1,9 +1,10 @@
 // @ts-check
 // The live list of a room's events. It shows a bounded number of lines.
 
+import { deleteEvent } from "./actions.js";
 import { element, note, patch } from "./dom.js";
 import { follow } from "./follow.js";
-import { address, socketLink } from "./links.js";
+import { address, identityLink, socketLink } from "./links.js";
 import { count, shortened, time } from "./words.js";
 
 const BEFORE = 30;
@@ -26,22 +27,36 @@ const BECAME = {
 
 /**
  * @param {string} namespace
- * @param {import("./answers.js").Logged} logged
+ * @param {import("./answers.js").Logged} logged history and streams contain only stored events
+ * @param {(offset: string) => void} onDeleted
  */
-function eventLine(namespace, { offset, event, args, attachments, at }) {
+function eventLine(namespace, logged, onDeleted) {
+  const { offset, event, args, attachments, at, sender } = logged;
   const text = args.map((argument) => JSON.stringify(argument)).join(", ");
   const binary = attachments.length > 0 ? ` + ${count(attachments.length)} binary` : "";
+  const preview = shortened(text, ARGUMENTS_SHOWN) + binary;
+  const remove = {
+    type: "button",
+    "aria-label": `Delete event ${offset}…`,
+    onclick: () => deleteEvent(namespace, logged, preview, () => onDeleted(offset)),
+  };
   const why = {
     href: address("explain", { namespace, offset }),
     title: "Explain the delivery of this event",
   };
   return element(
     "li",
-    {},
+    { "data-offset": offset },
     element("time", {}, time(at)),
     element("b", {}, event),
-    element("code", {}, shortened(text, ARGUMENTS_SHOWN) + binary),
-    element("a", why, offset),
+    element("code", {}, preview),
+    element(
+      "span",
+      { class: "about" },
+      sender?.identity && identityLink(namespace, sender.identity),
+      element("a", why, offset),
+      element("button", remove, "Delete…"),
+    ),
   );
 }
 
@@ -94,6 +109,12 @@ export function live(namespace, room, signal) {
   /** @param {string} words */
   const remark = (words) => add(() => element("li", { class: "became" }, words));
 
+  /** @param {string} offset the list may have been reloaded while the dialog was open */
+  const markDeleted = (offset) =>
+    lines
+      .querySelector(`[data-offset="${CSS.escape(offset)}"]`)
+      ?.replaceWith(element("li", { class: "became" }, `Event ${offset} was deleted`));
+
   /** @type {import("./follow.js").Follower} */
   const follower = {
     begun(events) {
@@ -101,7 +122,7 @@ export function live(namespace, room, signal) {
       events.forEach((event) => follower.event(event));
       remark("Live from here, including joins and leaves");
     },
-    event: (event) => add(() => eventLine(namespace, event)),
+    event: (event) => add(() => eventLine(namespace, event, markDeleted)),
     lifecycle: (record) => add(() => lifecycleLine(namespace, record)),
     gap: () => remark("Some events at this point are no longer retained"),
     broken: (why) =>

@@ -4,6 +4,7 @@
 import { drain } from "./actions.js";
 import { cluster } from "./cluster.js";
 import { drawn, element, note, section } from "./dom.js";
+import { nodeName, shortName, withHostNames } from "./names.js";
 import { table } from "./table.js";
 import { bytes, count, known, lasted, milliseconds, percent } from "./words.js";
 
@@ -37,7 +38,7 @@ function standing({ member, about }) {
     const silence = member.last_contact_ms;
     return state("bad", silence === null ? "down" : `down for ${lasted(silence)}`, member.error);
   }
-  if (about.error) return state("away", "no data", about.error);
+  if (about.error) return state("away", "no data", withHostNames(about.error));
   if (about.status && !about.status.ready) return state("away", "not ready", about.status.reason);
   return state("good", "up", member?.votes === false ? "learner (no vote)" : null);
 }
@@ -104,7 +105,7 @@ const drainButton = ({ id, member }) =>
   member?.up !== false &&
   element(
     "button",
-    { type: "button", "aria-label": `Drain node ${id}…`, onclick: () => drain(id) },
+    { type: "button", "aria-label": `Drain ${nodeName(id)}…`, onclick: () => drain(id) },
     "Drain…",
   );
 
@@ -125,8 +126,17 @@ const PLACE = [
   ["", drainButton, "action"],
 ];
 
-/** @param {string} head @returns {import("./table.js").Column<Node>} */
-const name = (head) => [head, ({ id }) => id, "numbered"];
+/** @param {Node} node the ID stays visible, because commands and server logs use it */
+function label({ id }) {
+  const text = shortName(id);
+  return element("span", {}, text, !text.includes(String(id)) && small(`ID ${id}`));
+}
+
+/** @type {import("./table.js").Column<Node>[]} */
+const MEMBER = [["Node", label, "numbered"], ...FIGURES, ["Disk", disk], ...PLACE];
+
+/** @type {import("./table.js").Column<Node>[]} */
+const GATEWAY = [["Gateway", label, "numbered wide"], ...FIGURES, ...PLACE];
 
 /** @param {import("./answers.js").Status} status */
 export function nodes(status) {
@@ -143,15 +153,15 @@ export function nodes(status) {
     about: member.up ? about(member.id) : { status: about(member.id).status },
   }));
   const edge = gateways.map((gateway) => ({ ...gateway, member: null, about: about(gateway.id) }));
+  edge.sort((a, b) => shortName(a.id).localeCompare(shortName(b.id), "en", { numeric: true }));
   const key = (/** @type {Node} */ { id }) => id;
   return [
     section(
       "Nodes",
       core.length > 0
-        ? table("Nodes", core, key, [name("Node"), ...FIGURES, ["Disk", disk], ...PLACE])
+        ? table("Nodes", core, key, MEMBER)
         : note("soft", "The cluster is not bootstrapped yet. Start all of its initial nodes."),
     ),
-    edge.length > 0 &&
-      section("Gateways", table("Gateways", edge, key, [name("Gateway"), ...FIGURES, ...PLACE])),
+    edge.length > 0 && section("Gateways", table("Gateways", edge, key, GATEWAY)),
   ];
 }

@@ -16,6 +16,7 @@ const PAGE = 30;
 /**
  * @typedef {object} Line
  * @property {string} name
+ * @property {string} label the name in the legend
  * @property {string} colour a CSS class
  * @property {Values} values one for each time
  * @property {Values} [lower] drawn thin in the same colour
@@ -136,18 +137,18 @@ export function plot({ title, hint, write, binary = false, sum }, onPoint) {
     pointed === null ? (all.at(-1) ?? all.at(-2) ?? null) : all[pointed];
 
   const tell = () => {
-    const there = lines.map(({ name, colour, values: all, lower }) => {
+    const there = lines.map(({ name, label, colour, values: all, lower }) => {
       const value = valueOf(all);
       const text = lower ? `${count(valueOf(lower))} / ${write(value)}` : write(value);
-      return { name, colour, value, text };
+      return { name, label, colour, value, text };
     });
     const known = numbers(there.map(({ value }) => value));
     total.textContent = known.length > 0 ? write(sum(known)) : "–";
     const span = lasted((times.at(-1) ?? 0) - (times[0] ?? 0));
     when.textContent = pointed === null ? `last ${span}` : time(times[pointed]);
     patch(values, [
-      ...there.map(({ name, colour, text }) =>
-        element("span", { class: colour }, element("i", {}, name), text),
+      ...there.map(({ name, label, colour, text }) =>
+        element("span", { class: colour }, element("i", { title: name }, label), text),
       ),
     ]);
     const x = ((pointed ?? 0) / Math.max(1, last())) * WIDTH;
@@ -157,7 +158,7 @@ export function plot({ title, hint, write, binary = false, sum }, onPoint) {
     area.setAttribute("aria-valuemin", "0");
     area.setAttribute("aria-valuemax", String(last()));
     area.setAttribute("aria-valuenow", String(pointed ?? last()));
-    const spoken = there.map(({ name, text }) => `node ${name}: ${text}`);
+    const spoken = there.map(({ name, text }) => `${name}: ${text}`);
     area.setAttribute("aria-valuetext", `${when.textContent}, ${spoken.join(", ")}`);
   };
 

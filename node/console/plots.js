@@ -3,6 +3,7 @@
 
 import { cluster } from "./cluster.js";
 import { element } from "./dom.js";
+import { legendNames, nodeName } from "./names.js";
 import { plot } from "./plot.js";
 import { at } from "./series.js";
 import { bytes, count, milliseconds } from "./words.js";
@@ -38,9 +39,12 @@ export function plots() {
   const place = element("section", {}, element("h2", {}, "Activity"), all);
 
   const draw = () => {
+    const labels = legendNames([...cluster.nodes.keys()]);
     // A node keeps its colour even when other nodes have no history.
     const known = [...cluster.nodes].flatMap(([id, { history }], rank) =>
-      history ? [{ name: String(id), colour: `line-${rank % COLOURS}`, history }] : [],
+      history
+        ? [{ name: nodeName(id), label: labels[rank], colour: `line-${rank % COLOURS}`, history }]
+        : [],
     );
     place.hidden = known.length === 0;
     if (known.length === 0) return;
@@ -58,8 +62,9 @@ export function plots() {
     const places = hour.slice(Math.min(Math.max(first, 0), hour.length - least));
     const times = places.map((one) => one * everyMs);
     KINDS.forEach(({ of, lower }, index) => {
-      const lines = known.map(({ name, colour, history }) => ({
+      const lines = known.map(({ name, label, colour, history }) => ({
         name,
+        label,
         colour,
         values: places.map((one) => at(history, of, one)),
         lower: lower === undefined ? lower : places.map((one) => at(history, lower, one)),

@@ -1,8 +1,9 @@
 // @ts-check
-// The banner that lists the cluster's problems and their remedies.
+// The banner that lists the cluster's problems, their remedies, and configuration warnings.
 
 import { cluster } from "./cluster.js";
 import { byId, element, patch } from "./dom.js";
+import { nodeName } from "./names.js";
 import { count, known, listed, several, time } from "./words.js";
 
 const TITLE = "Roomcast console";
@@ -16,7 +17,7 @@ function unreadable() {
     /** @type {Problem} */ ({ level: "error", name: "Console", nodes: [], what, help, see: "" }),
   ];
   if (failure?.silent) {
-    const name = status ? `node ${status.node_id}` : "the node";
+    const name = status ? nodeName(status.node_id) : "the node";
     const past = status ? `The data shown is from ${time(heardAt)}. ` : "";
     return problem(
       `${name}, which serves this page, does not respond`,
@@ -31,7 +32,7 @@ function unreadable() {
 /** @param {number[]} nodes */
 function reporters(nodes) {
   if (nodes.length === 0) return "";
-  return `Reported by node${nodes.length === 1 ? "" : "s"} ${listed(nodes)}.`;
+  return `Reported by ${listed(nodes.map(nodeName))}.`;
 }
 
 /** @param {Problem} problem */
@@ -71,6 +72,21 @@ function item(problem) {
   );
 }
 
+/** As in `roomcast status`, configuration warnings do not count as problems. */
+function configWarnings() {
+  const all = cluster.problems?.config_warnings ?? [];
+  if (all.length === 0) return null;
+  const lines = all.map(({ text, nodes }) =>
+    element("li", { "data-key": text }, text, element("small", {}, reporters(nodes))),
+  );
+  return element(
+    "details",
+    { class: "notices", "data-key": "notices", open: true },
+    element("summary", { class: "away" }, several(all.length, "configuration warning")),
+    element("ol", {}, ...lines),
+  );
+}
+
 function summary() {
   const { nodes = [], gateways = [], groups = [] } = cluster.status ?? {};
   const sum = (/** @type {"connected" | "away"} */ what) =>
@@ -91,6 +107,7 @@ export function showProblems() {
   patch(byId("problems"), [
     calm && element("p", { class: "calm" }, "No problems found"),
     all.length > 0 && element("ul", {}, ...all.map(item)),
+    configWarnings(),
   ]);
   // The summary changes with every connect, so screen readers do not announce it.
   byId("summary").textContent = summary();

@@ -32,15 +32,24 @@ const NAMESPACE = [
 const state = (away) =>
   element("b", { class: away ? "state away" : "state good" }, away ? "away" : "connected");
 
-/** @param {AbortSignal} signal */
-const namespaces = (signal) =>
+/**
+ * @param {boolean} openSingle whether to go to the rooms if there is exactly one namespace
+ * @param {AbortSignal} signal
+ */
+const namespaces = (openSingle, signal) =>
   pages(
     {
       name: "Namespaces",
       hint: "Search namespaces",
       read: async (query) => {
         const answer = await read("/v1/namespaces", { ...query });
-        return { items: /** @type {Namespace[]} */ (answer.namespaces), next: answer.next };
+        const items = /** @type {Namespace[]} */ (answer.namespaces);
+        // A list that the operator already uses stays open when it shrinks.
+        if (items.length > 1 || answer.next || query.search) openSingle = false;
+        if (openSingle && items.length === 1 && !signal.aborted) {
+          location.replace(address("rooms", { namespace: items[0].name }));
+        }
+        return { items, next: answer.next };
       },
       key: ({ name }) => name,
       columns: NAMESPACE,
@@ -144,10 +153,10 @@ const way = (...steps) => element("nav", { class: "way", "aria-label": "Breadcru
  * @param {import("./links.js").Parameters} parameters
  * @param {AbortSignal} signal
  */
-export function showRooms(place, { namespace, room }, signal) {
-  const start = element("a", { href: address("rooms") }, "Namespaces");
+export function showRooms(place, { namespace, room, all }, signal) {
+  const start = element("a", { href: address("rooms", { all: true }) }, "Namespaces");
   if (namespace === undefined) {
-    place.append(section("Namespaces", namespaces(signal)));
+    place.append(section("Namespaces", namespaces(!all, signal)));
   } else if (room === undefined) {
     place.append(
       way(start, element("b", {}, namespace)),

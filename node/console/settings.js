@@ -3,6 +3,7 @@
 
 import { cluster, watch, watchNodes } from "./cluster.js";
 import { element, note, patch } from "./dom.js";
+import { nodeName } from "./names.js";
 import { table } from "./table.js";
 import { listed, time } from "./words.js";
 
@@ -14,7 +15,7 @@ function settings() {
   const differing = (/** @type {string} */ key) =>
     nodes.flatMap(([id, { status }]) => {
       const here = status?.settings.find((setting) => setting.key === key)?.here ?? null;
-      return here === null ? [] : [`node ${id} has ${here || "no value"}`];
+      return here === null ? [] : [`${nodeName(id)} has ${here || "no value"}`];
     });
   const all = (cluster.status?.settings ?? []).map((one) => ({
     ...one,
@@ -26,7 +27,7 @@ function settings() {
 /** @param {Setting} setting */
 function changed({ node, since_ms: since }) {
   if (since === null) return "–";
-  return node === null ? time(since) : `${time(since)}, by node ${node}`;
+  return node === null ? time(since) : `${time(since)}, by ${nodeName(node)}`;
 }
 
 /** @type {import("./table.js").Column<Setting>[]} */

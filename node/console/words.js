@@ -62,6 +62,9 @@ export function time(ms) {
 export const several = (number, one, many = `${one}s`) =>
   `${count(number)} ${number === 1 ? one : many}`;
 
+/** @param {string} text */
+export const capitalised = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
 /** @param {(string | number)[]} items */
 export function listed(items) {
   if (items.length < 2) return items.join("");

@@ -220,7 +220,7 @@ async fn nodes_with_seeds_are_restored_and_others_join_them() {
     }
 }
 
-async fn back_up(cluster: &Cluster) -> PathBuf {
+pub(crate) async fn back_up(cluster: &Cluster) -> PathBuf {
     let file = cluster.folder().join("backup");
     let (api, to) = (cluster.addrs[0].api.to_string(), file.to_str().unwrap());
     let said = roomcast(&["backup", "--api", &api, "--to", to]).await;
@@ -229,7 +229,7 @@ async fn back_up(cluster: &Cluster) -> PathBuf {
 }
 
 /// Replaces the first `members` nodes with restored ones at the same addresses.
-async fn restore_in_place(cluster: &mut Cluster, members: usize, file: &Path) {
+pub(crate) async fn restore_in_place(cluster: &mut Cluster, members: usize, file: &Path) {
     for node in 0..members {
         cluster.nodes[node].kill9().unwrap();
     }

@@ -324,6 +324,19 @@ async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_th
 
     retain("1s");
     cluster.nodes[follower].hang_up().unwrap();
+    // The events stay on the disks until their grace period ends.
+    eventually(2 * LATER, POLL, || async {
+        let retention = metric(
+            &cluster.metrics(follower).await,
+            "roomcast_setting",
+            &["key=\"retention\""],
+        );
+        ensure(retention == 1000.0, "the new retention is not in effect")?;
+        let response = http::post(cluster.addrs[follower].api, "/v1/confirm-settings", "{}").await;
+        let is_confirmed = response.as_ref().is_ok_and(|it| it.status == 200);
+        ensure(is_confirmed, format!("{response:?}"))
+    })
+    .await;
     for node in 0..3 {
         wait_low(&cluster, node, false).await;
         wait_published(&cluster, node, "after").await;

@@ -56,6 +56,7 @@ mod restart;
 mod resume;
 mod rust_client;
 mod setting_changes;
+mod setting_mistakes;
 mod settings;
 mod slow_consumers;
 mod snapshots;

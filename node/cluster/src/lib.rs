@@ -55,5 +55,6 @@ pub use socket::{
     PACKET_REQUEST, PLAIN_PID_PREFIX, PendingAck,
 };
 pub use tasks::digest::Digest;
+pub use tasks::grace::GraceSummary;
 pub use tasks::pinned::PinnedEvents;
 pub use tasks::settings::{OwnSettings, SettingInForce, SettingsMemory};

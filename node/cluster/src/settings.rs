@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use roomcast_proto::command::{CrowdPolicy, RoomRetention, Settings};
-use roomcast_state::{LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
+use roomcast_state::{LEVEL_OF_GRACE, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
 use roomcast_types::units;
 
 /// One replicated setting.
@@ -19,6 +19,7 @@ pub struct Setting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unit {
     Milliseconds,
+    MillisecondsOrOff,
     Bytes,
     Count,
     /// Retention overrides. The numeric value is their count.
@@ -61,6 +62,12 @@ pub const SETTINGS: &[Setting] = &[
         copy: |to, from| to.room_retentions.clone_from(&from.room_retentions),
     },
     number!("retention-min", Milliseconds, retention_min_ms),
+    Setting {
+        flag: "retention-grace",
+        unit: Unit::MillisecondsOrOff,
+        get: |settings| settings.retention_grace_ms.unwrap_or_default(),
+        copy: |to, from| to.retention_grace_ms = from.retention_grace_ms,
+    },
     number!("retention-bytes", Bytes, retention_bytes),
     number!("retention-count", Count, retention_count),
     number!("resume-window", Milliseconds, resume_window_ms),
@@ -104,6 +111,7 @@ impl Setting {
     /// The feature level below which apply ignores the setting.
     pub(crate) fn feature_level(&self) -> u32 {
         match self.flag {
+            "retention-grace" => LEVEL_OF_GRACE,
             "retention-by-room" => LEVEL_OF_ROOM_RULES,
             "sessions-per-identity-max" | "sessions-per-identity-policy" => LEVEL_OF_RIGHTS,
             _ => 0,
@@ -119,7 +127,8 @@ impl Setting {
     pub fn text(&self, settings: &Settings) -> String {
         let number = self.number(settings);
         match self.unit {
-            Unit::Milliseconds => show_ms(number),
+            Unit::MillisecondsOrOff if number == 0 => "off".to_owned(),
+            Unit::Milliseconds | Unit::MillisecondsOrOff => show_ms(number),
             Unit::Bytes => units::show_bytes(number),
             Unit::Count => number.to_string(),
             Unit::Namespaces => by_namespace(settings),

@@ -43,7 +43,7 @@ const RESTART_S = 12;
 const BACK_MS = 90000;
 const VIEWS = {
   cluster: "#cluster",
-  namespaces: "#rooms",
+  namespaces: "#rooms?all=true",
   namespace: `#rooms?${new URLSearchParams({ namespace: NAMESPACE })}`,
   room: `#rooms?${new URLSearchParams({ namespace: NAMESPACE, room: HOSTILE })}`,
   clients: "#clients",
@@ -95,7 +95,10 @@ async function checkNumbers(window, clients) {
   await soon("it counts as many sockets as there are clients", async () =>
     (await shown(window, "#summary")).includes(`${count} sockets`),
   );
-  await show(window, "namespace");
+  await press(window, "Rooms");
+  await soon("Rooms opens the only namespace", async () =>
+    (await shown(window, ".way")).includes(NAMESPACE),
+  );
   await soon("the lobby has as many members as joined it", async () =>
     new RegExp(`^lobby\\s+${count}$`, "m").test(await shown(window, "table")),
   );
@@ -162,6 +165,83 @@ async function checkDisconnect(window, [victim]) {
   await press(window, "Close");
 }
 
+const dialogSays = (window, words) => async () => (await shown(window, "#dialog")).includes(words);
+
+async function checkDelete(window, api) {
+  for (const kind of ["volatile", "transient", "logged"]) {
+    const event = { namespace: NAMESPACE, rooms: [HOSTILE], event: `spam-${kind}`, class: kind };
+    await api("publish", event);
+  }
+  const list = () => shown(window, ".events");
+  const query = new URLSearchParams({ namespace: NAMESPACE, room: HOSTILE });
+  const history = async () => (await api(`history?${query}`)).events.map(({ event }) => event);
+  await until("the stored event", async () => (await list()).includes("spam-logged"));
+  claim("unstored events cannot be deleted", !/spam-(volatile|transient)/.test(await list()));
+  await window.run(`document.querySelector(".events button").click()`);
+  await soon("the confirmation names the event", dialogSays(window, "spam-logged"));
+  const before = await history();
+  claim("nothing is deleted before the confirmation", before.pop() === "spam-logged");
+  await press(window, "Delete");
+  await soon("the deletion is reported", dialogSays(window, "The event is deleted"));
+  await soon("history loses only that event", async () => `${await history()}` === `${before}`);
+  claim("the list no longer shows the event", !(await list()).includes("spam-logged"));
+  await press(window, "Close");
+}
+
+async function checkRevoke(window, api) {
+  await show(window, "explain");
+  await until("the user's page", () => shown(window, ".bar-above .danger"));
+  await press(window, "Revoke user…");
+  await press(window, "Revoke");
+  await soon("the revocation is reported", dialogSays(window, "tokens are revoked"));
+  const { revocations } = await api("revocations");
+  claim("only that user is revoked", revocations.map(({ identity }) => identity).join() === VICTIM);
+  await press(window, "Close");
+}
+
+// Gives the page's modules a made-up report, because `roomcast dev` starts no gateways.
+async function checkGatewayNames(window) {
+  const hosts = ["a", "b", "b", "chat-gateway-7d9f8b6c5d-x2k9p", "c.east", "c.west"];
+  const report = {
+    status: { gateways: [{ id: 20 }] },
+    problems: {
+      problems: [],
+      hosts: hosts.map((host, index) => ({ node: 7 + index, host, gateway: true })),
+      config_warnings: [{ text: HOSTILE, nodes: [1, 7] }],
+    },
+  };
+  await window.run(`(async () => {
+    const { cluster } = await import("/console/cluster.js");
+    const { legendNames, nodeName, withHostNames } = await import("/console/names.js");
+    const { showProblems } = await import("/console/problems.js");
+    const real = { ...cluster };
+    Object.assign(cluster, ${JSON.stringify(report)});
+    showProblems();
+    self.named = {
+      names: [1, 7, 8, 9, 20].map(nodeName).join(),
+      legend: legendNames([1, 10, 11, 12]).join(),
+      sentence: withHostNames('"my node 7" is on node 7, not node 70; use --node 7'),
+      banner: document.getElementById("problems").innerText,
+    };
+    Object.assign(cluster, real);
+    showProblems();
+  })()`);
+  const { names, legend, sentence, banner } = await until("names", () => window.run("self.named"));
+  claim("a legend abbreviates names that stay distinct", legend === "1,…x2k9p,c.east,c.west");
+  claim(
+    "a configuration warning is shown as text, with its nodes",
+    banner.includes(`${HOSTILE}\nReported by node 1 and gateway a.`),
+  );
+  claim(
+    "gateways have distinct names, with or without a host",
+    names === "node 1,gateway a,gateway b (8),gateway b (9),gateway 20",
+  );
+  claim(
+    "server text names the host, except in quotes and flags",
+    sentence === '"my node 7" is on gateway a, not node 70; use --node 7',
+  );
+}
+
 async function checkNames(window) {
   for (const view of ["namespaces", "namespace", "room", "explain"]) {
     await show(window, view);
@@ -182,7 +262,7 @@ async function checkRootCause(window, clients) {
   const places = await Promise.all(clients.slice(1).map((one) => one.emitWithAck("whereami")));
   const pids = new Set(places.filter(({ node }) => node !== 1).map(({ pid }) => pid));
   const problems = () => shown(window, "#problems");
-  const fold = `document.querySelector("#problems details")`;
+  const fold = `document.querySelector("#problems li details")`;
   const consequence = "accepts no new clients";
   try {
     for (const pid of pids) process.kill(pid, "SIGSTOP");
@@ -256,14 +336,24 @@ try {
   const chromium = await connect(browser.address);
   const url = new URL("/console", cluster.url);
   url.port = String(Number(url.port) + API_PORT);
+  const api = async (path, body) => {
+    const headers = { "content-type": "application/json" };
+    const request = body && { method: "POST", headers, body: JSON.stringify(body) };
+    const response = await fetch(new URL(`/v1/${path}`, url), request);
+    if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
+    return response.json();
+  };
   const window = await openWindow(chromium, DESK, url.href);
   await window.run(`window.violations = [];
     new ReportingObserver((reports) => violations.push(...reports), { buffered: true }).observe()`);
   await checkNumbers(window, clients);
   await checkEvents(window, clients);
+  await checkDelete(window, api);
+  await checkGatewayNames(window);
   await checkNames(window);
   await checkPhone(chromium, url.href);
   await checkDisconnect(window, clients);
+  await checkRevoke(window, api);
   await checkRootCause(window, clients);
   await checkDeath(window, clients);
   claim("the page broke no rule of its own policy", (await window.run("violations.length")) === 0);

@@ -1,15 +1,17 @@
 //! Loads client authentication and the permission policy, and reloads them when their files change.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_platform::files::Watched;
 use roomcast_platform::shutdown::Tasks;
 
+use super::ConfigReport;
 use crate::auth::Authenticator;
 use crate::auth::tokens::{KeyStore, TokenVerifier};
-use crate::config::{Mode, NodeConfig, Permissions};
+use crate::config::{Mode, NodeConfig, Permissions, Warning};
 use crate::pubsub::Authorizer;
 
 /// The token verifier and permission policy for Socket.IO clients.
@@ -29,8 +31,8 @@ impl ClientAccess {
         let is_development = config.mode == Mode::Development;
         let open = |path: &std::path::PathBuf| {
             let read = {
-                let path = path.clone();
-                move || Permissions::read(&path)
+                let (path, config) = (path.clone(), config.clone());
+                move || read_policy(&path, &config)
             };
             let file = Watched::open("policy-file", vec![path.clone()], read);
             let file = file.map_err(|wrong| other("policy-file", &wrong))?;
@@ -53,9 +55,16 @@ impl ClientAccess {
     }
 
     /// Starts watching the files and refreshing the issuers' keys.
-    pub(super) fn start(&self, store: impl KeyStore + 'static, tasks: &Tasks) {
+    pub(super) fn start(
+        &self,
+        store: impl KeyStore + 'static,
+        report: &Arc<ConfigReport>,
+        tasks: &Tasks,
+    ) {
         if let Some(permits) = self.permits.clone() {
-            tasks.spawn(permits.watch(tasks.token()));
+            let report = Arc::clone(report);
+            let changed = move |policy: &Arc<Permissions>| report.policy_reloaded(policy);
+            tasks.spawn(permits.watch(tasks.token(), changed));
         }
         if let Some(tokens) = &self.tokens {
             tokens.start(Arc::new(store), tasks);
@@ -90,6 +99,37 @@ impl ClientAccess {
     }
 }
 
+fn read_policy(path: &Path, config: &NodeConfig) -> Result<Permissions, String> {
+    let policy = Permissions::read(path)?;
+    if config.is_strict
+        && let Err((problem, expected)) = config.check_policy(&policy)
+    {
+        return Err(format!("the policy {problem}; expected: {expected}"));
+    }
+    match Warning::of_policy(&policy).first() {
+        Some(warning) if config.is_strict => Err(warning.to_error().to_string()),
+        _ => Ok(policy),
+    }
+}
+
 fn other(key: &str, wrong: &str) -> io::Error {
     io::Error::other(format!("{key}: {wrong}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_strict_reload_rejects_a_policy_that_admits_no_client() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "['/']\nlobby = 'join'").unwrap();
+        let mut config = NodeConfig::defaults();
+        assert_eq!(read_policy(file.path(), &config).err(), None);
+        config.is_strict = true;
+        let error = read_policy(file.path(), &config).err().unwrap();
+        assert!(error.contains("no client could connect"), "{error}");
+        config.jwt.secret_file = Some("secret".into());
+        assert_eq!(read_policy(file.path(), &config).err(), None);
+    }
 }

@@ -1,6 +1,8 @@
 //! Assembles a node from its configuration, starts it and shuts it down.
 //!
 //! - `server`: the public `Server`, its builder, and the order of startup.
+//! - `preflight`: the part of the startup that `roomcast config check` runs too.
+//! - `config_report`: reports warnings and access digests at startup and after reloads.
 //! - `api_port`: the API port's routes and authorization.
 //! - `clients`: client authentication and the permission policy.
 //! - `provider_keys`: copies of the identity providers' keys, on disk and on other nodes.
@@ -17,11 +19,13 @@
 mod api_port;
 mod clients;
 mod compat;
+mod config_report;
 pub(crate) mod demo;
 mod dispatch;
 pub(crate) mod logging;
 mod observing;
 mod page;
+pub(crate) mod preflight;
 mod provider_keys;
 mod secrets;
 mod server;
@@ -34,6 +38,7 @@ use std::time::Duration;
 
 use clients::ClientAccess;
 pub use compat::serve;
+use config_report::ConfigReport;
 pub(crate) use page::chat as chat_page;
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use roomcast_platform::edge::{self, TcpListener};
@@ -153,6 +158,7 @@ impl ClientSide {
         node: &Node,
         entropy: Entropy,
         listener: TcpListener,
+        http: HttpSettings,
         gate: Option<Gate>,
         tasks: Tasks,
     ) -> Result<Self, ServeError> {
@@ -185,7 +191,7 @@ impl ClientSide {
                 tls: node.tls.client_port.clone(),
                 trusted_proxies: config.trusted_proxies.clone(),
                 addresses: (&config.rates).into(),
-                ..HttpSettings::from_config(&config.http, cors(config))?
+                ..http
             },
             extra: development.then(|| {
                 let page = page::router(config.http.page_dir.clone());
@@ -240,6 +246,7 @@ struct Node {
     memory: Arc<Memory>,
     handle: Arc<NodeHandle>,
     diagnostics: Arc<Diagnostics>,
+    config_report: Arc<ConfigReport>,
     operations: Arc<Operations>,
     metrics: Metrics,
     backends: BackendDoor,
@@ -264,6 +271,7 @@ impl Node {
         let backends = BackendDoor::default();
         let service = backends.clone();
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
+        let diagnostics = Arc::new(Diagnostics::new(config.identity.node_id, metrics.clone()));
         Self {
             memory: match config.role {
                 Role::Core => Memory::of_core(limit),
@@ -275,8 +283,9 @@ impl Node {
                 clients.tokens.clone(),
                 list_backends,
             )),
-            diagnostics: Arc::new(Diagnostics::new(config.identity.node_id, metrics.clone())),
-            operations: Arc::default(),
+            config_report: ConfigReport::start(config, &clients.permissions(), &diagnostics),
+            diagnostics,
+            operations: Arc::new(Operations::new(config.is_strict)),
             metrics,
             backends,
             tls,

@@ -16,11 +16,11 @@ use roomcast_platform::shutdown::Tasks;
 use roomcast_types::ids::Entropy;
 use roomcast_types::limits;
 
-use super::clients::ClientAccess;
+use super::preflight::Preflight;
 use super::provider_keys::DiskAndPeers;
 use super::{
-    ClientSide, Node, PortTls, ServeError, backends, cluster_startup, listen, observing,
-    own_settings, secrets, serve_api, shut_down, stored_state,
+    ClientSide, Node, ServeError, backends, cluster_startup, listen, observing, own_settings,
+    secrets, serve_api, shut_down, stored_state,
 };
 use crate::backend::Backends;
 use crate::backend::webhook;
@@ -209,9 +209,9 @@ impl ServerBuilder {
         let entropy = Entropy::from_os();
         let mut config = with_node_id(self.config, &entropy);
         let (opened, state) = (self.namespaces, self.state);
-        let clients = ClientAccess::open(&config)?;
         let metrics = roomcast_platform::metrics::install()?;
-        let tls = PortTls::open(&config)?;
+        let loaded = Preflight::run(&config).map_err(|mut errors| errors.remove(0))?;
+        let Preflight { clients, tls, http } = loaded;
         raise_file_limit(config.engine.sessions_max);
         let [client, api, peer] = listen_all(&config, self.peer)?;
         let api_addr = api.local_addr()?;
@@ -232,6 +232,7 @@ impl ServerBuilder {
             &node,
             entropy.clone(),
             client,
+            http,
             self.gate,
             tasks.child(),
         )?;
@@ -246,7 +247,7 @@ impl ServerBuilder {
         cluster.keep_settings(own_settings(&config), remembered);
         stored_state::watch(&cluster, state_bytes, &tasks);
         node.joined_cluster(&cluster, &clients);
-        clients.start(DiskAndPeers::new(&cluster), &tasks);
+        clients.start(DiskAndPeers::new(&cluster), &node.config_report, &tasks);
         let backends = backends(&config, &cluster, &clients);
         let opened = open_to(&backends, opened, opens_all);
         node.backends.unlock(&backends);
@@ -515,14 +516,18 @@ impl Server {
         let Some(Reload(read)) = &self.reload else {
             return tracing::info!("SIGHUP: this application does not reload its configuration");
         };
-        match read() {
+        let report = &self.node.config_report;
+        let outcome = read().and_then(|config| report.accept_reload(&config).map(|()| config));
+        roomcast_platform::metrics::file_refused("config").set(f64::from(outcome.is_err()));
+        match outcome {
             Ok(config) => {
                 let needs_restart = self.config.needs_restart_for(&config);
                 tracing::info!(needs_restart, "SIGHUP: configuration reloaded");
                 self.cluster.change_settings(own_settings(&config));
             }
             Err(errors) => tracing::error!(%errors,
-                "SIGHUP: the configuration is invalid and was not applied"),
+                "SIGHUP: the configuration is invalid and was not applied; correct it before a \
+                 restart"),
         }
     }
 }

@@ -44,19 +44,27 @@ pub(super) fn check(config: &NodeConfig, memory: &Memory) -> io::Result<u64> {
     }
     let directory = &config.identity.data_dir;
     let bytes = recorded_bytes(directory);
+    let Some(problem) = shortage(bytes, memory) else {
+        return Ok(bytes);
+    };
+    let record = directory.join(FILE_NAME);
+    let message = format!("{problem}; to try anyway, delete {}", record.display());
+    Err(io::Error::new(io::ErrorKind::OutOfMemory, message))
+}
+
+/// Describes the problem if a member cannot load a state of this size.
+pub(crate) fn shortage(bytes: u64, memory: &Memory) -> Option<String> {
     // Loading also needs memory for the snapshots' bytes and for the log's replay.
     if bytes <= memory.divided_bytes() as u64 / 3 * 2 {
-        return Ok(bytes);
+        return None;
     }
-    let message = format!(
+    Some(format!(
         "the stored state takes about {}, which does not fit this node's {} of memory: raise \
-         memory-limit, or the container's limit, to {}; to try anyway, delete {}",
+         memory-limit, or the container's limit, to {}",
         show_mebibytes(bytes),
         show_mebibytes(memory.limit() as u64),
         show_mebibytes(memory.limit_for_state(bytes)),
-        directory.join(FILE_NAME).display(),
-    );
-    Err(io::Error::new(io::ErrorKind::OutOfMemory, message))
+    ))
 }
 
 /// Keeps the record up to date, and warns when the state exceeds its part of the memory.

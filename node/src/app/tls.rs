@@ -42,6 +42,29 @@ impl PortTls {
         })
     }
 
+    /// Returns an error for each certificate with which handshakes would fail.
+    pub(super) fn verify(config: &NodeConfig) -> Vec<io::Error> {
+        let tls = &config.tls;
+        let outcomes = [
+            (
+                "client-tls-cert-file",
+                tls.client_port.as_ref().map(TlsPort::verify),
+            ),
+            (
+                "api-tls-cert-file",
+                tls.api_port.as_ref().map(TlsPort::verify),
+            ),
+            (
+                "peer-tls-cert-file",
+                tls.members.as_ref().map(MemberTls::verify),
+            ),
+        ];
+        outcomes
+            .into_iter()
+            .filter_map(|(key, outcome)| outcome?.err().map(invalid_setting(key)))
+            .collect()
+    }
+
     /// Reloads changed certificates until the node stops.
     pub(super) fn watch(&self, tasks: &Tasks) {
         for port in [&self.client_port, &self.api_port].into_iter().flatten() {

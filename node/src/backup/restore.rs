@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use std::io::Read;
 
 use bytes::{Bytes, BytesMut};
+use roomcast_cluster::SettingsMemory;
 use roomcast_proto::backup as pb;
-use roomcast_raft::offline::{InitialCluster, NewDirectory, Reserved, canonical};
+use roomcast_raft::offline::{InitialCluster, NewDirectory, OfflineError, Reserved, canonical};
 use roomcast_raft::peers::PeerAddress;
 use roomcast_state::GroupState;
 use roomcast_types::ids::{GroupId, NodeId};
@@ -84,6 +85,8 @@ pub(crate) fn restore(
         Part::End => {}
         _ => return Err(reader.misplaced().into()),
     }
+    let dir = directory.unfinished();
+    SettingsMemory::create(&dir).map_err(|source| OfflineError::Disk { dir, source })?;
     let set_aside = directory.finish()?;
     Ok(Restored {
         cluster_id,

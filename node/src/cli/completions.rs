@@ -23,10 +23,16 @@ pub(super) fn run(args: &Args) -> String {
         Supported::Zsh => Shell::Zsh,
         Supported::Fish => Shell::Fish,
     };
-    let mut command = super::command().mut_subcommands(|command| command.mut_args(without_colon));
+    let mut command = without_colons(super::command());
     let mut script = Vec::new();
     generate(shell, &mut command, "roomcast", &mut script);
     String::from_utf8_lossy(&script).trim_end().to_owned()
+}
+
+fn without_colons(command: clap::Command) -> clap::Command {
+    command
+        .mut_args(without_colon)
+        .mut_subcommands(without_colons)
 }
 
 /// The generator does not escape value names. Zsh would run the `PORT` of `HOST:PORT` as a command.

@@ -4,6 +4,7 @@
 //! function:
 //!
 //! - `serve`, `dev`: run a node, or a development cluster.
+//! - `config`: check a configuration, and confirm a change.
 //! - `status`, `explain`, `check`, `alerts`: diagnose a cluster.
 //! - `client`: print and publish events.
 //! - `add_node`, `remove_node`: change the membership.
@@ -33,6 +34,7 @@ pub(crate) mod check;
 mod client;
 pub(crate) mod compat;
 mod completions;
+mod config;
 pub(crate) mod dev;
 mod drain;
 mod error;
@@ -80,6 +82,7 @@ const EXIT_INVALID: u8 = 2;
 enum Command {
     Serve(serve::Args),
     Dev(dev::Args),
+    Config(config::Args),
     Status(status::Args),
     Explain(explain::Args),
     Drain(drain::Args),
@@ -104,6 +107,7 @@ impl Command {
         match self {
             Self::Serve(args) => serve::run(args)?,
             Self::Dev(args) => dev::run(&args)?,
+            Self::Config(args) => block_on(config::run(&args))?,
             Self::Status(args) => {
                 let output = block_on(status::run(&args))?;
                 print(&output.text)?;
@@ -154,7 +158,7 @@ pub fn main() -> ExitCode {
         let message = with_causes(error.as_ref());
         eprintln!("roomcast: {}", printable::lines(&message));
         let is_config = error.is::<ConfigErrors>() || error.is::<serve::Unconfigured>();
-        match is_config || error.is::<LogError>() {
+        match is_config || error.is::<config::Unusable>() || error.is::<LogError>() {
             true => ExitCode::from(EXIT_INVALID),
             false => ExitCode::FAILURE,
         }

@@ -9,6 +9,7 @@ use roomcast_platform::clock::unix_time;
 
 use crate::auth::jwt::{Claims, UnverifiedToken};
 use crate::auth::policy::{Action, EventFacts, Permissions, Rights, Room};
+use crate::config::Warning;
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";
@@ -140,11 +141,22 @@ impl CheckArgs {
 
 pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
     let Command::Check(args) = &args.command;
-    let invalid_flag = |flag, problem: String| PolicyError { flag, problem };
     let path = &args.policy;
     let permissions = Permissions::read(Path::new(path));
     let permissions =
         permissions.map_err(|problem| invalid_flag(POLICY, format!("`{path}` {problem}")))?;
+    let mut output = evaluate(args, &permissions)?;
+    for warning in Warning::of_policy(&permissions) {
+        write!(output, "\n\nWARNING  {warning}").expect("writing to a String cannot fail");
+    }
+    Ok(output)
+}
+
+fn invalid_flag(flag: &'static str, problem: String) -> PolicyError {
+    PolicyError { flag, problem }
+}
+
+fn evaluate(args: &CheckArgs, permissions: &Permissions) -> Result<String, PolicyError> {
     let claims = match args.token.as_deref() {
         Some(token) => {
             let token = UnverifiedToken::read(token)
@@ -155,7 +167,7 @@ pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
         None => None,
     };
     if let Some(action) = &args.action {
-        return args.explain(action, &permissions, claims.as_ref());
+        return args.explain(action, permissions, claims.as_ref());
     }
     let listed: Vec<&str> = match args.namespace.as_deref() {
         Some(namespace) => vec![namespace],

@@ -36,7 +36,7 @@ pub(super) struct Args {
     settings: SettingFlags,
 }
 
-fn flags() -> impl Iterator<Item = Arg> {
+pub(super) fn flags() -> impl Iterator<Item = Arg> {
     let keys = KEYS.iter().filter(|key| key.section != Section::Dev);
     [&FILE_KEY].into_iter().chain(keys).map(settings::flag)
 }

@@ -64,6 +64,7 @@ fn every_command_parses_into_its_typed_arguments() {
     let lines = [
         "serve --node-id 1",
         "dev --no-restart",
+        "config check --api a:1 --api-addr b:1 --token-file a --api-token-file b",
         "status --json --check",
         "explain --socket a",
         "drain",

@@ -6,7 +6,7 @@ use roomcast_proto::command;
 
 use super::error::Invalid;
 use super::overrides::{NamespaceRetentions, RETENTION};
-use super::reader::Reader;
+use super::reader::{Reader, duration};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -22,6 +22,8 @@ pub(crate) struct ClusterSection {
     pub(crate) retention_by_room: Vec<command::RoomRetention>,
     /// How long events are retained even if every session has acknowledged them, in log time.
     pub(crate) retention_min: Duration,
+    /// How long a change that shortens the retention can be undone, in log time.
+    pub(crate) retention_grace: Duration,
     /// The maximum bytes of events retained per namespace.
     pub(crate) retention_bytes: u64,
     /// The maximum number of events retained per namespace.
@@ -69,6 +71,7 @@ impl ClusterSection {
         command::Settings {
             retention_ms: ms(self.retention),
             retention_min_ms: ms(self.retention_min),
+            retention_grace_ms: Some(ms(self.retention_grace)),
             retention_bytes: self.retention_bytes,
             retention_count: self.retention_count,
             resume_window_ms: ms(self.resume_window),
@@ -103,6 +106,7 @@ impl ClusterSection {
             retention_by_namespace: by_namespace.unwrap_or_default(),
             retention_by_room: by_room.unwrap_or_default(),
             retention_min: reader.duration("retention-min", second..=365 * DAY),
+            retention_grace: reader.value("retention-grace", grace),
             retention_bytes: reader.bytes("retention-bytes", 1 << 10..=1 << 40),
             retention_count: reader.number("retention-count", 1..=100_000_000),
             resume_window: reader.duration("resume-window", second..=30 * DAY),
@@ -122,6 +126,14 @@ impl ClusterSection {
             lifecycle_records: reader.small("lifecycle-records", 0..=1_000_000),
             lease: reader.duration("lease", second..=Duration::from_secs(60)),
         }
+    }
+}
+
+/// Also accepts `false`, which YAML makes of an unquoted `off`.
+fn grace(text: &str) -> Result<Duration, Invalid> {
+    match text {
+        "off" | "false" => Ok(Duration::ZERO),
+        _ => duration(text, &(Duration::ZERO..=366 * DAY)),
     }
 }
 

@@ -9,13 +9,14 @@ use super::api::ApiOpen;
 use super::cluster::ClusterSection;
 use super::engine::EngineSection;
 use super::error::{ConfigErrors, Invalid};
-use super::http::HttpSection;
+use super::http::{HttpSection, switch};
 use super::keys::{KEYS, Section};
 use super::mode::{Mode, mode};
 use super::observing::ObservingSection;
 use super::parse;
 use super::reader::{Reader, creatable_directory};
 use super::sources::Sources;
+use super::warnings::Warning;
 
 /// The default data directory.
 const DATA_DIR: &str = "roomcast-data/dev";
@@ -23,7 +24,8 @@ const DATA_DIR: &str = "roomcast-data/dev";
 const PORT_SPAN: u32 = 2_000;
 
 /// Top-level keys that are passed to the nodes, in addition to `[cluster]` and `[engine]`.
-const PASSED: [&str; 6] = [
+const PASSED: [&str; 7] = [
+    "strict",
     "groups",
     "api-token-file",
     "api-open",
@@ -31,6 +33,9 @@ const PASSED: [&str; 6] = [
     "trace-one-in",
     "admin-ui",
 ];
+
+/// Top-level keys that `dev` reads for its own use.
+const OWN: [&str; 3] = ["mode", "data-dir", "page-dir"];
 
 /// The validated configuration of a development cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +57,8 @@ pub(crate) struct DevSettings {
     pub(crate) restart: Option<Duration>,
     /// Flags for every node, as (flag without dashes, text).
     pub(crate) passed: Vec<(&'static str, String)>,
+    /// One warning for each setting that is given but ignored.
+    pub(crate) warnings: Vec<Warning>,
 }
 
 impl DevSettings {
@@ -61,6 +68,12 @@ impl DevSettings {
     /// Returns all configuration errors at once.
     pub(crate) fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, Self::read)
+    }
+
+    /// Whether the nodes run with `strict`.
+    pub(crate) fn is_strict(&self) -> bool {
+        let mut passed = self.passed.iter();
+        passed.any(|(flag, text)| *flag == "strict" && switch(text.trim()) == Ok(true))
     }
 
     fn read(reader: &mut Reader) -> Self {
@@ -74,6 +87,12 @@ impl DevSettings {
         EngineSection::read(reader, cluster.event_bytes_max);
         ApiOpen::read(reader);
         ObservingSection::read(reader);
+        let warnings = ignored(reader);
+        if reader.value("strict", switch) {
+            for warning in &warnings {
+                warning.reject(reader);
+            }
+        }
         Self {
             node_count: u16::try_from(node_count).expect("the node count is at most 9"),
             port: u16::try_from(port).expect("the port was checked to be below 65536"),
@@ -83,6 +102,7 @@ impl DevSettings {
             mode: own_mode(reader),
             restart: reader.value("restart", restart),
             passed: passed(reader),
+            warnings,
         }
     }
 }
@@ -108,6 +128,16 @@ fn passed(reader: &Reader) -> Vec<(&'static str, String)> {
     given
         .filter_map(|key| Some((key.flag, reader.explicit_text(key.flag)?.to_owned())))
         .collect()
+}
+
+fn ignored(reader: &Reader) -> Vec<Warning> {
+    let mut flags = reader.explicit_keys(Section::Node);
+    flags.retain(|flag| !is_passed(flag) && !OWN.contains(flag));
+    let warning = |flag| {
+        let problem = "is ignored by `roomcast dev`".to_owned();
+        Warning::new(flag, problem, "no value, or `roomcast serve` instead")
+    };
+    flags.into_iter().map(warning).collect()
 }
 
 fn bind(text: &str) -> Result<IpAddr, Invalid> {

@@ -97,7 +97,7 @@ pub(super) fn wire_options(reader: &mut Reader, parser: Parser) -> WireOptions {
 }
 
 /// Also accepts booleans, which YAML makes of an unquoted `on` or `off`.
-fn switch(text: &str) -> Result<bool, Invalid> {
+pub(super) fn switch(text: &str) -> Result<bool, Invalid> {
     match text {
         "on" | "true" => Ok(true),
         "off" | "false" => Ok(false),

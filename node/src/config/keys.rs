@@ -74,6 +74,9 @@ keys_table! {
     Node "mode" "MODE" = "production"
         "Access mode: production denies clients whatever is not explicitly allowed; development \
          serves the built-in handler on every namespace, to any origin";
+    Node "strict" "on|off" = "off"
+        "Whether settings that are probably mistakes are errors instead of warnings, and the HTTP \
+         API rejects an empty list of rooms. Recommended in production";
     Node "api-token-file" "FILE"
         "File with the tokens for the API port, one per line [default: no tokens, which disables \
          the data API in production]";
@@ -177,6 +180,9 @@ keys_table! {
     Cluster "retention-min" "TIME" = "2m"
         "How long an event is retained even if every client has acknowledged it. Other retention \
          limits can remove it sooner";
+    Cluster "retention-grace" "TIME" = "3d"
+        "How long events stay stored after a shorter retention time or a removed rule has hidden \
+         them, so that the change can be undone; 0s or off deletes them at once";
     Cluster "retention-bytes" "BYTES" = "256MiB"
         "Maximum size of the events retained per namespace, including their room names";
     Cluster "retention-count" "N" = "1000000"

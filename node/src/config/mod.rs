@@ -7,6 +7,8 @@
 //! - `variables`: detects misspelled `ROOMCAST_*` variables.
 //! - `reader`: parses texts into typed values and collects the errors.
 //! - `error`: the error types.
+//! - `warnings`: probable mistakes, which `strict` rejects.
+//! - `access`: the digests by which nodes compare their access settings.
 //! - `pairs`, [`parse`]: parsers for lists, durations and sizes.
 //! - `node`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
 //! - `mode`, `role`, `node_id`, `identity`: what the node is, and how it discovers its cluster.
@@ -23,6 +25,7 @@
 //! Validation runs before any port or data directory is opened, and reports all errors at once.
 //! CONTRIBUTING.md explains how to add a setting.
 
+mod access;
 mod api;
 mod backends;
 mod cluster;
@@ -61,6 +64,7 @@ mod tests;
 mod tls;
 mod tokens;
 mod variables;
+mod warnings;
 mod webhooks;
 
 pub use api::ApiOpen;
@@ -95,6 +99,7 @@ pub use tls::{CertificateFiles, MemberFiles};
 pub use tokens::ApiTokens;
 pub(crate) use tokens::Principal;
 pub(crate) use variables::{UnknownVariable, unknown_variables};
+pub(crate) use warnings::Warning;
 pub use webhooks::{Webhook, WebhookSecret};
 pub(crate) use webhooks::{WebhooksSection, secrets as webhook_secrets};
 

@@ -10,7 +10,7 @@ use super::backends::BackendsSection;
 use super::cluster::ClusterSection;
 use super::engine::EngineSection;
 use super::error::{ConfigErrors, Invalid};
-use super::http::{HttpSection, wire_options};
+use super::http::{HttpSection, switch, wire_options};
 use super::identity::NodeIdentity;
 use super::keys::Section;
 use super::listen::ListenSection;
@@ -32,6 +32,8 @@ use crate::auth::tokens::JwtSettings;
 pub(crate) struct NodeConfig {
     pub(crate) mode: Mode,
     pub(crate) role: Role,
+    /// Whether warnings are errors, and the HTTP API rejects an empty list of target rooms.
+    pub(crate) is_strict: bool,
     /// The availability zone, which is shown in the status.
     pub(crate) zone: Option<String>,
     /// In bytes. `None` means the limit of the container or machine.
@@ -112,6 +114,7 @@ impl NodeConfig {
         let mut config = Self {
             mode,
             role,
+            is_strict: reader.value("strict", switch),
             zone: reader.optional("zone", zone),
             memory_limit: reader.optional("memory-limit", memory_limit),
             policy_file,
@@ -134,8 +137,16 @@ impl NodeConfig {
         };
         config.extend_default_lease();
         config.listen.reject_equal_ports(reader);
-        if let Some(permissions) = permissions {
-            config.reject_unusable_policy(reader, &permissions);
+        if let Some(permissions) = &permissions
+            && let Err(invalid) = config.check_policy(permissions)
+        {
+            let others = ["mode", "jwt-issuers", "jwt-secret-file", "jwt-key-file"];
+            reader.reject_conflict("policy-file", &others, invalid);
+        }
+        if config.is_strict {
+            for warning in config.warnings(&permissions.unwrap_or_default()) {
+                warning.reject(reader);
+            }
         }
         if config.http.page_dir.is_some() && mode != Mode::Development {
             let problem = "is only allowed in development mode".to_owned();
@@ -161,21 +172,17 @@ impl NodeConfig {
     }
 
     /// Rejects a policy that admits no client. Without token verification, all clients are guests.
-    fn reject_unusable_policy(&self, reader: &mut Reader, permissions: &Permissions) {
+    pub(crate) fn check_policy(&self, permissions: &Permissions) -> Result<(), Invalid> {
         let is_for_tokens = self.jwt.is_given() || self.mode == Mode::Development;
         let mut namespaces = permissions.namespaces();
-        if !is_for_tokens && !namespaces.any(|name| permissions.takes_guests(name)) {
-            let problem = "allows no guests and token verification is not configured, so no client \
-                could connect";
-            let expected =
-                "jwt-issuers, jwt-secret-file or jwt-key-file, or a guests table in the policy";
-            let others = ["mode", "jwt-issuers", "jwt-secret-file", "jwt-key-file"];
-            reader.reject_conflict(
-                "policy-file",
-                &others,
-                (problem.to_owned(), expected.to_owned()),
-            );
+        if is_for_tokens || namespaces.any(|name| permissions.takes_guests(name)) {
+            return Ok(());
         }
+        let problem = "allows no guests and token verification is not configured, so no client \
+            could connect";
+        let expected =
+            "jwt-issuers, jwt-secret-file or jwt-key-file, or a guests table in the policy";
+        Err((problem.to_owned(), expected.to_owned()))
     }
 }
 

@@ -275,7 +275,7 @@ pub(crate) fn host_port(text: &str) -> Result<String, Invalid> {
     }
 }
 
-fn known(flag: &str) -> &'static Key {
+pub(super) fn known(flag: &str) -> &'static Key {
     Key::find(flag).expect("the flag is in the key table")
 }
 

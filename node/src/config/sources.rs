@@ -252,6 +252,7 @@ fn text_for(key: &Key, value: &Value) -> Result<String, Invalid> {
             );
             (format!("{unsupported} for `{name}`"), expected)
         }),
+        Value::Boolean(is_on) if key.value == "on|off" => Ok(is_on.to_string()),
         value => text_of(value).ok_or_else(|| {
             let expected = format!("a string, a number or a list of strings ({})", key.value);
             (unsupported.to_owned(), expected)

@@ -15,6 +15,7 @@ mod replicated;
 mod tls;
 mod typed;
 mod values;
+mod warnings;
 
 use values::INVALID_VALUES;
 

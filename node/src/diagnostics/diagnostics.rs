@@ -1,14 +1,15 @@
 //! The entry point to the diagnostics, and the task that samples the metrics.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use roomcast_cluster::{ApiRequestHandler, Cluster};
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::late::Late;
-use roomcast_platform::metrics::Metrics;
+use roomcast_platform::metrics::{self, Metrics};
+use roomcast_platform::process;
 use roomcast_types::ids::{NodeId, SocketId};
 use roomcast_types::limits;
 use serde::Deserialize;
@@ -17,9 +18,12 @@ use super::causes;
 use super::explain;
 use super::explanation::{ExplainQuery, Explanation};
 use super::gateways::{GatewayWatch, Responder};
+use super::hidden_events;
+use super::hosts::NodeHost;
 use super::local_sockets::{self, SocketProgress};
 use super::namespaces::{self, NamespaceStats};
 use super::problems::{self, Problem, Problems};
+use super::profiles::{self, Profile};
 use super::reading::Reading;
 use super::remote;
 use super::round_trips::RoundTrip;
@@ -28,6 +32,8 @@ use super::totals::Totals;
 
 /// The number of readings retained for the rules: five minutes' worth, plus one.
 const READINGS_MAX: usize = 31;
+/// How often a member compares the access settings of all nodes, for the metric.
+const COMPARE_EVERY: Duration = Duration::from_secs(60);
 
 /// Answers diagnostic queries. Until the node has joined its cluster, it reports on this node only.
 #[derive(Debug)]
@@ -39,6 +45,9 @@ pub(crate) struct Diagnostics {
     refresh: Late<Box<dyn Fn() + Send + Sync>>,
     history: Mutex<History>,
     gateways: Arc<GatewayWatch>,
+    profile: Arc<Mutex<Profile>>,
+    /// The last known profiles of the other nodes.
+    others: Mutex<BTreeMap<NodeId, Profile>>,
     started: Instant,
 }
 
@@ -67,6 +76,12 @@ impl Diagnostics {
             refresh: Late::new(),
             history: Mutex::default(),
             gateways: Arc::default(),
+            profile: Arc::new(Mutex::new(Profile {
+                node,
+                host: process::host_name(),
+                ..Profile::default()
+            })),
+            others: Mutex::default(),
             started: Instant::now(),
         }
     }
@@ -79,17 +94,90 @@ impl Diagnostics {
     ) {
         self.refresh.set(Box::new(refresh));
         self.cluster.set(Arc::clone(cluster));
+        let mut profile = self.profile.lock();
+        profile.node = cluster.consensus().node_id();
+        profile.gateway = cluster.consensus().is_gateway();
     }
 
-    /// Wraps the handler of requests from other nodes, to receive the shutdowns of gateways.
+    /// The cluster, or the reason why this node has none yet.
+    pub(crate) fn cluster(&self) -> Result<&Arc<Cluster>, String> {
+        let waiting = || "this node is waiting for its cluster".to_owned();
+        self.cluster.get().ok_or_else(waiting)
+    }
+
+    /// Replaces the warnings about this node's configuration.
+    pub(crate) fn set_config_warnings(&self, warnings: Vec<String>) {
+        metrics::config_warnings().set(warnings.len() as f64);
+        self.profile.lock().warnings = warnings;
+    }
+
+    /// Replaces the digests of this node's access settings, by name. Each name is compared only
+    /// among the nodes that have it.
+    pub(crate) fn set_access_settings(&self, digests: BTreeMap<String, String>) {
+        self.profile.lock().access = digests;
+    }
+
+    /// The digests of this node's access settings, by name.
+    pub(crate) fn access_settings(&self) -> BTreeMap<String, String> {
+        self.profile.lock().access.clone()
+    }
+
+    /// Wraps the handler of requests from other nodes, to handle those of the diagnostics.
     pub(crate) fn responder(&self, next: impl ApiRequestHandler) -> Arc<dyn ApiRequestHandler> {
         let watch = Arc::clone(&self.gateways);
+        let own = Arc::clone(&self.profile);
+        let next = profiles::Responder { own, next };
         Arc::new(Responder { watch, next })
     }
 
-    /// Watches the gateways until the node stops.
+    /// Watches the gateways, and the access settings of all nodes, until the node stops.
     pub(crate) async fn watch_gateways(self: Arc<Self>, cluster: Arc<Cluster>) {
-        self.gateways.run(&cluster).await;
+        tokio::join!(self.gateways.run(&cluster), self.compare_access(&cluster));
+    }
+
+    /// Only members compare, so that the requests grow linearly with the number of gateways.
+    async fn compare_access(&self, cluster: &Cluster) {
+        if cluster.consensus().is_gateway() {
+            return;
+        }
+        loop {
+            tokio::time::sleep(COMPARE_EVERY).await;
+            let differences = profiles::differences(&self.profiles().await);
+            metrics::access_differences().set(differences.len() as f64);
+        }
+    }
+
+    /// The known host names, ordered by id. It contacts no other node.
+    pub(crate) fn hosts(&self) -> Vec<NodeHost> {
+        let entry = |it: &Profile| Some((it.node, it.node_host()?));
+        let mut all: BTreeMap<_, _> = self.others.lock().values().filter_map(entry).collect();
+        let own = self.profile.lock().node_host();
+        let more = self.gateways.hosts().into_iter().chain(own);
+        all.extend(more.map(|it| (it.node, it)));
+        all.into_values().collect()
+    }
+
+    /// The profiles of all nodes, ordered by id. A node that does not respond keeps its last one,
+    /// so that a timeout does not restart the delay of the alert.
+    async fn profiles(&self) -> Vec<Profile> {
+        let mut all: Vec<Profile> = Vec::new();
+        if let Some(cluster) = self.cluster.get() {
+            let (fresh, unreached) = remote::query_all::<Profile>(cluster, profiles::PATH).await;
+            let mut nodes = cluster.other_nodes();
+            for missing in &unreached {
+                // A node that was rolled back would otherwise keep an outdated profile forever.
+                if remote::lacks_path(missing) || self.gateways.has_departed(missing.node) {
+                    nodes.retain(|id| *id != missing.node);
+                }
+            }
+            let mut others = self.others.lock();
+            others.extend(fresh.into_iter().map(|it| (it.node, it)));
+            others.retain(|id, _| nodes.contains(id));
+            all.extend(others.values().cloned());
+        }
+        all.push(self.profile.lock().clone());
+        all.sort_by_key(|profile| profile.node);
+        all
     }
 
     /// Samples the metrics until the node stops.
@@ -147,6 +235,9 @@ impl Diagnostics {
 
     /// The problems that this node detects, and the round trips that it has measured.
     pub(crate) fn own_problems(&self) -> Problems {
+        if let Some(cluster) = self.cluster.get() {
+            hidden_events::sample(cluster);
+        }
         let (node, now) = (self.node(), self.read());
         let round_trips = RoundTrip::all(node, &now);
         let mut problems = problems::detect(node, &self.history.lock().readings, &now);
@@ -159,8 +250,8 @@ impl Diagnostics {
         }
         Problems {
             problems,
-            unreached: Vec::new(),
             round_trips,
+            ..Problems::default()
         }
     }
 
@@ -189,6 +280,7 @@ impl Diagnostics {
                 let groups = cluster.groups().iter();
                 groups.flat_map(|it| it.replica.recent_losses()).collect()
             }
+            hidden_events::RULE => vec![hidden_events::detail(now)],
             "GatewayDown" => self.gateways.lost(),
             "SlowPeer" => round_trips.iter().filter_map(RoundTrip::excess).collect(),
             _ => Vec::new(),
@@ -197,6 +289,15 @@ impl Diagnostics {
 
     /// What is wrong anywhere in the cluster: each root cause, followed by its consequences.
     pub(crate) async fn problems(&self) -> Problems {
+        let (mut all, profiles) = tokio::join!(self.reported_problems(), self.profiles());
+        all.add_profiles(self.node(), &profiles);
+        all.hosts = self.hosts();
+        all.problems = causes::arrange(all.problems);
+        all
+    }
+
+    /// Merges the problems that each node detects.
+    async fn reported_problems(&self) -> Problems {
         let (mut others, mut unreached, mut members) = (Vec::new(), Vec::new(), Vec::new());
         if let Some(cluster) = self.cluster.get() {
             members = cluster.consensus().members();
@@ -213,7 +314,6 @@ impl Diagnostics {
             let is_gateway = members.iter().all(|member| member.id != missing.node);
             all.add_unreached(self.node(), missing, is_gateway);
         }
-        all.problems = causes::arrange(all.problems);
         all.round_trips.sort_by_key(|trip| (trip.from, trip.to));
         all
     }
@@ -241,7 +341,6 @@ impl Diagnostics {
 
     /// Explains a socket or an event, or returns the reason why that is not possible now.
     pub(crate) async fn explain(&self, query: ExplainQuery) -> Result<Explanation, String> {
-        let waiting = || "this node is waiting for its cluster".to_owned();
-        explain::explain(self.cluster.get().ok_or_else(waiting)?, query).await
+        explain::explain(self.cluster()?, query).await
     }
 }

@@ -18,6 +18,10 @@ use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 
+use super::hosts::NodeHost;
+use super::profiles::{self, Profile};
+use super::remote;
+
 /// A request between nodes. The request and the response are JSON lists of gateways that have shut
 /// down. API clients cannot send it, because every request that a node forwards has a query.
 const DEPARTED_PATH: &str = "/peer/departed-gateways";
@@ -38,6 +42,7 @@ struct Gateways {
 #[derive(Debug)]
 struct Watched {
     address: String,
+    host: Option<String>,
     /// Whether its version announces a shutdown; `None` until it has responded once.
     announces: Option<bool>,
     /// When it left the Raft log.
@@ -53,6 +58,7 @@ impl Gateways {
             }
             self.watched.entry(gateway.id).or_insert_with(|| Watched {
                 address: gateway.address.clone(),
+                host: None,
                 announces: None,
                 lost_at: None,
             });
@@ -116,9 +122,24 @@ impl GatewayWatch {
     pub(super) fn lost(&self) -> Vec<String> {
         let gateways = self.0.lock();
         let sentence = |(id, address): (NodeId, &str)| {
-            format!("gateway {id} at {address} lost its lease without shutting down")
+            let host = gateways.watched[&id].host.as_ref();
+            let host = host.map(|host| format!(" ({host})")).unwrap_or_default();
+            format!("gateway {id}{host} at {address} lost its lease without shutting down")
         };
         gateways.lost().map(sentence).collect()
+    }
+
+    /// The host names of the watched gateways, including those that no longer respond.
+    pub(super) fn hosts(&self) -> Vec<NodeHost> {
+        let gateways = self.0.lock();
+        let known = |(id, watched): (&NodeId, &Watched)| {
+            Some(NodeHost {
+                node: *id,
+                host: watched.host.clone()?,
+                gateway: true,
+            })
+        };
+        gateways.watched.iter().filter_map(known).collect()
     }
 
     /// Whether a node is a gateway that has announced its shutdown.
@@ -152,11 +173,14 @@ impl GatewayWatch {
             let new = watched.filter(|(_, of)| of.announces.is_none() && of.lost_at.is_none());
             new.map(|(id, _)| *id).collect()
         };
-        let responses = join_all(new.iter().map(|id| exchange(cluster, *id, &[]))).await;
+        let responses = join_all(new.iter().map(|id| probe(cluster, *id))).await;
         let mut gateways = self.0.lock();
         for (id, response) in new.iter().zip(responses) {
-            if let (Some(watched), Ok(response)) = (gateways.watched.get_mut(id), response) {
-                watched.announces = Some(response.status == 200);
+            if let (Some(watched), Some((announces, host))) =
+                (gateways.watched.get_mut(id), response)
+            {
+                watched.announces = Some(announces);
+                watched.host = host;
             }
         }
     }
@@ -183,6 +207,13 @@ pub(crate) async fn announce_shutdown(cluster: &Cluster) {
         let others = cluster.other_nodes().into_iter();
         join_all(others.map(|node| exchange(cluster, node, &own))).await;
     }
+}
+
+/// Returns whether a gateway announces its shutdown, and its host name.
+async fn probe(cluster: &Cluster, node: NodeId) -> Option<(bool, Option<String>)> {
+    let announces = exchange(cluster, node, &[]).await.ok()?.status == 200;
+    let profile = remote::query_one::<Profile>(cluster, node, profiles::PATH).await;
+    Some((announces, profile.ok().and_then(|it| it.host)))
 }
 
 async fn exchange(

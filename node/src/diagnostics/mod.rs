@@ -10,6 +10,9 @@
 //! - `round_trips`: the measured round trips between nodes.
 //! - `paths`: the paths of requests for diagnostics.
 //! - `remote`: queries other nodes.
+//! - `hosts`: names nodes by their hosts.
+//! - `profiles`: compares the nodes' access settings, and collects their configuration warnings.
+//! - `hidden_events`: the events that a change of retention has hidden.
 //! - `gateways`: detects gateways that stopped responding.
 //! - `explain`: explains what happened to a socket or an event.
 //! - `explanation`: the query and the response of `explain`.
@@ -42,8 +45,11 @@ mod problems;
 mod round_trips;
 
 mod gateways;
+mod hidden_events;
+mod hosts;
 mod overload;
 mod paths;
+mod profiles;
 mod remote;
 
 mod delivery_status;
@@ -59,6 +65,7 @@ mod diagnostics;
 pub(crate) use diagnostics::Diagnostics;
 pub(crate) use explanation::{ExplainQuery, Explanation, Severity, Subject};
 pub(crate) use gateways::announce_shutdown;
+pub(crate) use hosts::{NodeHost, with_gateway_hosts};
 pub(crate) use local_sockets::SocketProgress;
 pub(crate) use namespaces::NamespaceStats;
 pub(crate) use paths::{explain_path, percent_encode};

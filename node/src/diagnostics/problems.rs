@@ -6,6 +6,9 @@ use std::time::Duration;
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::hidden_events;
+use super::hosts::NodeHost;
+use super::profiles::{self, ConfigWarning, Profile};
 use super::reading::{Reading, Sample};
 use super::round_trips::RoundTrip;
 use super::rules::{Condition, Level, RULES, Rule};
@@ -48,6 +51,12 @@ pub(crate) struct Problems {
     /// Round trips from each node that responded to each member.
     #[serde(default)]
     pub(crate) round_trips: Vec<RoundTrip>,
+    /// Settings that are valid but almost certainly wrong. They do not count as problems.
+    #[serde(default)]
+    pub(crate) config_warnings: Vec<ConfigWarning>,
+    /// The known host names of the nodes. Earlier versions report none.
+    #[serde(default)]
+    pub(crate) hosts: Vec<NodeHost>,
 }
 
 /// A node that did not respond.
@@ -88,11 +97,28 @@ impl Problems {
             match same {
                 Some(known) => {
                     known.nodes.extend(other.nodes);
-                    known.details.extend(other.details);
+                    // Every node counts the same hidden events, at slightly different times.
+                    if known.name != hidden_events::RULE {
+                        known.details.extend(other.details);
+                    }
                 }
                 None => self.problems.push(other),
             }
         }
+    }
+
+    /// Compares the nodes' current profiles. The result replaces that of the periodic comparisons.
+    pub(super) fn add_profiles(&mut self, reporter: NodeId, all: &[Profile]) {
+        self.problems.retain(|it| it.name != profiles::RULE);
+        let details = profiles::differences(all);
+        if !details.is_empty() {
+            let rule = Rule::named(profiles::RULE).expect("the rule is in RULES");
+            self.problems.push(Problem {
+                details,
+                ..Problem::new(reporter, rule, &[])
+            });
+        }
+        self.config_warnings = profiles::warnings(all);
     }
 
     /// Records a node that did not respond to `reporter`. That is a problem even before a metric
@@ -210,6 +236,10 @@ mod tests {
                 "MembershipChangePending",
             ),
             ("roomcast_gateways_lost 1", "GatewayDown"),
+            ("roomcast_events_hidden 5", hidden_events::RULE),
+            ("roomcast_grace_periods 1", ""),
+            ("roomcast_access_differences 1", profiles::RULE),
+            ("roomcast_config_warnings 1", ""),
             ("roomcast_voters 1", ""),
             ("roomcast_voters 2", "TwoVoters"),
             ("roomcast_voters 3", ""),

@@ -25,6 +25,15 @@ pub(super) async fn query_all<T: DeserializeOwned>(
     (decoded, unreached)
 }
 
+/// Whether the node did respond, but runs a version without the requested path.
+pub(super) fn lacks_path(missing: &Unreached) -> bool {
+    missing.message == status_message(missing.node, 404)
+}
+
+fn status_message(node: NodeId, status: u32) -> String {
+    format!("node {node} responded with status {status}")
+}
+
 /// Queries one other node.
 pub(super) async fn query_one<T: DeserializeOwned>(
     cluster: &Cluster,
@@ -43,10 +52,7 @@ pub(super) async fn query_one<T: DeserializeOwned>(
         .await
         .map_err(|error| unreached(error.to_string()))?;
     if response.status != 200 {
-        return Err(unreached(format!(
-            "node {node} responded with status {}",
-            response.status
-        )));
+        return Err(unreached(status_message(node, response.status)));
     }
     serde_json::from_slice(&response.body)
         .map_err(|error| unreached(format!("node {node} sent an invalid response: {error}")))

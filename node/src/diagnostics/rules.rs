@@ -152,8 +152,8 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "the disk is nearly full: new writes are rejected",
         help: "free space on the data directory's disk or enlarge it, or lower retention or \
-             retention-bytes; if lowering them frees no space within a minute, you must free \
-             space or enlarge the disk",
+             retention-bytes and run `roomcast config confirm`; if that frees no space within a \
+             minute, you must free space or enlarge the disk",
         see: "guides/disks.md#full-disks",
         effects: STALLS_GROUPS,
         local_effects: &["NoLeader", "NotReady", "DiskFilling"],
@@ -386,8 +386,36 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
-        what: "the changed file for {key} is invalid: its previous contents stay in effect",
-        help: "look up the error in the node's server log, and correct the file",
+        what: "a change of retention hides events: they are deleted when its grace period ends",
+        help: "to restore the events, put the previous retention settings back; to delete them \
+             now, run `roomcast config confirm`",
+        see: "guides/monitoring.md#hidden-events",
+        ..rule(
+            "EventsHidden",
+            "roomcast_events_hidden",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
+        what: "access settings differ between nodes: a client's permissions depend on its node",
+        help: "unless a change is still rolling out, give every node the same value of the \
+             setting that `roomcast status` names",
+        see: "guides/monitoring.md#differing-access-settings",
+        // A rolling restart or the update of a mounted file takes minutes.
+        minutes: 30,
+        ..rule(
+            "AccessSettingsDiffer",
+            "roomcast_access_differences",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
+        what: "the changed file for {key} is invalid: its previous contents stay in effect only \
+             until the node restarts",
+        help: "look up the error in the node's server log, and correct the file before the node \
+             restarts; for the key `config`, then send SIGHUP again",
         see: "guides/settings.md",
         ..rule(
             "FileRefused",

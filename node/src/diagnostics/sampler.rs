@@ -36,6 +36,7 @@ pub(crate) async fn run(
         every.tick().await;
         if tick == 0 {
             states(&cluster);
+            super::hidden_events::sample(&cluster);
         }
         process();
         super::overload::sample(&cluster);

@@ -133,9 +133,17 @@ impl Authorizer {
     }
 
     /// Reloads the file until `stop` is cancelled. Rights that a change removes are withdrawn from
-    /// connected clients immediately.
-    pub(crate) async fn watch(self, stop: CancellationToken) {
-        self.file.watch(stop, |_| self.recheck_all()).await;
+    /// connected clients immediately. Calls `changed` with each new policy.
+    pub(crate) async fn watch(
+        self,
+        stop: CancellationToken,
+        changed: impl Fn(&Arc<Permissions>) + Send + Sync,
+    ) {
+        let apply = |policy: &Arc<Permissions>| {
+            self.recheck_all();
+            changed(policy);
+        };
+        self.file.watch(stop, apply).await;
     }
 
     pub(super) fn recheck_all(&self) {

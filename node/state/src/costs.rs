@@ -238,6 +238,7 @@ fn a_size_limit_is_changed() {
     let change = group.entry(Body::Configure(command::Configure {
         settings: limit(OPERATIONS),
         node_id: 1,
+        end_grace_through: 0,
     }));
     counted(|| group.apply(&[change]));
     assert!(group.state.has_backlog());

@@ -66,7 +66,8 @@ pub(super) fn write_settings(out: &mut Writer, version: u8, settings: &Settings)
         subscribers_max,
         lifecycle_records,
         ref retention_overrides,
-        // The callers write the room rules, which come later in a snapshot.
+        // The callers write these two, which come later in a snapshot.
+        retention_grace_ms: _,
         room_rules: _,
         sessions_per_identity_max,
         sessions_per_identity_policy,
@@ -166,6 +167,10 @@ pub(super) fn read_settings(from: &mut Reader<'_>, version: u8) -> Result<Settin
         },
         ..settings
     })
+}
+
+pub(super) fn read_grace_ms(from: &mut Reader<'_>) -> Result<u64, SnapshotError> {
+    from.int_up_to(*RETENTION_MS.end(), "setting")
 }
 
 fn read_overrides(from: &mut Reader<'_>) -> Result<RetentionOverrides, SnapshotError> {

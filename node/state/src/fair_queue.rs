@@ -250,13 +250,20 @@ impl<T: Item> FairQueue<T> {
         if !self.exceeds(capacity) {
             return None;
         }
+        match self.heaviest(is_exposed) {
+            Some(position) => self.remove(position),
+            None => self.remove_at(0),
+        }
+    }
+
+    /// Returns the charged item that [`Self::evict`] would choose.
+    pub(super) fn heaviest(&self, is_exposed: bool) -> Option<Position> {
         let [unprotected, protected] = &self.accounts;
         let protected = protected.heaviest();
         let heaviest = unprotected.heaviest().max(protected.filter(|_| is_exposed));
-        match heaviest.or(protected) {
-            Some((_, Reverse(position))) => self.remove(position),
-            None => self.remove_at(0),
-        }
+        heaviest
+            .or(protected)
+            .map(|(_, Reverse(position))| position)
     }
 
     /// Whether no item is left to weigh, to charge or to evict.

@@ -33,6 +33,8 @@ const TARGET: u64 = 16;
 const INDEXED: u64 = 32;
 /// A share or an identity in the accounts of a fair queue.
 const ACCOUNT: u64 = 216;
+/// A room's list of hidden events.
+const HIDDEN_LIST: u64 = 64;
 const PIN: u64 = 36;
 const KEY: u64 = 200;
 const TOMBSTONE: u64 = 160;
@@ -235,12 +237,13 @@ impl Namespace {
         let charged = self.events.charged_count() + self.keys.of_clients.charged_count();
         let accounts = self.events.account_count() + self.keys.of_clients.account_count();
         let indexed = self.extended.candidate_count() + 2 * self.rechecks.len() + self.pinned.len();
-        let indexes = POSITION * charged as u64
+        let indexes = POSITION * (charged + self.hidden.position_count) as u64
+            + HIDDEN_LIST * self.hidden.room_count() as u64
             + INDEXED * indexed as u64
             + ACCOUNT * accounts as u64
             + PIN * self.usage.pins;
         let indexes = indexes.max(PIN * self.usage.deposits);
-        let own = NAMESPACE + RULE * self.room_rules.all().len() as u64;
+        let own = NAMESPACE + RULE * self.rule_count as u64;
         let sets = SESSION_SETS * u64::from(!self.sessions.is_empty());
         // An empty namespace is kept only for its last dropped positions.
         let dormant = own * u64::from(self.is_empty());

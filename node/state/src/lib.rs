@@ -5,6 +5,7 @@
 //! - `event`, `source`: a published event, and its publisher.
 //! - `versions`: the feature levels and the snapshot formats.
 //! - `settings`, `overrides`, `room_rules`: the replicated settings.
+//! - `retention_policy`: the retention settings of one namespace, and their comparison.
 //! - `bucket`: maps namespaces to groups.
 //! - `identity`: the values that are fixed when a group is bootstrapped.
 //! - `namespace`, `room`, `members`, `positions`: namespaces, their rooms and their events.
@@ -72,6 +73,7 @@ pub mod public;
 mod recent_requests;
 mod recipients;
 mod records;
+mod retention_policy;
 mod revocations;
 mod room;
 mod room_grant;
@@ -102,9 +104,9 @@ pub use effect::{
 pub use event::{AckRequest, Event};
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor, FollowItem,
-    FollowPage, FollowQuery, GivenNode, GroupState, HistoryFrom, HistoryPage, KEY_BYTES_MAX,
-    MembersPage, MembersQuery, NamespaceCounts, NamespaceMemory, Owed, Payload, SERVER_TARGETS_MAX,
-    TARGETS_MAX, queries, thin,
+    FollowPage, FollowQuery, GivenNode, GraceStatus, GroupState, HistoryFrom, HistoryPage,
+    KEY_BYTES_MAX, MembersPage, MembersQuery, NamespaceCounts, NamespaceMemory, Owed, Payload,
+    Removals, SERVER_TARGETS_MAX, TARGETS_MAX, queries, thin,
 };
 pub use join_replays::ReplayPoint;
 #[doc(hidden)]
@@ -121,7 +123,7 @@ pub use settings::{CrowdPolicy, Settings};
 pub use source::Source;
 pub use versions::{
     COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_EPOCHS,
-    LEVEL_OF_EVENT_READS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_LOST_EVENTS,
-    LEVEL_OF_MEMORY_LIMITS, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS,
-    LEVEL_OF_UNTRUSTED_USERS,
+    LEVEL_OF_EVENT_READS, LEVEL_OF_GATEWAYS, LEVEL_OF_GRACE, LEVEL_OF_JOIN_REPLAYS,
+    LEVEL_OF_LOST_EVENTS, LEVEL_OF_MEMORY_LIMITS, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES,
+    LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS,
 };

@@ -98,6 +98,11 @@ impl Positions {
         }
     }
 
+    pub(super) fn contains(&self, position: Position) -> bool {
+        let index = self.count_through(position).checked_sub(1);
+        index.and_then(|index| self.get(index)) == Some(position)
+    }
+
     pub(super) fn after(&self, after: Position) -> impl Iterator<Item = Position> {
         self.iter_from(self.count_through(after))
     }

@@ -101,15 +101,17 @@ impl Track {
 
     /// Returns the events that have exactly `count` readable events after them. It omits the
     /// deleted events from `deleted_before` on.
-    pub(super) fn displaced(&self, count: usize, deleted_before: Position) -> Vec<Position> {
-        let Some(index) = self.len().checked_sub(count) else {
-            return Vec::new();
-        };
-        let readable = index.checked_sub(1).and_then(|index| self.get(index));
-        let end = self.get(index).unwrap_or(Position::MAX).min(deleted_before);
+    pub(super) fn displaced(
+        &self,
+        count: usize,
+        deleted_before: Position,
+    ) -> impl Iterator<Item = Position> {
+        let index = self.len().checked_sub(count);
+        let readable = index.and_then(|index| self.get(index.checked_sub(1)?));
+        let next = index.map_or(Position::ZERO, |it| self.get(it).unwrap_or(Position::MAX));
         let deleted = self.deleted.after(readable.unwrap_or_default());
-        let deleted = deleted.take_while(|position| *position < end);
-        readable.into_iter().chain(deleted).collect()
+        let deleted = deleted.take_while(move |position| *position < next.min(deleted_before));
+        readable.into_iter().chain(deleted)
     }
 
     fn newest(&self) -> Option<Position> {

@@ -9,7 +9,7 @@ use roomcast_proto::command;
 use crate::fair_queue::Capacity;
 use crate::overrides::{DAY_MS, RETENTION_MS, RetentionOverrides};
 use crate::room_rules::RoomRules;
-use crate::versions::{LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
+use crate::versions::{LEVEL_OF_GRACE, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
 
 /// The highest allowed limit on sessions per identity. Each connect scans up to that many sessions.
 /// Part of the format.
@@ -24,6 +24,9 @@ pub struct Settings {
     /// milliseconds of log time. A received event may not have been handled yet, and history pages
     /// show it. The other retention limits take precedence.
     pub retention_min_ms: u64,
+    /// How long the events that a change of the retention times or rules has removed stay stored,
+    /// in milliseconds of log time; 0 drops them immediately.
+    pub retention_grace_ms: u64,
     /// Bytes of replayable events per namespace: payloads, room names and overhead.
     pub retention_bytes: u64,
     /// Replayable events per namespace.
@@ -89,6 +92,7 @@ impl Settings {
     pub const DEFAULT: Self = Self {
         retention_ms: 10 * 60 * 1000,
         retention_min_ms: 2 * 60 * 1000,
+        retention_grace_ms: 3 * DAY_MS,
         retention_bytes: 256 << 20,
         retention_count: 1_000_000,
         resume_window_ms: 2 * 60 * 1000,
@@ -121,6 +125,9 @@ impl Settings {
                 proposed.retention_min_ms,
                 1..=366 * DAY_MS,
             ),
+            retention_grace_ms: (proposed.retention_grace_ms)
+                .filter(|ms| ms <= RETENTION_MS.end())
+                .unwrap_or(self.retention_grace_ms),
             retention_bytes: pick(self.retention_bytes, proposed.retention_bytes, 1..=1 << 50),
             retention_count: pick(self.retention_count, proposed.retention_count, 1..=1 << 32),
             resume_window_ms: pick(
@@ -166,6 +173,9 @@ impl Settings {
 
     /// Resets the settings that a feature level does not support to their defaults.
     pub(super) fn of_level(mut self, level: u32) -> Self {
+        if level < LEVEL_OF_GRACE {
+            self.retention_grace_ms = Self::DEFAULT.retention_grace_ms;
+        }
         if level < LEVEL_OF_ROOM_RULES {
             self.room_rules = RoomRules::NONE;
         }
@@ -223,6 +233,7 @@ impl Settings {
         command::Settings {
             retention_ms: self.retention_ms,
             retention_min_ms: self.retention_min_ms,
+            retention_grace_ms: Some(self.retention_grace_ms),
             retention_bytes: self.retention_bytes,
             retention_count: self.retention_count,
             resume_window_ms: self.resume_window_ms,
@@ -264,11 +275,6 @@ impl Settings {
             max_us: max_ms.saturating_mul(1000),
             min_us: min_ms.saturating_mul(1000),
         }
-    }
-
-    /// Returns the room rules of a namespace.
-    pub(super) fn room_rules_of(&self, namespace: &str) -> RoomRules {
-        self.room_rules.of_namespace(namespace)
     }
 
     /// Returns the limits on the events of a namespace.

@@ -20,11 +20,12 @@ use roomcast_platform::late::Late;
 use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::shares::User;
+use roomcast_proto::command::Settings;
 use roomcast_proto::peer;
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{PeerAddress, PeerHandler};
 use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::{Event, bucket_of};
+use roomcast_state::{Event, Removals, bucket_of};
 use roomcast_types::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -41,6 +42,7 @@ use crate::peers::server_events::{ServerAnswers, ServerEvent, ServerEvents};
 use crate::socket::unlogged::UnloggedClass;
 use crate::tasks::acknowledge;
 use crate::tasks::digest::{Digest, Digests};
+use crate::tasks::grace::{self, GraceSummary};
 use crate::tasks::leaders::LeaderBalancer;
 use crate::tasks::pinned::{self, PinnedEvents, PinnedStates};
 use crate::tasks::settings::{OwnSettings, SettingInForce, SettingsMemory, SettingsTracker};
@@ -64,6 +66,8 @@ pub struct ClusterParts {
     server_events: Arc<ServerEvents>,
     relay: Relay,
     digests: Digests,
+    /// Held while a preview scans the events.
+    scanning: Arc<tokio::sync::Mutex<()>>,
     peers: Arc<PeerDispatcher>,
     /// One permit per consumer of a namespace's event stream.
     stream_slots: Arc<Semaphore>,
@@ -105,6 +109,41 @@ impl Cluster {
     pub fn settings_in_force(&self) -> Vec<SettingInForce> {
         let tracker = self.settings.get();
         tracker.map_or_else(Vec::new, |tracker| tracker.in_force(&self.local))
+    }
+
+    /// The keys of the cluster settings that this node's configuration sets.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn given_settings(&self) -> Vec<&'static str> {
+        let tracker = self.settings.get();
+        tracker.map_or_else(Vec::new, |tracker| tracker.given())
+    }
+
+    /// The grace periods that run now. A thin gateway knows none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn grace(&self) -> GraceSummary {
+        grace::summary(&self.local)
+    }
+
+    /// Counts the events that a change of the settings would remove from each group.
+    ///
+    /// # Errors
+    /// A human-readable reason, if this node is a thin gateway or lacks a lease.
+    #[doc(hidden)]
+    pub async fn preview_settings(&self, proposed: Settings) -> Result<Vec<Removals>, String> {
+        grace::preview(&self.local, &self.scanning, proposed).await
+    }
+
+    /// Ends the running grace periods in every group, which deletes their hidden events. Returns
+    /// those periods once this node has applied their end.
+    ///
+    /// # Errors
+    /// A human-readable reason, if this node is a thin gateway, lacks a lease or times out. After a
+    /// timeout, some groups may have ended their periods.
+    #[doc(hidden)]
+    pub async fn confirm_settings(&self) -> Result<GraceSummary, String> {
+        grace::confirm(&self.local).await
     }
 
     /// The largest event size that any group accepts.

@@ -143,6 +143,7 @@ impl Cluster {
         });
         let parts = Opaque::new(ClusterParts {
             digests: Digests::new(local.groups.len()),
+            scanning: Arc::default(),
             relay: Relay::new(local.consensus.clone()),
             membership: Membership::new(Arc::clone(&local), start.entropy.clone()),
             local,

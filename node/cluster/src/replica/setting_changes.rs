@@ -152,6 +152,7 @@ mod tests {
             let body = Body::Configure(command::Configure {
                 settings: None,
                 node_id,
+                end_grace_through: 0,
             });
             Bytes::from([&stamp.encode_to_vec()[..], &encode(body)].concat())
         };

@@ -7,6 +7,7 @@
 //! - `backfill`: fetches the events that this node lacks, and drops those that all members lack.
 //! - `expiries`: passes expired sessions to the application.
 //! - `settings`: proposes and tracks cluster settings.
+//! - `grace`: previews changes of retention, and ends their grace periods.
 //! - `digest`: hashes the state, to compare replicas.
 //! - `leaders`: balances group leadership.
 //! - `renewal`: the task that renews this node's leases.
@@ -16,6 +17,7 @@ pub(crate) mod backfill;
 pub(crate) mod digest;
 pub(crate) mod erasure;
 pub(crate) mod expiries;
+pub(crate) mod grace;
 pub(crate) mod leaders;
 pub(crate) mod pinned;
 pub(crate) mod renewal;

@@ -82,7 +82,7 @@ async fn fetch_state(group: &Group) -> Result<GroupState, String> {
 }
 
 /// Waits until this node has applied everything that is committed now, in every group.
-async fn catch_up(local: &LocalNode) -> Result<(), String> {
+pub(super) async fn catch_up(local: &LocalNode) -> Result<(), String> {
     let barriers = join_all(local.groups.iter().map(|group| pass_barrier(group)));
     if timeout(limits::BACKUP_CATCH_UP_DEADLINE, barriers)
         .await

@@ -447,7 +447,12 @@ mod tests {
             retention_bytes: 1,
             ..Settings::default()
         });
-        let after = apply(4, Body::Configure(Configure { settings, node_id }));
+        let configure = Configure {
+            settings,
+            node_id,
+            end_grace_through: 0,
+        };
+        let after = apply(4, Body::Configure(configure));
         (before, after)
     }
 

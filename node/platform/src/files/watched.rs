@@ -157,7 +157,8 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 tracing::error!(
                     key,
                     error,
-                    "a changed file is invalid; its previous contents stay in effect"
+                    "a changed file is invalid; its previous contents stay in effect only until \
+                     the node restarts, so correct the file before then"
                 );
                 None
             }

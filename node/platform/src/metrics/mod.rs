@@ -406,6 +406,13 @@ metrics_table! {
     Gauge events_spared(group) "roomcast_events_spared"
         "Events kept beyond retention because durable subscribers have not received them, by \
          group";
+    Gauge events_hidden() "roomcast_events_hidden"
+        "Events that a change of retention has hidden, and that can still be restored; 0 on a \
+         thin gateway";
+    Gauge grace_periods() "roomcast_grace_periods"
+        "Running grace periods of retention changes, in the group that has the most";
+    Gauge grace_remaining_seconds() "roomcast_grace_remaining_seconds"
+        "Time until the first grace period ends and its hidden events are deleted; 0 if none runs";
     Counter expiries_dropped() "roomcast_expiries_dropped_total"
         "Session expiries not reported to a handler because the queue was full or no handler was \
          registered yet";
@@ -440,6 +447,11 @@ metrics_table! {
         "Unix time of the last change to a cluster setting, by key; 0 if unknown";
     Gauge settings_differing() "roomcast_settings_differing"
         "Cluster settings whose value in effect differs from this node's configuration";
+    Gauge access_differences() "roomcast_access_differences"
+        "Values of access settings that differ from the most common value among the nodes; only \
+         voters and learners compare them";
+    Gauge config_warnings() "roomcast_config_warnings"
+        "Settings of this node that are valid but almost certainly wrong";
     Gauge feature_level(group) "roomcast_feature_level"
         "The group's feature level; a version that supports only lower levels cannot run in this \
          cluster";

@@ -1,4 +1,4 @@
-//! Process-wide concerns: the open-file limit, signals and the parent process.
+//! Process-wide concerns: the open-file limit, the host name, signals and the parent process.
 //!
 //! - `usage`: memory and CPU usage.
 
@@ -18,6 +18,17 @@ pub use crate::logging::{LOG_VARIABLE, LogError, start_log, with_causes};
 
 /// Set by `roomcast dev` for its children, which then exit when their stdin closes.
 pub const PARENT_VARIABLE: &str = "ROOMCAST_PARENT_PIPE";
+
+/// Returns the machine's host name, which in Kubernetes is the pod's name.
+#[must_use]
+pub fn host_name() -> Option<String> {
+    // A simulated run must not depend on the machine.
+    if crate::edge::simulated_metrics().is_some() {
+        return None;
+    }
+    let name = nix::unistd::gethostname().ok()?.into_string().ok()?;
+    (!name.is_empty()).then_some(name)
+}
 
 /// Raises the soft open-file limit as far as possible, and returns the limit in effect.
 ///

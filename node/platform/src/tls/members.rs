@@ -93,6 +93,15 @@ impl MemberTls {
         })
     }
 
+    /// Checks the files as a reload does, which is stricter than [`Self::open`]. Blocks.
+    ///
+    /// # Errors
+    /// A file is invalid, or handshakes with the certificate would fail.
+    #[doc(hidden)]
+    pub fn verify(files: &MemberFiles) -> Result<(), String> {
+        load(files, &ReloadGuard::strict()).map(drop)
+    }
+
     /// Reloads changed files and reports the certificate's expiry until `stop` is cancelled.
     pub async fn watch(self, stop: CancellationToken) {
         watch(

@@ -64,6 +64,15 @@ impl TlsPort {
         })
     }
 
+    /// Checks the files as a reload does, which is stricter than [`Self::open`]. Blocks.
+    ///
+    /// # Errors
+    /// A file is invalid, or handshakes with the certificate would fail.
+    #[doc(hidden)]
+    pub fn verify(files: &CertificateFiles) -> Result<(), String> {
+        load(files, &[], &ReloadGuard::strict()).map(drop)
+    }
+
     /// Reloads changed files and reports the certificate's expiry until `stop` is cancelled.
     pub async fn watch(self, stop: CancellationToken) {
         watch(

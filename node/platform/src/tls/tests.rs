@@ -202,6 +202,7 @@ fn a_reload_is_accepted_only_if_the_certificate_verifies() {
 
     let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
     let files = member(directory.path(), &ca);
+    assert_eq!(MemberTls::verify(&files), Ok(()));
     let year = |year| rcgen::date_time_ymd(year, 1, 1);
     let usage = |usage| ca.issue_with(|it| it.extended_key_usages = vec![usage]);
     let is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -225,7 +226,9 @@ fn a_reload_is_accepted_only_if_the_certificate_verifies() {
         assert!(members::load(&files, &guard).is_ok(), "the first load");
         let error = members::load(&files, &guard).err().expect(cause);
         assert!(error.contains(cause), "{error}");
+        assert_eq!(MemberTls::verify(&files), Err(error));
         let error = port::load(&files.own, API_PROTOCOLS, &guard).err();
+        assert_eq!(TlsPort::verify(&files.own).err(), error);
         assert_eq!(error.is_none(), serves_clients, "{cause}: {error:?}");
         assert!(error.is_none_or(|error| error.contains(cause)));
     }

@@ -18,6 +18,12 @@ pub(super) struct ReloadGuard {
 }
 
 impl ReloadGuard {
+    /// A guard that also fails the first load.
+    pub(super) fn strict() -> Self {
+        let has_loaded = AtomicBool::new(true);
+        Self { has_loaded }
+    }
+
     pub(super) fn check(&self, verified: Result<(), String>) -> Result<(), String> {
         if self.has_loaded.swap(true, Ordering::Relaxed) {
             return verified;

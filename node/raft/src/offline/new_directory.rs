@@ -151,7 +151,9 @@ impl NewDirectory {
         })
     }
 
-    fn unfinished(&self) -> PathBuf {
+    /// The directory whose files [`Self::finish`] moves into place.
+    #[must_use]
+    pub fn unfinished(&self) -> PathBuf {
         self.directory.dir.join(UNFINISHED)
     }
 

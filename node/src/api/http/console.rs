@@ -51,6 +51,7 @@ files! {
     "icon.svg"
     "links.js"
     "live.js"
+    "names.js"
     "nodes.js"
     "pages.js"
     "plot.js"

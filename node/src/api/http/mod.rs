@@ -10,7 +10,9 @@
 //! - `forward`: forwards `?node=` requests to another node.
 //! - `node`: the handle to the running node.
 //! - `status`: the metrics and status routes.
+//! - `status_hosts`: adds host names to the status.
 //! - `admin`: the admin commands and backups.
+//! - `settings`: previews and confirms changes of the cluster settings.
 //! - `diagnostics`: the routes for the console and `roomcast explain`.
 //! - `json`: the application operations.
 //! - `console`: serves the console's files.
@@ -36,7 +38,9 @@ mod route_list;
 mod routes;
 mod scopes;
 mod serve;
+pub(crate) mod settings;
 mod status;
+mod status_hosts;
 mod until;
 
 pub(crate) use admin::BACKUP_PATH;

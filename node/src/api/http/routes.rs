@@ -16,6 +16,7 @@ use super::console;
 use super::error::{HttpError, unknown_path, unsupported_method};
 use super::forward::{self, Forwarding};
 use super::route_list::all;
+use super::settings;
 use super::status::{self, StatusSource};
 use crate::diagnostics::Diagnostics;
 
@@ -106,6 +107,7 @@ impl Services {
 
     /// Returns the open routes, the admin commands and the application operations, in that order.
     fn by_access(self) -> [Router; 3] {
+        let settings: Router = all(settings::routes()).with_state(Arc::clone(&self.diagnostics));
         let sources = status::Sources {
             status: self.status,
             metrics: self.metrics,
@@ -123,7 +125,7 @@ impl Services {
         };
         [
             forwarding(all(status::routes()).with_state(sources)),
-            forwarding(all(admin::routes()).with_state(self.admin)),
+            forwarding(all(admin::routes()).with_state(self.admin).merge(settings)),
             forwarding(self.http),
         ]
     }

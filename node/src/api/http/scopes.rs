@@ -44,6 +44,8 @@ pub(super) const RULES: &[Rule] = &[
     unary("/v1/snapshot", Operate),
     unary("/v1/add-node", Operate),
     unary("/v1/remove-node", Operate),
+    unary("/v1/preview-settings", Operate),
+    unary("/v1/confirm-settings", Operate),
     stream("/v1/backup", Operate),
     unary("/v1/publish", Publish),
     unary("/v1/publish-batch", Publish),

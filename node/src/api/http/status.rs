@@ -21,9 +21,10 @@ use super::error::HttpError;
 use super::json::OPENAPI;
 use super::node::NodeHandle;
 use super::parameters::{Parameters, RawQuery};
+use super::status_hosts::ReportWithHosts;
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
-use crate::diagnostics::{Diagnostics, Problems};
+use crate::diagnostics::{Diagnostics, NodeHost, Problems};
 use crate::spelling;
 
 /// The state of these routes.
@@ -58,7 +59,8 @@ async fn metrics(State(sources): State<Sources>) -> Response {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
 pub(super) struct StatusResponse {
     #[serde(flatten)]
-    node: NodeReport,
+    #[cfg_attr(test, schemars(with = "NodeReport"))]
+    node: ReportWithHosts,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "NamespaceReport"))]
     namespace: Option<NamespaceReport>,
@@ -83,7 +85,10 @@ async fn status(
         hash: query.flag("hash", false)?,
     };
     query.end()?;
-    Ok(Json(status_response(&*sources.status, options).await))
+    let hosts = sources.diagnostics.hosts();
+    Ok(Json(
+        status_response(&*sources.status, options, &hosts).await,
+    ))
 }
 
 async fn problems(
@@ -95,11 +100,15 @@ async fn problems(
 
 /// Returns the body of `GET /v1/status`, for the gRPC service.
 pub(crate) async fn status_json(status: &dyn StatusSource, options: StatusOptions) -> String {
-    let status_response = status_response(status, options).await;
+    let status_response = status_response(status, options, &[]).await;
     serde_json::to_string(&status_response).expect("strings and numbers serialize to JSON")
 }
 
-async fn status_response(status: &dyn StatusSource, options: StatusOptions) -> StatusResponse {
+async fn status_response(
+    status: &dyn StatusSource,
+    options: StatusOptions,
+    hosts: &[NodeHost],
+) -> StatusResponse {
     let node = match options.hash {
         true => status.hashed_report().await,
         false => status.report().await,
@@ -113,6 +122,7 @@ async fn status_response(status: &dyn StatusSource, options: StatusOptions) -> S
             leader: known.and_then(|report| report.leader),
         })
     });
+    let node = ReportWithHosts::new(node, hosts);
     StatusResponse { node, namespace }
 }
 
@@ -274,6 +284,7 @@ pub struct NodeReport {
 /// A cluster member, as seen by the reporting node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cfg_attr(test, schemars(transform = super::status_hosts::describe_host))]
 pub struct PeerReport {
     /// The member's ID.
     pub id: NodeId,
@@ -294,6 +305,7 @@ pub struct PeerReport {
 /// A gateway, as recorded in the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
+#[cfg_attr(test, schemars(transform = super::status_hosts::describe_host))]
 pub struct GatewayReport {
     /// The gateway's ID.
     pub id: NodeId,

@@ -32,9 +32,18 @@ use crate::socketio::{Code, Io, OperationError, Refusal, Target};
 #[derive(Debug, Default)]
 pub struct Operations {
     io: Late<Io>,
+    /// Whether the HTTP API rejects an empty list of target rooms.
+    pub(crate) is_strict: bool,
 }
 
 impl Operations {
+    pub(crate) fn new(is_strict: bool) -> Self {
+        Self {
+            is_strict,
+            ..Self::default()
+        }
+    }
+
     /// Enables the operations.
     pub(crate) fn unlock(&self, io: Io) {
         self.io.set(io);

@@ -18,13 +18,17 @@
 //! - `ownership`: which value owns a room that several values could name.
 //! - `grants`: the rules with one client's claims substituted.
 //! - `explain`: names the rules that allow or deny an action.
+//! - `warnings`: finds probable mistakes in a valid policy.
+//! - `canonical`: the form in which nodes compare their policies.
 
+mod canonical;
 mod explain;
 mod grants;
 mod ownership;
 mod parse;
 mod pattern;
 mod rule;
+mod warnings;
 
 use std::path::Path;
 
@@ -36,6 +40,7 @@ use roomcast_types::namespace_pattern::NamespacePattern;
 pub use roomcast_types::rights::Rights;
 pub(crate) use rule::{EventFacts, Violation, check_event_name};
 use rule::{Rule, SubscriberRule};
+pub(crate) use warnings::has_placeholder;
 
 use crate::auth::jwt::Claims;
 

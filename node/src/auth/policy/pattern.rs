@@ -126,7 +126,7 @@ impl Pattern {
         })
     }
 
-    fn parts(&self) -> &[Part] {
+    pub(super) fn parts(&self) -> &[Part] {
         match self {
             Self::Rooms { parts, .. } => parts,
             Self::Sockets => &[],

@@ -54,6 +54,14 @@ pub(super) struct ApiClient {
 }
 
 impl ApiClient {
+    pub(super) fn new(api: String, ca_file: Option<String>, token_file: Option<String>) -> Self {
+        Self {
+            api,
+            ca_file,
+            token_file,
+        }
+    }
+
     pub(super) async fn add_node(
         &self,
         id: Option<u64>,
@@ -112,6 +120,10 @@ impl ApiClient {
     /// Sends a GET. `path` may include a query.
     pub(super) async fn get(&self, path: &str) -> Result<Value, OperatorError> {
         self.call(path, None).await
+    }
+
+    pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Value, OperatorError> {
+        self.call(path, Some(body)).await
     }
 
     /// Deserializes a response of this node for display, with its strings escaped.

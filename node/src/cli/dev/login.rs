@@ -25,6 +25,8 @@ use crate::app;
 use crate::auth::jwt::{self, Keys, SignatureCheck, UnverifiedToken};
 use crate::auth::tokens::{jwt_secrets, jwt_signing_secret};
 
+/// The audience of every token. The nodes require it with `strict`.
+pub(super) const AUDIENCE: &str = "roomcast-dev";
 /// The lifetime of a login token. The page requests a new one for each connect.
 const LOGIN_TTL: Duration = Duration::from_secs(600);
 /// The lifetime of a room token. The page requests a new one after half of this time.
@@ -141,6 +143,7 @@ fn sign(mut claims: Value, ttl: Duration, secret: &Path) -> Result<String, Rejec
     let secret = jwt_signing_secret(secret)
         .map_err(|(problem, _)| reject(StatusCode::INTERNAL_SERVER_ERROR, &problem))?;
     let now = unix_time();
+    claims["aud"] = json!(AUDIENCE);
     claims["iat"] = json!(now.as_secs());
     claims["exp"] = json!((now + ttl).as_secs());
     let claims = claims.as_object().expect("the claims are an object");

@@ -30,7 +30,7 @@ use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
 use crate::app::logging::start_log;
 use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
-use crate::config::{DevSettings, is_passed};
+use crate::config::{DevSettings, Warning, is_passed};
 
 /// Run a development cluster and a load balancer on this machine
 #[derive(Debug, clap::Args)]
@@ -73,6 +73,7 @@ fn flags() -> Vec<Arg> {
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let config = DevSettings::check(args.settings.sources())?;
     start_log()?;
+    config.warnings.iter().for_each(Warning::log);
     process::end_with_parent()?;
     // This is for the load balancer. Each node raises its own limit.
     let open_files_max = process::raise_open_files();

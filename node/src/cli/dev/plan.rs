@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use roomcast_types::ids::NodeId;
 
 use super::files::Files;
+use super::login::AUDIENCE;
 use crate::config::{DevSettings, Mode};
 
 /// The default drain timeout. It is short because a user is waiting at the terminal.
@@ -173,6 +174,9 @@ fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String
             let origins = page_origins(config.bind, config.port + LOGIN_PORT);
             flags.push(("jwt-secret-file", files.secret.display().to_string()));
             flags.push(("policy-file", files.policy.display().to_string()));
+            if config.is_strict() {
+                flags.push(("jwt-audience", AUDIENCE.to_owned()));
+            }
             if !is_passed("cors-origins") {
                 flags.push(("cors-origins", origins));
             }
@@ -222,6 +226,7 @@ mod tests {
             mode: Mode::Development,
             restart: None,
             passed: vec![("retention", "3m".to_owned())],
+            warnings: Vec::new(),
         }
     }
 
@@ -272,6 +277,16 @@ mod tests {
         assert!(!line(&production).contains("1d"));
         production.passed.clear();
         assert!(line(&production).contains("--retention 1d --retention-min 1d"));
+    }
+
+    #[test]
+    fn only_strict_production_nodes_require_an_audience() {
+        let line = |config: &DevSettings| Plan::new(config).nodes[0].arguments.join(" ");
+        let mut production = config(1, 3000);
+        production.mode = Mode::Production;
+        assert!(!line(&production).contains("audience"));
+        production.passed.push(("strict", "true".to_owned()));
+        assert!(line(&production).contains("--jwt-audience roomcast-dev"));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::api_client::ApiClient;
 use super::error::OperatorError;
 use super::text::{age, push};
 use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
-use crate::diagnostics::{Problems, RoundTrip, percent_encode};
+use crate::diagnostics::{NodeHost, Problems, RoundTrip, percent_encode};
 
 /// The refresh interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ pub(super) struct Args {
     check: bool,
 }
 
-/// The response of `/v1/status`, with the round trips from `/v1/problems`.
+/// The response of `/v1/status`, with the round trips and hosts from `/v1/problems`.
 #[derive(Deserialize)]
 struct StatusResponse {
     #[serde(flatten)]
@@ -52,6 +52,8 @@ struct StatusResponse {
     namespace: Option<NamespaceReport>,
     #[serde(default)]
     round_trips: Vec<RoundTrip>,
+    #[serde(default)]
+    hosts: Vec<NodeHost>,
 }
 
 /// The result of `roomcast status`.
@@ -102,7 +104,13 @@ async fn fetch(args: &Args) -> Result<StatusOutput, OperatorError> {
     // This can fail alone: the node may require a token for it.
     let response = client.get("/v1/problems").await;
     if let Ok(response) = &response {
-        for key in ["problems", "unreached", "round_trips"] {
+        for key in [
+            "problems",
+            "unreached",
+            "round_trips",
+            "config_warnings",
+            "hosts",
+        ] {
             if let (Some(status), Some(list)) = (value.as_object_mut(), response.get(key)) {
                 status.insert(key.to_owned(), list.clone());
             }
@@ -137,9 +145,9 @@ fn table(response: &StatusResponse) -> String {
         (Some(reason), false) => push(&mut text, format_args!(", not ready: {reason}")),
         (None, false) => text.push_str(", not ready"),
     }
-    nodes(&mut text, node);
+    nodes(&mut text, node, &response.hosts);
     round_trips(&mut text, node, &response.round_trips);
-    gateways(&mut text, &node.gateways);
+    gateways(&mut text, &node.gateways, &response.hosts);
     groups(&mut text, &node.groups);
     settings(&mut text, &node.settings);
     for backend in &node.backends {
@@ -166,7 +174,7 @@ fn table(response: &StatusResponse) -> String {
     text
 }
 
-fn nodes(text: &mut String, node: &NodeReport) {
+fn nodes(text: &mut String, node: &NodeReport, hosts: &[NodeHost]) {
     if node.nodes.is_empty() {
         return;
     }
@@ -186,6 +194,9 @@ fn nodes(text: &mut String, node: &NodeReport) {
         push(text, format_args!("\n{id:>4}  {address:width$}  {contact}"));
         if !peer.votes {
             text.push_str(", learner (no vote)");
+        }
+        if let Some(known) = hosts.iter().find(|it| it.node == id) {
+            push(text, format_args!(", host {}", known.host));
         }
         if let Some(error) = &peer.error {
             push(text, format_args!(", unreachable: {error}"));
@@ -212,7 +223,7 @@ fn round_trips(text: &mut String, node: &NodeReport, all: &[RoundTrip]) {
     }
 }
 
-fn gateways(text: &mut String, gateways: &[GatewayReport]) {
+fn gateways(text: &mut String, gateways: &[GatewayReport], hosts: &[NodeHost]) {
     if gateways.is_empty() {
         return;
     }
@@ -222,12 +233,18 @@ fn gateways(text: &mut String, gateways: &[GatewayReport]) {
         text,
         format_args!("\ngateway  {:width$}  connected", "address"),
     );
+    if hosts.iter().any(|it| it.gateway) {
+        text.push_str("  host");
+    }
     for gateway in gateways {
         let (id, address, connected) = (gateway.id, &gateway.address, gateway.connected);
         push(
             text,
             format_args!("\n{id:>7}  {address:width$}  {connected:>9}"),
         );
+        if let Some(known) = hosts.iter().find(|it| it.node == id) {
+            push(text, format_args!("  {}", known.host));
+        }
     }
 }
 
@@ -297,6 +314,10 @@ mod tests {
                 { "from": 9_437_184, "to": 2, "ms": 1.0, "max_ms": null },
             ],
             "gateways": [{ "id": 9_437_184, "address": "g:5001", "connected": 120 }],
+            "hosts": [
+                { "node": 3, "host": "chat-2", "gateway": false },
+                { "node": 9_437_184, "host": "edge", "gateway": true },
+            ],
             "backends": [{
                 "id": "x", "name": "chat", "node": 3, "namespaces": ["/chat", "/b"],
                 "open_calls": 4,
@@ -317,11 +338,11 @@ mod tests {
              node  address         last contact\n   \
                 1  a.example:5001  32.1 s ago, unreachable: Connection refused\n   \
                 2  b:5001          this node\n   \
-                3  c:5001          0.0 s ago\n\
+                3  c:5001          0.0 s ago, host chat-2\n\
              round trips from node 2: 220.0 ms to node 1, 0.3 ms to node 3 \
              (peer-round-trip is 100 ms)\n\
-             gateway  address  connected\n\
-             9437184  g:5001         120\n\
+             gateway  address  connected  host\n\
+             9437184  g:5001         120  edge\n\
              group  leader  term  applied  first  connected  recoverable  hash\n    \
                  0       -     3       12      1          2            1  00ff\n\
              setting retention is 30m, set by node 1; this node's configuration has 10m\n\

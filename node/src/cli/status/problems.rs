@@ -1,8 +1,12 @@
 //! The first part of `roomcast status`: the problems of the cluster, and the exit code they give.
 
+use std::collections::BTreeSet;
+
+use roomcast_types::ids::NodeId;
+
 use crate::cli::error::OperatorError;
 use crate::cli::text::push;
-use crate::diagnostics::{Level, Problem, Problems};
+use crate::diagnostics::{Level, NodeHost, Problem, Problems, with_gateway_hosts};
 
 /// Exit codes of `status --check`. Code 2 is a usage error.
 const EXIT_ERROR: u8 = 1;
@@ -22,19 +26,20 @@ pub(super) fn exit_code(all: Option<&Problems>) -> u8 {
     }
 }
 
-/// Each root cause with its advice, and its consequences indented under it.
+/// Each root cause with its advice, and its consequences indented under it. Configuration warnings
+/// come last. They change neither the first line nor the exit code, on which scripts rely.
 pub(super) fn format_problems(all: Result<&Problems, &OperatorError>) -> String {
     let all = match all {
         Ok(all) => all,
         Err(error) => return format!("WARNING  the cluster's problems are unknown: {error}\n"),
     };
-    if all.problems.is_empty() && all.unreached.is_empty() {
-        return "all is well\n".to_owned();
-    }
     let mut text = String::new();
+    if all.problems.is_empty() && all.unreached.is_empty() {
+        text.push_str("all is well\n");
+    }
     for problem in &all.problems {
         match problem.caused_by {
-            None => root_cause(&mut text, problem),
+            None => root_cause(&mut text, problem, &all.hosts),
             Some(_) => consequence(&mut text, problem),
         }
     }
@@ -45,10 +50,29 @@ pub(super) fn format_problems(all: Result<&Problems, &OperatorError>) -> String 
             push(&mut text, format_args!("WARNING  {why}\n"));
         }
     }
+    let mut text = with_gateway_hosts(text, &all.hosts);
+    for warning in &all.config_warnings {
+        let (what, nodes) = (&warning.text, node_list(&warning.nodes, &all.hosts));
+        push(
+            &mut text,
+            format_args!("NOTICE   configuration warning on {nodes}: {what}\n"),
+        );
+    }
     text
 }
 
-fn root_cause(text: &mut String, problem: &Problem) {
+/// Lists nodes by id, and adds the host name of each gateway.
+fn node_list(nodes: &BTreeSet<NodeId>, hosts: &[NodeHost]) -> String {
+    let name = |id: &NodeId| match hosts.iter().find(|it| it.gateway && it.node == *id) {
+        Some(known) => format!("{id} ({})", known.host),
+        None => id.to_string(),
+    };
+    let names: Vec<String> = nodes.iter().map(name).collect();
+    let plural = if names.len() == 1 { "" } else { "s" };
+    format!("node{plural} {}", names.join(", "))
+}
+
+fn root_cause(text: &mut String, problem: &Problem, hosts: &[NodeHost]) {
     let Problem {
         what, help, see, ..
     } = problem;
@@ -56,12 +80,10 @@ fn root_cause(text: &mut String, problem: &Problem) {
         Level::Error => "ERROR  ",
         Level::Warning => "WARNING",
     };
-    let nodes: Vec<String> = problem.nodes.iter().map(ToString::to_string).collect();
-    let plural = if nodes.len() == 1 { "" } else { "s" };
-    let nodes = nodes.join(", ");
+    let nodes = node_list(&problem.nodes, hosts);
     push(
         text,
-        format_args!("{label}  {what} (reported by node{plural} {nodes})\n"),
+        format_args!("{label}  {what} (reported by {nodes})\n"),
     );
     for detail in &problem.details {
         push(text, format_args!("{INDENT}{detail}\n"));
@@ -113,6 +135,18 @@ mod tests {
         ];
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);
         assert_eq!(code, 1);
+    }
+
+    #[test]
+    fn a_configuration_warning_changes_neither_the_first_line_nor_the_exit_code() {
+        let (text, code) = shown(json!({
+            "problems": [],
+            "config_warnings": [{ "text": "no audience", "nodes": [1, 70] }],
+            "hosts": [{ "node": 70, "host": "edge", "gateway": true }],
+        }));
+        let notice = "NOTICE   configuration warning on nodes 1, 70 (edge): no audience";
+        assert_eq!(text.lines().collect::<Vec<_>>(), ["all is well", notice]);
+        assert_eq!(code, 0);
     }
 
     #[test]

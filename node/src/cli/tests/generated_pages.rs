@@ -111,7 +111,11 @@ fn add_command(page: &mut String, command: &Command) {
         format_args!("\n## {name}\n\n{about}.\n\n```text\n{usage}\n```\n"),
     );
     // These commands accept about a hundred settings, which have their own page.
-    let runs_nodes = ["serve", "dev"].contains(&command.get_name());
+    let reader = match name {
+        "roomcast config check" => "serve",
+        _ => command.get_name(),
+    };
+    let runs_nodes = ["serve", "dev"].contains(&reader);
     let is_elsewhere = |arg: &Arg| {
         let is_own = arg.get_help_heading() == Some(Section::Dev.heading());
         runs_nodes && !is_own && Key::find(arg.get_id().as_str()).is_some()
@@ -131,8 +135,7 @@ fn add_command(page: &mut String, command: &Command) {
             page,
             format_args!(
                 "\nThe command also has a flag for each [setting](configuration.md) that lists \
-                 `{}` among its commands.\n",
-                command.get_name()
+                 `{reader}` among its commands.\n"
             ),
         );
     }

@@ -29,6 +29,7 @@ advertise-peer | a b:1 | `a b:1` is not a valid address =>
 zone | two words | `two words` is not a valid zone => 1 to 63 letters
 groups | 257 | `257` is out of range => 1 to 256
 mode | test | `test` is not a valid mode => production or development
+strict | maybe | `maybe` is not a valid value => on or off
 policy-file | src | `src` cannot be read: Is a directory (os error 21) => a file with a table
 policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every client => a file \
     with
@@ -37,6 +38,7 @@ page-dir | src | is only allowed in development mode => page-dir unset
 retention | 10 | `10` is not a valid duration => a whole number and a unit (ms
 retention | 0s | `0ms` is out of range => 1s to 365d
 retention-min | 366d | `366d` is out of range => 1s to 365d
+retention-grace | 367d | `367d` is out of range => 0ms to 366d
 retention-by-room | /#a | has `/#a` without a retention => NAMESPACE#ROOM=TIME
 retention-by-namespace | /a | has `/a` without a duration => NAME=TIME or NAME=TIME/MIN
 retention-bytes | 1 | `1B` is out of range => 1KiB to 1024GiB
@@ -157,6 +159,7 @@ advertise-peer c.example:1
 zone west
 memory-limit 1GiB
 mode development
+strict on
 api-token-file @/secret
 jwt-issuers https://a.example
 jwt-jwks-urls https://a.example/keys

@@ -60,9 +60,12 @@ pub(super) struct Guarded {
 impl Guarded {
     async fn start() -> Self {
         let guarded = Self::with_policy(FILE).await;
-        guarded
-            .tasks
-            .spawn(guarded.authorizer.clone().watch(guarded.tasks.token()));
+        guarded.tasks.spawn(
+            guarded
+                .authorizer
+                .clone()
+                .watch(guarded.tasks.token(), |_| ()),
+        );
         guarded
     }
 

@@ -59,7 +59,9 @@ impl GroupState {
             let intervals = rooms.iter().filter_map(|room| {
                 let seen = session.seen_after(room, join)?;
                 let last = last_event(namespace, room, seen);
+                // The interval excludes hidden events, so that a later join can replay them.
                 let events = start_of(room)
+                    .map(|after| after.max(namespace.hidden.last_of(room)))
                     .zip(last)
                     .filter(|(after, last)| after < last);
                 // The client gets no acknowledgement of the server's join.

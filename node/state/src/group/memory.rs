@@ -262,8 +262,9 @@ impl GroupState {
         else {
             return 0;
         };
-        let (rules, subscribers) = (&namespace.room_rules, &namespace.subscribers.by_name);
-        let has_rule = publish.rooms.iter().any(|it| rules.of_room(it).is_some());
+        let subscribers = &namespace.subscribers.by_name;
+        let is_ruled = |room: &String| namespace.rules_of(room).next().is_some();
+        let has_rule = namespace.rule_count > 0 && publish.rooms.iter().any(is_ruled);
         if !has_rule && subscribers.is_empty() {
             return 0;
         }

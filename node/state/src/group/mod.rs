@@ -11,6 +11,7 @@
 //! - `join_replay`: joins with a starting point.
 //! - `retention`: timers, acknowledgements, and dropping or pinning events.
 //! - `rules`: what room rules need beyond a single namespace.
+//! - `configure`, `grace`: changes of the settings, and the time in which they can be undone.
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
 //! - `memory`: the memory limit, and the growth that it rejects.
 //! - `moderation`: deleting events, and listing and lifting revocations.
@@ -25,9 +26,11 @@
 //! the lifecycle records are stored. Each operation of a batch is applied whole or rejected whole.
 
 mod closures;
+mod configure;
 mod connect;
 mod detach;
 mod epochs;
+mod grace;
 mod join_replay;
 mod losses;
 mod memory;
@@ -47,6 +50,7 @@ mod work;
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use grace::{GraceStatus, Removals};
 use imbl::{OrdMap, OrdSet, Vector};
 pub use memory::NamespaceMemory;
 use prost::Message;
@@ -150,6 +154,8 @@ pub struct GroupState {
     settings: Settings,
     /// The same settings, for applications to borrow.
     pub(crate) public_settings: Arc<public::Settings>,
+    /// The former settings that still decide which events are stored.
+    grace: grace::Periods,
     /// The feature level that all members are known to support.
     feature_level: u32,
     /// The last assigned node id.
@@ -263,6 +269,7 @@ impl GroupState {
             lineage: Lineage::default(),
             settings: Settings::DEFAULT,
             public_settings: Arc::new(public::Settings::DEFAULT),
+            grace: grace::Periods::default(),
             feature_level: 0,
             assigned_node: GivenNode::default(),
             producers: OrdMap::new(),
@@ -461,58 +468,6 @@ impl GroupState {
             epoch: bootstrap.epoch,
             group: bootstrap.group,
         });
-    }
-
-    fn set_settings(&mut self, settings: Settings) {
-        self.public_settings = Arc::new((&settings).into());
-        self.settings = settings;
-    }
-
-    fn configure(&mut self, configure: &command::Configure) {
-        let Some(proposed) = &configure.settings else {
-            return;
-        };
-        let settings = self.settings.clone().with(proposed);
-        self.set_settings(settings.of_level(self.feature_level));
-        self.adopt_rules();
-        if self.settings.lifecycle_records == 0 {
-            self.records.clear();
-        }
-        let names: Vec<_> = self.namespaces.keys().cloned().collect();
-        // In a bounded entry, `fit` does the work. The queues only note the new limits here.
-        let (mut unsliced, work) = match self.is_bounded() {
-            true => (Budget::default(), self.budget.left()),
-            false => (Budget::UNLIMITED, 0),
-        };
-        let has_exact_rules = self.has_exact_rules();
-        // Evictions in one namespace may delete a dormant one, which must have the new rules.
-        for name in &names {
-            if let Some(namespace) = self.namespaces.get_mut(name) {
-                Arc::make_mut(namespace).configure_retention(&self.settings, has_exact_rules);
-            }
-        }
-        for name in names {
-            let (settings, has_shares) = (&self.settings, self.has_shares());
-            if let Some(namespace) = self.namespaces.get_mut(&name) {
-                let namespace = Arc::make_mut(namespace);
-                let charges_max = has_shares.then_some(usize::MAX);
-                // The operator has asked for these evictions, so they raise no alert.
-                namespace.enforce_size(
-                    settings.event_capacity(),
-                    charges_max,
-                    (self.log_time_us, 0),
-                    &mut unsliced,
-                );
-                namespace
-                    .keys
-                    .shrink(settings.keys_max, charges_max, &mut unsliced);
-            }
-            self.reconcile_namespace(&name);
-            if self.is_bounded() {
-                self.fit(&name, work.saturating_sub(self.work), false);
-            }
-        }
-        self.mark_over_limit();
     }
 
     fn raise_level(&mut self, level: u32) {

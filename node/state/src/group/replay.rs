@@ -238,9 +238,11 @@ impl GroupState {
             }
             HistoryFrom::Oldest | HistoryFrom::After(_) => last_dropped <= after,
         };
+        let hidden = found.map_or(Position::ZERO, |it| it.hidden.last_of(room));
+        let first = track.map_or(0, |track| track.index_after(after.max(hidden)));
         let first = match from {
-            HistoryFrom::Last(wanted) => count.saturating_sub(wanted),
-            _ => track.map_or(0, |track| track.index_after(after)),
+            HistoryFrom::Last(wanted) => count.saturating_sub(wanted).max(first),
+            _ => first,
         };
         let end = count.min(first.saturating_add(limit));
         let positions: Vec<Position> = track.map_or(Vec::new(), |track| {
@@ -279,8 +281,9 @@ impl GroupState {
         let found = self.namespaces.get(namespace);
         let last_dropped = self.room_complete_after(namespace, room);
         let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
+        let hidden = found.map_or(Position::ZERO, |it| it.hidden.last_of(room));
         let mut older = track.into_iter().flat_map(|track| {
-            let indexes = 0..track.index_after(before);
+            let indexes = track.index_after(hidden)..track.index_after(before);
             indexes
                 .rev()
                 .filter_map(|index| track.get(index))

@@ -46,6 +46,9 @@ impl GroupState {
     /// Fires the timers that are due at the current log time, within the entry's budget.
     pub(super) fn run_timers(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
         let now_us = self.log_time_us;
+        if self.end_due_periods() {
+            self.reconfigure_namespaces();
+        }
         self.revocations.expire(now_us, &mut self.budget);
         let expiry = Position::new(ctx.position.index, u32::MAX);
         while self.budget.has_work()
@@ -74,10 +77,15 @@ impl GroupState {
     /// Lets a namespace use part of the budget. Its timer stays due if it has more to do.
     fn take_turn(&mut self, name: &str, change: impl FnOnce(&mut Namespace, &mut Budget)) {
         let is_bounded = self.is_bounded();
+        let tracking = self.namespaces.get(name);
+        let tracking = tracking.filter(|it| it.acknowledged.is_some());
+        let acknowledged = tracking.and_then(|it| self.acknowledged(name).or(it.newest()));
         if let Some(namespace) = self.namespaces.get_mut(name) {
             let subscribers = is_bounded.then_some(namespace.subscribers.by_name.len());
             let mut turn = self.budget.take_turn(subscribers.unwrap_or(0));
-            change(Arc::make_mut(namespace), &mut turn);
+            let namespace = Arc::make_mut(namespace);
+            namespace.acknowledged = namespace.acknowledged.max(acknowledged);
+            change(namespace, &mut turn);
             self.budget.refund(turn);
             self.reconcile_namespace(name);
         }
@@ -208,8 +216,12 @@ impl GroupState {
         let now_us = self.log_time_us;
         self.take_turn(name, |namespace, budget| {
             namespace.check_due_us = None;
-            if namespace.drop_acknowledged(acknowledged, namespace.retention.min_us, now_us, budget)
-            {
+            if namespace.drop_acknowledged(
+                acknowledged,
+                namespace.policy.times.min_us,
+                now_us,
+                budget,
+            ) {
                 let intervals = now_us / DROP_CHECK_INTERVAL_US + 1;
                 namespace.check_after_us = intervals.saturating_mul(DROP_CHECK_INTERVAL_US);
             }

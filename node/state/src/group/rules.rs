@@ -25,7 +25,9 @@ impl GroupState {
     pub(super) fn new_namespace(&self, name: &Arc<str>, low_water_mark: Position) -> Namespace {
         let by_rule = self.rule_bounds.of_namespace(name, low_water_mark);
         let (name, is_exact) = (Arc::clone(name), self.has_exact_rules());
-        Namespace::new(name, low_water_mark, &self.settings, by_rule, is_exact)
+        let mut new = Namespace::new(name, low_water_mark, &self.settings, by_rule, is_exact);
+        new.adopt_former(self.grace.settings());
+        new
     }
 
     /// Like [`Namespace::complete_after`], but the namespace may have been deleted.
@@ -44,7 +46,9 @@ impl GroupState {
         let settings = self.settings.clone();
         let names: Vec<Arc<str>> = self.namespaces.keys().cloned().collect();
         for name in names {
-            self.change_namespace(&name, |it| it.configure_retention(&settings, true));
+            self.change_namespace(&name, |it| {
+                it.configure_retention(&settings, std::iter::empty(), true)
+            });
             if self.namespaces[&name].events.unweighed.is_some() {
                 self.backlog.oversized.insert(name, true);
             }

@@ -16,32 +16,35 @@ use roomcast_types::ids::{Incarnation, Pid, Position};
 use xxhash_rust::xxh3::Xxh3;
 
 use self::events::{read_events, write_events};
+use super::grace::Periods;
 use super::{GivenNode, GroupState, LOG_TIME_MAX_US, OpContext};
 use crate::backlog::Backlog;
 use crate::budget::Budget;
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{
-    read_identity, read_key, read_producer, read_session, read_settings, write_identity, write_key,
-    write_producer, write_session, write_settings,
+    read_grace_ms, read_identity, read_key, read_producer, read_session, read_settings,
+    write_identity, write_key, write_producer, write_session, write_settings,
 };
 use crate::footprint::SessionFootprint;
 use crate::lineage::Lineage;
-use crate::namespace::{Extended, Namespace};
+use crate::namespace::{Extended, Hidden, Namespace};
 use crate::records::Records;
 use crate::revocations::Revocations;
 use crate::room::{Room, Track};
 use crate::room_rules::RoomRules;
 use crate::rule_bounds::RuleBounds;
 use crate::session::{Presence, Session};
+use crate::settings::Settings;
 use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
 use crate::tombstones::Tombstones;
 use crate::versions::{
     FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_EXACT_RULES,
-    FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS,
-    FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS, FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS,
-    LATEST_FORMAT, LEVEL_OF_EPOCHS, LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS,
-    LEVEL_OF_SLICES, LEVEL_OF_UNTRUSTED_USERS,
+    FORMAT_OF_GRACE, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_SLICES,
+    FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
+    FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT, LEVEL_OF_EPOCHS,
+    LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
+    LEVEL_OF_UNTRUSTED_USERS,
 };
 
 const MAGIC: &[u8; 4] = b"RCGS";
@@ -124,6 +127,10 @@ impl GroupState {
         if self.format() >= FORMAT_OF_EXACT_RULES {
             self.rule_bounds.write(out);
         }
+        if self.format() >= FORMAT_OF_GRACE {
+            out.int(self.settings.retention_grace_ms);
+            self.grace.write(out);
+        }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
             self.write_namespace(out, namespace);
@@ -148,7 +155,7 @@ impl GroupState {
         state.log_time_us = from.int_up_to(LOG_TIME_MAX_US, "log time")?;
         (from.last_index, from.now_us) = (state.index, state.log_time_us);
         state.identity = from.option(read_identity)?;
-        let mut settings = read_settings(&mut from, version)?;
+        let settings = read_settings(&mut from, version)?;
         state.feature_level = from.int32()?;
         if state.feature_level > FEATURE_LEVEL {
             return Err(SnapshotError::UnknownLevel(state.feature_level));
@@ -189,22 +196,37 @@ impl GroupState {
         if version > FORMAT_WITHOUT_LINEAGE {
             state.lineage = Lineage::read(&mut from, version)?;
         }
-        if version >= FORMAT_OF_SLICES {
-            state.backlog = Backlog::read(&mut from, version)?;
-            settings.room_rules = RoomRules::read(&mut from)?;
-        }
-        if version >= FORMAT_OF_MEMORY_LIMITS {
-            state.ledger.read(&mut from)?;
-        }
-        if version >= FORMAT_OF_EXACT_RULES {
-            state.rule_bounds = RuleBounds::read(&mut from, &settings.room_rules)?;
-        }
-        state.set_settings(settings);
+        state.read_recent_parts(&mut from, version, settings)?;
         for _ in 0..from.count()? {
             state.read_namespace(&mut from, version)?;
         }
         from.finish()?;
         Ok(state)
+    }
+
+    /// Reads what the formats from 11 on have added to the group and to its settings.
+    fn read_recent_parts(
+        &mut self,
+        from: &mut Reader<'_>,
+        version: u8,
+        mut settings: Settings,
+    ) -> Result<(), SnapshotError> {
+        if version >= FORMAT_OF_SLICES {
+            self.backlog = Backlog::read(from, version)?;
+            settings.room_rules = RoomRules::read(from)?;
+        }
+        if version >= FORMAT_OF_MEMORY_LIMITS {
+            self.ledger.read(from)?;
+        }
+        if version >= FORMAT_OF_EXACT_RULES {
+            self.rule_bounds = RuleBounds::read(from, &settings.room_rules)?;
+        }
+        if version >= FORMAT_OF_GRACE {
+            settings.retention_grace_ms = read_grace_ms(from)?;
+            self.grace = Periods::read(from)?;
+        }
+        self.set_settings(settings);
+        Ok(())
     }
 
     fn write_namespace(&self, out: &mut Writer, namespace: &Namespace) {
@@ -241,6 +263,10 @@ impl GroupState {
                 out.position(first);
                 out.count(namespace.events.former_accounts);
             });
+        }
+        if self.format() >= FORMAT_OF_GRACE {
+            out.option(namespace.acknowledged, Writer::position);
+            namespace.hidden.write(out);
         }
         if self.format() >= FORMAT_OF_EXACT_RULES {
             namespace.write_rechecks(out);
@@ -297,7 +323,7 @@ impl GroupState {
         if version >= FORMAT_OF_EXACT_RULES {
             namespace
                 .tombstones
-                .read_ruled(from, &namespace.room_rules)?;
+                .read_ruled(from, &namespace.policy.rules)?;
         }
         if let Some(creator) = namespace.creator.clone() {
             self.creators.insert((creator, Arc::clone(&name)));
@@ -422,7 +448,7 @@ impl GroupState {
     }
 }
 
-/// Reads which events and keys are charged, protected and extended, and the namespace's creator.
+/// Reads which events and keys are charged, protected, extended and hidden, and the creator.
 fn read_shares(
     from: &mut Reader<'_>,
     version: u8,
@@ -444,6 +470,10 @@ fn read_shares(
     });
     if namespace.events.unweighed.is_some() {
         namespace.events.former_accounts = from.int32()? as usize;
+    }
+    if version >= FORMAT_OF_GRACE {
+        namespace.acknowledged = from.option(Reader::position)?;
+        namespace.hidden = Hidden::read(from, &namespace.rooms)?;
     }
     if version >= FORMAT_OF_EXACT_RULES {
         namespace.read_rechecks(from)?;

@@ -1,5 +1,5 @@
-//! Takes a namespace's events out of retention as they age, unless a room rule extends them
-//! (docs/internals/design.md, "Room rules").
+//! Takes a namespace's events out of retention as they age, unless a room rule or a grace period
+//! extends them (docs/internals/design.md, "Room rules").
 
 use roomcast_proto::command::RoomRetention;
 use roomcast_types::ids::Position;
@@ -7,30 +7,64 @@ use roomcast_types::ids::Position;
 use super::extended::NEVER;
 use super::{EventMeta, Namespace};
 use crate::budget::Budget;
+use crate::retention_policy::RetentionPolicy;
 use crate::settings::{Retention, Settings};
 
 /// A displaced event stays for this fraction of the minimum retention. With the whole minimum,
 /// every event of a busy room would be extended briefly. Part of the format.
-const GRACE_DIVISOR: u64 = 4;
+const DELAY_DIVISOR: u64 = 4;
+
+/// Consulting this many former policies costs as much as dropping the event. Part of the format.
+const POLICIES_PER_UNIT: usize = 8;
 
 impl Namespace {
-    /// Adopts changed retention times and room rules, or a new feature level.
-    pub(crate) fn configure_retention(&mut self, settings: &Settings, has_exact_rules: bool) {
-        let retention = settings.retention_of(&self.name);
-        let rules = settings.room_rules_of(&self.name);
-        let is_changed = retention != self.retention || rules != self.room_rules;
+    /// Adopts changed retention times, room rules and grace periods, or a new feature level.
+    pub(crate) fn configure_retention<'a>(
+        &mut self,
+        settings: &Settings,
+        former: impl Iterator<Item = &'a Settings>,
+        has_exact_rules: bool,
+    ) {
+        let policy = RetentionPolicy::of(settings, &self.name);
+        let is_new = std::mem::replace(&mut self.policy, policy) != self.policy;
+        let is_changed = self.adopt_former(former) || is_new;
         if is_changed {
             self.extended.review_all();
         }
-        (self.retention, self.room_rules) = (retention, rules);
+        if is_new && has_exact_rules && settings.retention_grace_ms > 0 {
+            self.acknowledged.get_or_insert_default();
+        }
         let is_outdated = has_exact_rules && (is_changed || !self.has_exact_rules);
         if is_outdated && self.uses_protection() && self.events.charged_count() > 0 {
             self.events.begin_rebuild();
         }
         if has_exact_rules {
-            self.tombstones.adopt_rules(&self.room_rules);
+            self.tombstones.adopt_rules(&self.policy.rules);
         }
         self.has_exact_rules = has_exact_rules;
+    }
+
+    /// Adopts the settings of the grace periods. Returns whether that changes anything.
+    pub(crate) fn adopt_former<'a>(&mut self, all: impl Iterator<Item = &'a Settings>) -> bool {
+        let before = std::mem::take(&mut self.former);
+        for policy in all.map(|settings| RetentionPolicy::of(settings, &self.name)) {
+            if self.policies().all(|known| *known != policy) {
+                self.former.push(policy);
+                self.acknowledged.get_or_insert_default();
+            }
+        }
+        self.rule_count = self.policies().map(|it| it.rules.all().len()).sum();
+        self.former != before
+    }
+
+    /// Iterates over the policies that decide which events are stored.
+    pub(crate) fn policies(&self) -> impl Iterator<Item = &RetentionPolicy> {
+        std::iter::once(&self.policy).chain(&self.former)
+    }
+
+    /// Iterates over a room's rule in each of those policies.
+    pub(crate) fn rules_of(&self, room: &str) -> impl Iterator<Item = &RoomRetention> {
+        self.policies().filter_map(|it| it.rules.of_room(room))
     }
 
     /// Returns the position before which events are replayable only as an exception: they are
@@ -52,7 +86,7 @@ impl Namespace {
     pub(crate) fn next_expiry_us(&self) -> Option<u64> {
         let oldest = self.oldest_unextended();
         let due = [
-            oldest.map(|event| event.at_us + self.retention.max_us),
+            oldest.map(|event| event.at_us + self.policy.times.max_us),
             self.extended.next_due_us(),
         ];
         due.into_iter().flatten().min()
@@ -62,7 +96,7 @@ impl Namespace {
     /// first.
     pub(crate) fn next_check_us(&self) -> Option<u64> {
         let at_us = self.oldest_unextended()?.at_us;
-        let Retention { max_us, min_us } = self.retention;
+        let Retention { max_us, min_us } = self.policy.times;
         let due_us = at_us.saturating_add(min_us).max(self.check_after_us);
         (due_us < at_us + max_us).then_some(due_us)
     }
@@ -72,10 +106,9 @@ impl Namespace {
         while budget.has_work()
             && let Some(position) = self.extended.next_due(&self.events, now_us)
         {
-            budget.spend(self.events.get(position).map_or(1, EventMeta::work));
-            self.review(position, now_us);
+            budget.spend(self.review(position, now_us).max(1));
         }
-        self.drop_acknowledged(None, self.retention.max_us, now_us, budget);
+        self.drop_acknowledged(None, self.policy.times.max_us, now_us, budget);
     }
 
     /// Takes the oldest events out of retention, or extends them, while they are acknowledged and
@@ -96,8 +129,7 @@ impl Namespace {
             if !budget.has_work() {
                 return false;
             }
-            budget.spend(event.work());
-            self.extend_or_remove(self.extended.len(), now_us);
+            budget.spend(self.extend_or_remove(self.extended.len(), now_us));
         }
         false
     }
@@ -114,13 +146,14 @@ impl Namespace {
             return;
         }
         for name in rooms {
-            let Some(rule) = self.room_rules.of_room(name).filter(|it| it.last > 0) else {
-                continue;
-            };
-            let end = self.deleted_before(rule, Position::MAX);
-            let room = self.rooms.get(name);
-            let displaced = room.map(|room| room.track.displaced(rule.last as usize, end));
-            for position in displaced.into_iter().flatten() {
+            let mut displaced = Vec::new();
+            for rule in self.rules_of(name).filter(|it| it.last > 0) {
+                let end = self.deleted_before(rule, Position::MAX);
+                if let Some(room) = self.rooms.get(name) {
+                    displaced.extend(room.track.displaced(rule.last as usize, end));
+                }
+            }
+            for position in displaced {
                 self.recheck(position);
                 if budget.has_work() {
                     budget.spend(self.review(position, now_us));
@@ -153,11 +186,29 @@ impl Namespace {
             .items()
             .at(index)
             .expect("the event is retained");
-        let (position, work, deadline_us) = (event.position, event.work(), self.deadline_us(event));
+        let (position, work) = (
+            event.position,
+            event.work() * (1 + self.former.len() / POLICIES_PER_UNIT),
+        );
+        let until_us = |policy| self.kept_until_us(policy, event, self.acknowledged, now_us);
+        let mut deadline_us = match self.has_exact_rules {
+            true => until_us(&self.policy),
+            false => self.deadline_us(&self.policy, event),
+        };
+        let is_hidden = deadline_us <= now_us;
+        if is_hidden {
+            deadline_us = self.former.iter().map(until_us).max().unwrap_or(0);
+        }
         if deadline_us > now_us {
+            self.hidden.set(event, is_hidden && !event.is_deleted);
+            // Only the event of a rule has set memory aside for its account.
+            let charged = self.events.charged_count();
+            let begins_charge = !is_hidden && index == charged && index == self.extended.len();
             self.extended.set(&mut self.events, index, deadline_us);
-            self.update_protection(position, now_us);
-            if index == self.events.charged_count() {
+            if index < charged || begins_charge {
+                self.update_protection(position, now_us);
+            }
+            if begins_charge {
                 self.events.charge(1);
             }
         } else if let Some(event) = self.events.remove_at(index) {
@@ -166,22 +217,34 @@ impl Namespace {
         work
     }
 
+    /// Returns a log time until which a policy retains an event, by its rules or by its times.
+    /// An event after `acknowledged` is reviewed whenever its age has doubled.
+    pub(crate) fn kept_until_us(
+        &self,
+        policy: &RetentionPolicy,
+        event: &EventMeta,
+        acknowledged: Option<Position>,
+        now_us: u64,
+    ) -> u64 {
+        let mut age_us = policy.shortest_us();
+        if acknowledged.is_some_and(|acknowledged| acknowledged < event.position) {
+            let doubled_us = now_us.saturating_sub(event.at_us).saturating_mul(2);
+            age_us = age_us.max(doubled_us.min(policy.times.max_us));
+        }
+        self.deadline_us(policy, event).max(event.at_us + age_us)
+    }
+
     /// Returns the log time until which the rules of an event's rooms retain it; 0 if none does.
-    pub(super) fn deadline_us(&self, event: &EventMeta) -> u64 {
+    pub(super) fn deadline_us(&self, policy: &RetentionPolicy, event: &EventMeta) -> u64 {
         let deadlines = event.rooms.iter().filter_map(|name| {
-            let rule = self.room_rules.of_room(name)?;
-            let by_count_us = self.displaced_us(event, name, rule.last);
+            let rule = policy.rules.of_room(name)?;
+            let successor = self.displacer(event.position, name, rule.last);
+            let successor = successor.and_then(|position| self.event(position));
+            // The delay lets a join that has just chosen a displaced event replay it.
+            let by_count_us = successor.map(|it| it.at_us + policy.shortest_us() / DELAY_DIVISOR);
             Some(time_limit_us(event, rule).min(by_count_us.unwrap_or(NEVER)))
         });
         deadlines.max().unwrap_or(0)
-    }
-
-    /// Returns when an event that is no longer among a room's `last` events may be dropped. The
-    /// delay lets a join that has just chosen the event replay it.
-    fn displaced_us(&self, event: &EventMeta, room: &str, last: u32) -> Option<u64> {
-        let successor = self.displacer(event.position, room, last)?;
-        let Retention { max_us, min_us } = self.retention;
-        Some(self.event(successor)?.at_us + min_us.min(max_us) / GRACE_DIVISOR)
     }
 
     /// Returns the event that has pushed a position out of a room's `last` events.

@@ -1,4 +1,4 @@
-//! The retained events that only a room rule keeps, and the order in which they are reviewed.
+//! The events that a room rule or a grace period has kept, and the order of their reviews.
 //!
 //! Events reach the end of the namespace's retention in log order. The extended events are
 //! therefore the first ones of the queue.
@@ -95,13 +95,13 @@ impl Extended {
         }
     }
 
-    /// The events must have been restored and charged.
+    /// The events must have been restored.
     pub(crate) fn read(from: &mut Reader<'_>, events: &mut Events) -> Result<Self, SnapshotError> {
         let reviewed_through = from.option(Reader::position)?;
-        let len = from.int_up_to(events.charged_count() as u64, "extended event")? as usize;
+        let len = from.int_up_to(events.len() as u64, "extended event")? as usize;
         let (mut candidates, mut previous_us) = (SortedMap::default(), NEVER);
         for index in 0..len {
-            let event = events.at_mut(index).expect("the event is charged");
+            let event = events.at_mut(index).expect("the event is retained");
             event.review_us = from.int()?;
             if event.review_us < previous_us {
                 candidates.insert(((event.review_us, event.position), ()));

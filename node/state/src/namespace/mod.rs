@@ -3,11 +3,13 @@
 //!
 //! - `aging`: takes old events out of retention, unless a room rule extends them.
 //! - `extended`: the order in which extended events are reviewed.
+//! - `hidden`: the extended events that only former settings retain.
 //! - `protection`: protects the events that a room rule covers from eviction.
 //! - `targets`: an event's list of rooms.
 
 mod aging;
 mod extended;
+mod hidden;
 mod protection;
 mod targets;
 
@@ -17,6 +19,7 @@ use imbl::OrdSet;
 use roomcast_types::ids::{Position, SocketId};
 
 pub(crate) use self::extended::Extended;
+pub(crate) use self::hidden::Hidden;
 use self::protection::Rechecks;
 use self::targets::Targets;
 use crate::accounts::{Item, Owner};
@@ -27,10 +30,10 @@ use crate::fair_queue::{Capacity, FairQueue, in_log_order};
 use crate::footprint::{Footprint, Usage};
 use crate::idempotency::Keys;
 use crate::members::Members;
+use crate::retention_policy::RetentionPolicy;
 use crate::room::{Room, Track};
-use crate::room_rules::RoomRules;
 use crate::rule_bounds::RuleBounds;
-use crate::settings::{Retention, Settings};
+use crate::settings::Settings;
 use crate::sorted::{Keyed, SortedMap};
 use crate::subscribers::Subscribers;
 use crate::tombstones::Tombstones;
@@ -121,10 +124,19 @@ pub(super) struct Namespace {
     pub(super) broadcasts: Track,
     /// Events within retention, oldest first.
     pub(super) events: FairQueue<EventMeta>,
-    /// The events in `events` that only a room rule retains.
+    /// The events in `events` that have aged out once, and that a room rule or a grace period kept.
     pub(super) extended: Extended,
-    /// The room rules that apply to this namespace.
-    pub(super) room_rules: RoomRules,
+    /// The extended events that readers do not see.
+    pub(super) hidden: Hidden,
+    /// The retention times and room rules that apply to this namespace.
+    pub(super) policy: RetentionPolicy,
+    /// The different policies of the running grace periods.
+    former: Vec<RetentionPolicy>,
+    /// The room rules of all these policies.
+    pub(super) rule_count: usize,
+    /// A position that all sessions have acknowledged. With grace periods, it is tracked from the
+    /// first change on, because an extended event may then wait for a session.
+    pub(super) acknowledged: Option<Position>,
     /// Whether the group has reached `LEVEL_OF_EXACT_RULES`.
     has_exact_rules: bool,
     /// The events in `events` whose protection may be outdated.
@@ -148,8 +160,6 @@ pub(super) struct Namespace {
     pub(super) keys: Keys,
     /// The low-water mark while the namespace is empty; see `GroupState::dormant`.
     pub(super) dormant_at: Option<Position>,
-    /// The retention settings that apply to this namespace.
-    pub(super) retention: Retention,
     /// The armed retention timer, in microseconds of log time.
     pub(super) retention_due_us: Option<u64>,
     /// The earliest log time of the next early-drop check, in microseconds. It is set when a check
@@ -171,9 +181,13 @@ impl Namespace {
         by_rule: RuleBounds,
         has_exact_rules: bool,
     ) -> Self {
+        let policy = RetentionPolicy::of(settings, &name);
         Self {
-            retention: settings.retention_of(&name),
-            room_rules: settings.room_rules_of(&name),
+            rule_count: policy.rules.all().len(),
+            policy,
+            former: Vec::new(),
+            acknowledged: None,
+            hidden: Hidden::default(),
             has_exact_rules,
             rechecks: Rechecks::default(),
             name,
@@ -260,6 +274,7 @@ impl Namespace {
         };
         self.deleted_count += usize::from(!event.is_deleted);
         event.is_deleted = true;
+        self.hidden.set(event, false);
         if event.rooms.is_empty() {
             self.broadcasts.hide(position);
         }
@@ -294,9 +309,10 @@ impl Namespace {
     pub(super) fn complete_after(&self, room: &str) -> Position {
         let is_forgotten = SocketId::parse(room).is_some_and(SocketId::is_generated)
             && self.rooms.get(room).is_none_or(|room| !room.private);
+        let last = self.last_dropped(room).max(self.hidden.last_of(room));
         match is_forgotten {
-            true => self.last_dropped(room).max(self.low_water_mark),
-            false => self.last_dropped(room),
+            true => last.max(self.low_water_mark),
+            false => last,
         }
     }
 
@@ -436,11 +452,7 @@ impl Namespace {
                 budget.spend(1 + self.update_protection(position, now_us));
                 continue;
             }
-            let is_exposed = match self.has_exact_rules {
-                true => self.events.protects_too_much(capacity),
-                false => self.events.protects_too_much_weight(capacity),
-            };
-            let Some(event) = self.events.evict(capacity, is_exposed) else {
+            let Some(event) = self.evict(capacity, now_us) else {
                 break;
             };
             budget.spend(event.work());
@@ -472,6 +484,7 @@ impl Namespace {
     fn unindex(&mut self, event: &EventMeta) {
         self.extended.note_removal(&self.events, event);
         self.rechecks.remove(event.position);
+        self.hidden.set(event, false);
     }
 
     /// Drops a retained or pinned event whose payload is lost.

@@ -10,6 +10,7 @@ use roomcast_types::ids::Position;
 use super::aging::time_limit_us;
 use super::{EventMeta, Namespace};
 use crate::codec::{Reader, SnapshotError, Writer};
+use crate::fair_queue::Capacity;
 use crate::sorted::SortedMap;
 
 /// The charged events whose protection must be decided again, each with a log time.
@@ -89,7 +90,7 @@ impl Namespace {
 
     /// Whether an event may gain or lose its protection.
     pub(super) fn uses_protection(&self) -> bool {
-        !self.room_rules.all().is_empty() || self.events.protected_count() > 0
+        self.rule_count > 0 || self.events.protected_count() > 0
     }
 
     /// Decides on an event that is charged, or that is about to be. Returns the work done.
@@ -102,7 +103,7 @@ impl Namespace {
         let (until_us, work) = (self.covered_until_us(event), event.rooms.len());
         let review_us = match index < self.extended.len() {
             true => event.review_us,
-            false => event.at_us + self.retention.max_us,
+            false => event.at_us + self.policy.times.max_us,
         };
         let is_protected = now_us < until_us;
         if self.has_exact_rules && is_protected && until_us < review_us {
@@ -120,14 +121,43 @@ impl Namespace {
     /// Returns the log time until which a rule covers an event; 0 if none does.
     pub(super) fn covered_until_us(&self, event: &EventMeta) -> u64 {
         if !self.has_exact_rules {
-            return self.deadline_us(event);
+            return self.deadline_us(&self.policy, event);
         }
+        // Beside current rules, former ones protect only events that `evict` can take instead.
+        let is_replaceable = event.review_us > 0 && !event.is_deleted;
+        let count = match is_replaceable || self.policy.rules.all().is_empty() {
+            true => usize::MAX,
+            false => 1,
+        };
         let limits = event.rooms.iter().filter_map(|name| {
-            let rule = self.room_rules.of_room(name)?;
-            let successor = self.displacer(event.position, name, rule.last);
-            successor.is_none().then(|| time_limit_us(event, rule))
+            let rules = self
+                .policies()
+                .take(count)
+                .filter_map(|it| it.rules.of_room(name));
+            let covering =
+                rules.filter(|it| self.displacer(event.position, name, it.last).is_none());
+            covering.map(|rule| time_limit_us(event, rule)).max()
         });
         limits.max().unwrap_or(0)
+    }
+
+    /// Removes an event from the queue if it exceeds its capacity. A hidden event takes the place
+    /// of an event that a current rule retains.
+    pub(super) fn evict(&mut self, capacity: Capacity, now_us: u64) -> Option<EventMeta> {
+        if !self.events.exceeds(capacity) {
+            return None;
+        }
+        let is_exposed = match self.has_exact_rules {
+            true => self.events.protects_too_much(capacity),
+            false => self.events.protects_too_much_weight(capacity),
+        };
+        let hidden = self.hidden.first().filter(|_| {
+            let chosen = self.events.heaviest(is_exposed);
+            let chosen = chosen.and_then(|position| self.events.get(position));
+            chosen.is_some_and(|it| it.is_protected && self.deadline_us(&self.policy, it) > now_us)
+        });
+        let hidden = hidden.and_then(|position| self.events.remove(position));
+        hidden.or_else(|| self.events.evict(capacity, is_exposed))
     }
 
     /// Whether a change in a room can affect the protection of an event.
@@ -148,16 +178,17 @@ impl Namespace {
         if !self.needs_rechecks() {
             return;
         }
+        let mut predecessors = Vec::new();
         for name in gone.rooms.iter() {
-            if let Some(rule) = self.room_rules.of_room(name).filter(|it| it.last > 0)
-                && self.displacer(gone.position, name, rule.last).is_none()
-                && let Some(room) = self.rooms.get(name)
-            {
-                let end = self.deleted_before(rule, gone.position);
-                for position in room.track.displaced(rule.last as usize - 1, end) {
-                    self.recheck(position);
+            for rule in self.rules_of(name).filter(|it| it.last > 0) {
+                if self.displacer(gone.position, name, rule.last).is_none()
+                    && let Some(room) = self.rooms.get(name)
+                {
+                    let end = self.deleted_before(rule, gone.position);
+                    predecessors.extend(room.track.displaced(rule.last as usize - 1, end));
                 }
             }
         }
+        predecessors.into_iter().for_each(|it| self.recheck(it));
     }
 }

@@ -47,7 +47,10 @@ fn released_effects_list_the_recipients_and_report_a_join_as_done() {
 #[test]
 fn released_settings_follow_the_state_and_keep_the_room_rules() {
     let proposed = "keys_max=7 retention_overrides=/a:1000 room_rules=/:gauge:0:1";
-    let state = Group::configured(FEATURE_LEVEL, proposed).state;
+    let mut group = Group::new();
+    group.line(&format!("level {FEATURE_LEVEL}"));
+    group.line(&format!("configure {proposed}"));
+    let state = group.state;
     let command = state.current_settings().to_command();
     assert_eq!(command.room_retentions.as_ref().unwrap().rules.len(), 1);
     for state in [GroupState::decode(&state.encode()).unwrap(), state] {

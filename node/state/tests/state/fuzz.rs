@@ -16,6 +16,7 @@ use roomcast_state::{
 use roomcast_types::fuzz::{self, Mutator};
 use roomcast_types::ids::Position;
 
+use crate::model_grace::with_grace;
 use crate::steps::{NAMESPACES, ROOMS, Step, step};
 use crate::world::World;
 
@@ -35,7 +36,7 @@ static LOGS: LazyLock<Vec<Vec<(GroupState, Bytes)>>> = LazyLock::new(|| {
             }
         }
         let mut state = GroupState::new();
-        let entries = world.entries.into_iter().map(|entry| {
+        let entries = world.entries.into_iter().map(with_grace).map(|entry| {
             let before = state.clone();
             assert!(apply(&mut state, &entry));
             (before, entry)

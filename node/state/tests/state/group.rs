@@ -32,11 +32,12 @@ impl Group {
         group
     }
 
-    /// Returns a group at a feature level, with settings in the syntax of a transcript.
+    /// Returns a group at a feature level, with settings in the syntax of a transcript. It has no
+    /// grace periods until a test sets `grace_ms`.
     pub(crate) fn configured(level: u32, settings: &str) -> Self {
         let mut group = Self::new();
         group.line(&format!("level {level}"));
-        group.line(&format!("configure {settings}"));
+        group.line(&format!("configure grace_ms=0 {settings}"));
         group
     }
 

@@ -29,7 +29,9 @@ impl Model {
 
     fn is_kept_by_rule(&self, event: &ModelEvent) -> bool {
         let (min_us, max_us) = self.retention_us(&event.namespace);
-        self.is_covered(event, min_us.min(max_us) / 4)
+        let shortest_us = min_us.min(max_us);
+        // The minimum retention may have grown since the event aged.
+        event.at_us + shortest_us > self.now_us || self.is_covered(event, shortest_us / 4)
     }
 
     /// Whether a rule covers an event, if events younger than `grace_us` displace nothing.

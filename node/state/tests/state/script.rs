@@ -124,6 +124,7 @@ fn settings(words: &mut Words<'_>) -> command::Settings {
     command::Settings {
         retention_ms: words.number("retention_ms").unwrap_or(0),
         retention_min_ms: words.number("retention_min_ms").unwrap_or(0),
+        retention_grace_ms: words.number("grace_ms"),
         retention_bytes: words.number("retention_bytes").unwrap_or(0),
         retention_count: words.number("retention_count").unwrap_or(0),
         resume_window_ms: words.number("resume_window_ms").unwrap_or(0),
@@ -434,6 +435,7 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
         "configure" => Some(Body::Configure(command::Configure {
             settings: Some(settings(&mut words)),
             node_id: 1,
+            end_grace_through: words.number("confirm").unwrap_or(0),
         })),
         "epoch" => Some(Body::NewEpoch(command::NewEpoch {
             epoch: words.word().parse().expect("an epoch"),

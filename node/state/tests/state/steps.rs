@@ -15,6 +15,7 @@ pub(crate) const NAMESPACES: [&str; 2] = ["/", "/x"];
 pub(crate) const SETTINGS: Settings = Settings {
     retention_ms: 12_000,
     retention_min_ms: 1_500,
+    retention_grace_ms: 0,
     retention_bytes: 500,
     retention_count: 6,
     resume_window_ms: 4_000,

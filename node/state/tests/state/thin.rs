@@ -19,6 +19,7 @@ use roomcast_state::{
 use roomcast_types::fuzz;
 use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
+use crate::model_grace::with_grace;
 use crate::script;
 use crate::steps::{NAMESPACES, ROOMS, Step, step};
 use crate::world::World;
@@ -29,7 +30,7 @@ fn log_of(steps: &[Step]) -> Vec<Bytes> {
     let is_entry = |step: &&Step| !matches!(step, Step::Restore { .. });
     steps.iter().filter(is_entry).for_each(|it| world.step(it));
     let as_gateway = |entry: Bytes| {
-        let mut command = Command::decode(entry).expect("a command");
+        let mut command = Command::decode(with_grace(entry)).expect("a command");
         if let Some(Body::Register(register)) = &mut command.body {
             register.address = format!("h:{}", register.node_id);
         }

@@ -320,6 +320,7 @@ impl World {
         let configure = command::Configure {
             settings: Some(proposed.clone()),
             node_id: 1,
+            end_grace_through: 0,
         };
         self.apply(0, Some(Body::Configure(configure)));
         self.model.settings = self.model.settings.clone().with(&proposed);

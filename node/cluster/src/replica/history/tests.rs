@@ -114,6 +114,7 @@ fn an_archive_of_a_mixed_batch_contains_exactly_the_retained_events() {
     group.entry(Body::Configure(roomcast_proto::command::Configure {
         settings,
         node_id: 0,
+        end_grace_through: 0,
     }));
     let mut archived_bytes = 0;
     for index in 3..23 {

@@ -96,6 +96,17 @@ impl SettingsMemory {
         memory
     }
 
+    /// Writes the record of a restored directory, with blocking I/O. Its node has proposed nothing,
+    /// so its configured settings will replace those of the backup.
+    #[doc(hidden)]
+    pub fn create(dir: &Path) -> io::Result<()> {
+        let content = Content {
+            proposed: Some(BTreeMap::new()),
+            ..Content::default()
+        };
+        SmallFiles::new(dir).replace(FILE_NAME, &content)
+    }
+
     /// An in-memory record for a gateway, which has no disk. The gateway's configuration at startup
     /// counts as already proposed.
     #[must_use]

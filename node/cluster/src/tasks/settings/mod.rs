@@ -17,6 +17,7 @@ use memory::{Content, InForce};
 use parking_lot::Mutex;
 use roomcast_platform::metrics;
 use roomcast_proto::command::Settings;
+use roomcast_state::LEVEL_OF_GRACE;
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -27,6 +28,10 @@ use crate::settings::{SETTINGS, Setting};
 
 /// How often a deferred setting checks whether the feature level has risen.
 const LEVEL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Recorded while a key is being proposed. It equals no value, so a node that restarts meanwhile
+/// proposes the key again, also if its configuration was rolled back.
+const UNFINISHED: &str = "?";
 
 /// The cluster settings as given in this node's configuration.
 #[derive(Debug, Clone)]
@@ -65,7 +70,9 @@ pub(crate) struct SettingsTracker {
 
 /// Proposes every setting, regardless of the values in effect.
 pub(crate) async fn propose_all(local: &LocalNode, settings: &Settings) {
-    let keys: Vec<_> = SETTINGS.iter().collect();
+    let mut keys: Vec<_> = SETTINGS.iter().collect();
+    // An absent value changes nothing, so its proposal would never end.
+    keys.retain(|key| key.flag != "retention-grace" || settings.retention_grace_ms.is_some());
     propose::propose(local, settings, &keys).await;
 }
 
@@ -135,8 +142,14 @@ impl SettingsTracker {
         };
         let mut own = self.own.subscribe();
         let propose = async {
+            let mut logged = Vec::new();
             loop {
-                let is_deferred = self.propose(&local).await;
+                let keys = self.propose(&local).await;
+                let is_deferred = !keys.is_empty();
+                if is_deferred && keys != logged {
+                    tracing::warn!(?keys, "these settings change after the upgrade is finished");
+                }
+                logged = keys;
                 tokio::select! {
                     biased;
                     changed = own.changed() => if changed.is_err() { return },
@@ -158,18 +171,26 @@ impl SettingsTracker {
         .await;
     }
 
-    /// Returns whether a setting must be proposed later, because it needs a higher feature level.
-    async fn propose(&self, local: &LocalNode) -> bool {
+    /// Returns the settings that must be proposed later, at a higher feature level.
+    async fn propose(&self, local: &LocalNode) -> Vec<&'static str> {
         let own = self.own.borrow().clone();
         let mut proposed = self.memory.lock().content.proposed.clone();
         let changed = proposed.as_ref().map(|proposed| own.changed(proposed));
-        let (changed, deferred): (Vec<_>, Vec<_>) = changed
-            .into_iter()
-            .flatten()
-            .partition(|key| propose::is_supported(local, key, &own.settings));
+        let (changed, deferred): (Vec<_>, Vec<_>) =
+            changed.into_iter().flatten().partition(|key| {
+                propose::is_supported(local, key, &own.settings)
+                    && !awaits_grace(local, key, &own.settings)
+            });
         if !changed.is_empty() && !propose::is_in_force(local, &own.settings, &changed).await {
             let keys: Vec<_> = changed.iter().map(|key| key.flag).collect();
             tracing::info!(?keys, "this node's configuration has changed: proposing it");
+            let marks = keys
+                .iter()
+                .map(|key| (key.to_string(), UNFINISHED.to_owned()));
+            self.update(local, |it| {
+                it.proposed.get_or_insert_default().extend(marks)
+            })
+            .await;
             propose::propose(local, &own.settings, &changed).await;
         }
         let mut texts = own.texts();
@@ -180,7 +201,7 @@ impl SettingsTracker {
         self.update(local, |content| content.proposed = Some(texts))
             .await;
         self.warn(local);
-        !deferred.is_empty()
+        deferred.iter().map(|key| key.flag).collect()
     }
 
     /// Records the settings in effect, and logs those that changed.
@@ -260,6 +281,21 @@ impl SettingsTracker {
             }
         }
     }
+}
+
+/// Whether a key shortens the retention before an upgrade has enabled grace periods. The change
+/// could not be undone yet, so it waits, unless this node is configured to have no grace periods.
+fn awaits_grace(local: &LocalNode, key: &Setting, own: &Settings) -> bool {
+    let mut change = Settings::default();
+    key.copy(&mut change, own);
+    let would_lose = |group: &Arc<Group>| {
+        let present = group.with_state(|state| state.settings().clone());
+        group.feature_level() < LEVEL_OF_GRACE
+            && present.clone().with(&change).retains_less_than(&present)
+    };
+    local.supported_level >= LEVEL_OF_GRACE
+        && own.retention_grace_ms != Some(0)
+        && local.groups.iter().any(would_lose)
 }
 
 /// Each setting's value and origin. Both change under the state's lock, so they match.

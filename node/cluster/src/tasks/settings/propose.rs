@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use roomcast_proto::command::{Configure, Settings, command::Body};
 
+use super::SettingsTracker;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::propose::encode;
-use crate::settings::Setting;
+use crate::settings::{SETTINGS, Setting};
 
 /// How often to check a group that has no leader yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,6 +20,15 @@ const PAUSE_MIN: Duration = Duration::from_millis(700);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The time after which a concurrent proposal from another node has arrived too.
 const SETTLE: Duration = Duration::from_secs(2);
+
+impl SettingsTracker {
+    /// The keys that this node's configuration sets. Removing one of them proposes its default.
+    pub(crate) fn given(&self) -> Vec<&'static str> {
+        let own = self.own.borrow();
+        let flags = SETTINGS.iter().map(|key| key.flag);
+        flags.filter(|flag| own.given.contains(flag)).collect()
+    }
+}
 
 /// Proposes `keys` of `own` until every group has them, or has the values that another node set
 /// meanwhile.
@@ -90,6 +100,7 @@ async fn propose_until_applied(
         let body = Body::Configure(Configure {
             settings: Some(settings),
             node_id,
+            end_grace_through: 0,
         });
         group.propose_command(encode(body));
         tokio::time::sleep(pause).await;

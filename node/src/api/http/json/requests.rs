@@ -12,6 +12,29 @@ use crate::config::parse;
 use crate::socketio::Refusal;
 use crate::spelling::{self, Name, Names};
 
+/// The target rooms. `None` means that the field is absent.
+#[derive(Deserialize, Default)]
+#[serde(from = "Names")]
+pub(super) struct Rooms(Option<Vec<String>>);
+
+impl From<Names> for Rooms {
+    fn from(Names(rooms): Names) -> Self {
+        Self(Some(rooms))
+    }
+}
+
+impl Rooms {
+    /// With `strict`, rejects an empty list, which a caller has probably computed by accident.
+    pub(super) fn check(&self, is_strict: bool) -> Result<(), Refusal> {
+        match is_strict && self.0.as_ref().is_some_and(Vec::is_empty) {
+            true => Err(Refusal::invalid(
+                "rooms is empty; name a room, or omit rooms to select every socket",
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
 /// The delivery class.
 #[derive(Deserialize, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
@@ -32,7 +55,7 @@ pub(super) struct Publish {
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    rooms: Names,
+    pub(super) rooms: Rooms,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -71,7 +94,7 @@ pub(super) struct EmitWithAck {
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    rooms: Names,
+    pub(super) rooms: Rooms,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -116,7 +139,7 @@ pub(super) struct SocketsJoin {
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    rooms: Names,
+    pub(super) rooms: Rooms,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -137,7 +160,7 @@ pub(super) struct SocketsLeave {
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    rooms: Names,
+    pub(super) rooms: Rooms,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -154,7 +177,7 @@ pub(super) struct DisconnectSockets {
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    rooms: Names,
+    pub(super) rooms: Rooms,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -240,7 +263,8 @@ fn event(
     }))
 }
 
-fn target(Names(rooms): Names, Names(except): Names) -> Option<api::Target> {
+fn target(Rooms(rooms): Rooms, Names(except): Names) -> Option<api::Target> {
+    let rooms = rooms.unwrap_or_default();
     Some(api::Target { rooms, except })
 }
 
@@ -362,5 +386,21 @@ impl From<SetData> for api::SetDataRequest {
             socket: set.socket,
             data: into_text(set.data),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_strict_mode_rejects_an_explicit_empty_list_of_rooms() {
+        let read = |body: &str| serde_json::from_str::<DisconnectSockets>(body);
+        let empty = read(r#"{"rooms":[]}"#).unwrap().rooms;
+        assert!(empty.check(false).is_ok() && empty.check(true).is_err());
+        for body in ["{}", r#"{"except":[]}"#, r#"{"rooms":"a"}"#] {
+            assert!(read(body).unwrap().rooms.check(true).is_ok(), "{body}");
+        }
+        assert!(read(r#"{"rooms":null}"#).is_err());
     }
 }

@@ -111,7 +111,13 @@ async fn without_tokens_only_loopback_may_change_the_membership() {
         (tokens(), Some("192.0.2.1:9"), false),
     ];
     for (access, peer, is_rejected) in cases {
-        for path in ["/v1/add-node", "/v1/remove-node", "/v1/remove-node?node=2"] {
+        for path in [
+            "/v1/add-node",
+            "/v1/remove-node",
+            "/v1/remove-node?node=2",
+            "/v1/preview-settings",
+            "/v1/confirm-settings",
+        ] {
             let mut request = Request::post(path)
                 .header(header::CONTENT_TYPE, "application/json")
                 .header(header::AUTHORIZATION, format!("Bearer {TOKEN}"));

@@ -13,7 +13,7 @@ use crate::api::http::diagnostics;
 use crate::api::http::json::{self, OPENAPI};
 use crate::api::http::scopes::rule;
 use crate::api::http::{Access, Extra, router};
-use crate::api::http::{admin, status};
+use crate::api::http::{admin, settings, status};
 use crate::api::operations::Operations;
 use crate::diagnostics::Diagnostics;
 
@@ -31,6 +31,7 @@ async fn routes() -> BTreeSet<(String, Method)> {
     paths.extend(status::routes().iter().map(|(path, _)| *path));
     paths.extend(admin::routes().iter().map(|(path, _)| *path));
     paths.extend(admin::backup_routes().iter().map(|(path, _)| *path));
+    paths.extend(settings::routes().iter().map(|(path, _)| *path));
     paths.extend(json::routes().iter().map(|(path, _)| *path));
     paths.extend(diagnostics::routes().iter().map(|(path, _)| *path));
     let fake = Arc::new(Fake::default());

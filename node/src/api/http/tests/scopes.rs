@@ -21,7 +21,7 @@ use crate::api::http::diagnostics;
 use crate::api::http::json::{self, OPENAPI};
 use crate::api::http::scopes::{RULES, rule};
 use crate::api::http::{ApiAuth, Services};
-use crate::api::http::{admin, status};
+use crate::api::http::{admin, settings, status};
 use crate::api::operations::Operations;
 use crate::backend::BackendDoor;
 use crate::config::{ApiOpen, ApiTokens, Scope};
@@ -131,6 +131,11 @@ fn every_route_and_method_has_its_scope_and_nothing_else_has_one() {
     served.extend(admin::routes().iter().map(|(path, _)| (*path).to_owned()));
     served.extend(
         admin::backup_routes()
+            .iter()
+            .map(|(path, _)| (*path).to_owned()),
+    );
+    served.extend(
+        settings::routes()
             .iter()
             .map(|(path, _)| (*path).to_owned()),
     );

@@ -47,12 +47,12 @@ impl GroupState {
         self.namespaces.values().map(last).max().unwrap_or_default()
     }
 
-    /// Returns a namespace's low-water mark: the last event that has left retention, or zero if
-    /// none is known.
+    /// Returns a namespace's low-water mark: the last event that has left retention or is hidden,
+    /// or zero if none is known.
     #[must_use]
     pub fn floor(&self, namespace: &str) -> Position {
         match self.namespaces.get(namespace) {
-            Some(namespace) => namespace.low_water_mark,
+            Some(namespace) => namespace.low_water_mark.max(namespace.hidden.through),
             None => self.tombstones.last_dropped(namespace),
         }
     }

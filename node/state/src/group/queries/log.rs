@@ -69,7 +69,11 @@ impl GroupState {
     /// leader writes a tick.
     #[must_use]
     pub fn next_due(&self) -> Option<u64> {
-        let due = [self.timers.next_due_us(), self.drop_checks.next_due_us()];
+        let due = [
+            self.timers.next_due_us(),
+            self.drop_checks.next_due_us(),
+            self.grace_end_us(),
+        ];
         let backlog = (!self.backlog.is_empty() || self.must_shed()).then_some(self.log_time_us);
         due.into_iter().flatten().chain(backlog).min()
     }

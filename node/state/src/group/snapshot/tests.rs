@@ -192,6 +192,7 @@ fn losing_a_pinned_event_fails_the_resume_of_its_subscriber() {
             ..Default::default()
         }),
         node_id: 1,
+        end_grace_through: 0,
     }));
     assert_eq!(log.state.counts().spared, 2);
     log.state.lose_entries(&BTreeSet::from([events[0].index]));

@@ -9,7 +9,7 @@ use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
 use crate::codec::{Reader, SnapshotError, Writer};
-use crate::encoding::{read_identity, write_identity};
+use crate::encoding::{read_grace_ms, read_identity, write_identity};
 use crate::group::{GivenNode, GroupState};
 use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
@@ -88,6 +88,27 @@ wire_struct! {
 wire_struct! { Summary { gateways, connected, away, last_event } }
 wire_struct! { Start { identity, private_rooms } }
 
+impl Contents {
+    /// Appends `retention_grace_ms` unless it has its default, as it does in older versions.
+    fn encode(&self) -> Bytes {
+        let mut out = Writer::default();
+        self.put(&mut out);
+        if self.settings.retention_grace_ms != Settings::DEFAULT.retention_grace_ms {
+            out.int(self.settings.retention_grace_ms);
+        }
+        out.finish()
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<Self> {
+        let mut from = Reader::new(bytes);
+        let mut contents = Self::get(&mut from)?;
+        if !from.is_empty() {
+            contents.settings.retention_grace_ms = read_grace_ms(&mut from)?;
+        }
+        from.finish().map(|()| contents)
+    }
+}
+
 impl Wire for GroupIdentity {
     fn put(&self, out: &mut Writer) {
         write_identity(out, self);
@@ -127,7 +148,7 @@ impl GroupState {
         };
         Header {
             index: self.index,
-            contents: contents.to_bytes(),
+            contents: contents.encode(),
         }
     }
 
@@ -215,7 +236,7 @@ impl Page {
     pub fn decode(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let mut from = Reader::new(bytes);
         let (start, mark, header): (_, Mark, Option<Header>) = Wire::get(&mut from)?;
-        let header = header.map(|it| Contents::from_bytes(&it.contents).map(|of| (it.index, of)));
+        let header = header.map(|it| Contents::decode(&it.contents).map(|of| (it.index, of)));
         let mut entries: Vec<EntryEffects> = Vec::new();
         while !from.is_empty() {
             let mut entry = EntryEffects {

@@ -16,12 +16,19 @@ use serde_json::{Map, Value, json};
 use crate::api::http::diagnostics::{DenialList, NamespaceList, SlowList};
 use crate::api::http::json::{OPENAPI, requests, responses};
 use crate::api::http::tests::schemas;
-use crate::api::http::{admin, status};
+use crate::api::http::{admin, settings, status};
 use crate::diagnostics::{Explanation, Problems, SeriesReport};
 use crate::testing::check_generated;
 
 /// Fields of the diagnostics that this version always sends, but the document does not promise.
-const OPTIONAL: [&str; 4] = ["arrived", "caused_by", "details", "round_trips"];
+const OPTIONAL: [&str; 6] = [
+    "arrived",
+    "caused_by",
+    "config_warnings",
+    "details",
+    "hosts",
+    "round_trips",
+];
 
 #[test]
 fn the_openapi_schemas_match_the_rust_types() {
@@ -55,6 +62,7 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<admin::Snapshot>();
     generator.subschema_for::<admin::AddNode>();
     generator.subschema_for::<admin::RemoveNode>();
+    generator.subschema_for::<settings::PreviewSettings>();
     generator.subschema_for::<requests::Publish>();
     generator.subschema_for::<requests::PublishBatch>();
     generator.subschema_for::<requests::EmitWithAck>();
@@ -76,6 +84,8 @@ fn response_schemas() -> Map<String, Value> {
     generator.subschema_for::<status::StatusResponse>();
     generator.subschema_for::<admin::Added>();
     generator.subschema_for::<admin::Snapshots>();
+    generator.subschema_for::<settings::SettingsPreview>();
+    generator.subschema_for::<settings::SettingsConfirmed>();
     generator.subschema_for::<responses::Done>();
     generator.subschema_for::<responses::Published>();
     generator.subschema_for::<responses::Outcomes>();

@@ -1,0 +1,106 @@
+//! Writes a policy as a set of statements, without its comments, formatting and order.
+//!
+//! Nodes of different versions compare digests of these statements. A new feature must therefore
+//! leave the statements of a policy that does not use it unchanged.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::rule::{Conditions, EventLimits, Rule};
+use super::{NamespaceRules, Permissions};
+
+impl Permissions {
+    /// Returns the statements, each as a JSON array.
+    pub(crate) fn statements(&self) -> BTreeSet<String> {
+        let mut all = BTreeSet::new();
+        for (pattern, rules) in &self.namespaces {
+            let NamespaceRules {
+                authenticated,
+                guests,
+                subscribers,
+            } = rules;
+            let mut add = |subject: &str, fact: Value| {
+                all.insert(json!([pattern.as_str(), subject, fact]).to_string());
+            };
+            for (subject, rules) in [("users", Some(authenticated)), ("guests", guests.as_ref())] {
+                let Some(rules) = rules else { continue };
+                add(subject, json!("connect"));
+                for fact in rules.iter().flat_map(facts) {
+                    add(subject, fact);
+                }
+            }
+            if let Some(rule) = subscribers {
+                add("subscribers", json!([rule.is_allowed, sorted(&rule.when)]));
+            }
+        }
+        all
+    }
+}
+
+/// One fact per right. A rule without rights has one too, because it reserves its rooms.
+fn facts(rule: &Rule) -> Vec<Value> {
+    let limits = rule.limits.as_deref().map(|limits| {
+        let EventLimits {
+            names,
+            bytes_max,
+            forbids_except,
+        } = limits;
+        let names: Option<BTreeSet<_>> = names.as_ref().map(|names| names.iter().collect());
+        json!([names, bytes_max, forbids_except])
+    });
+    let fact = |right: &str| {
+        let limits = limits.as_ref().filter(|_| right == "publish");
+        json!([rule.key, right, sorted(&rule.when), limits])
+    };
+    let rights = rule.rights.to_string();
+    rights.split(' ').map(fact).collect()
+}
+
+fn sorted(when: &Conditions) -> BTreeSet<(&String, BTreeSet<&String>)> {
+    let all = when.0.iter();
+    all.map(|it| (&it.claim, it.values.iter().collect()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn statements(rules: &str) -> BTreeSet<String> {
+        let policy = Permissions::parse(&format!("['/']\n{rules}"));
+        policy.unwrap().statements()
+    }
+
+    #[test]
+    fn comments_order_and_grouping_do_not_change_the_statements() {
+        assert_eq!(
+            statements("a = 'join history'\nb = { allow = 'join', when.n = [1, 2] }"),
+            statements("# x\r\nb = {when.n=['2','1'],allow='join'}\r\na = ['history', 'join']"),
+        );
+    }
+
+    #[test]
+    fn every_part_of_a_rule_changes_the_statements() {
+        let policies = [
+            "",
+            "['/a']",
+            "guests = {}",
+            "guests.a = 'publish'",
+            "durable_subscribers = false",
+            "durable_subscribers.when.n = 1",
+            "durable_subscribers.when.n = 2",
+            "a = ''",
+            "a = 'publish'",
+            "'a*' = 'publish'",
+            "a = { allow = 'publish', when.n = 1 }",
+            "a = { allow = 'publish', events = ['e'] }",
+            "a = { allow = 'publish', bytes_max = 1 }",
+            "a = { allow = 'publish', except = false }",
+        ];
+        assert_eq!(
+            BTreeSet::from(policies.map(statements)).len(),
+            policies.len()
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! `roomcast config`: checks a configuration before it is used, and confirms a change afterwards.
+//!
+//! - `changes`: what a configuration would change in a running cluster.
+//! - `conflicts`: node settings that do not fit the running node.
+
+mod changes;
+mod conflicts;
+
+use roomcast_platform::logging::with_causes;
+use serde_json::json;
+
+use super::api_client::ApiClient;
+use super::error::OperatorError;
+use super::settings::{SOURCES_HELP, SettingFlags};
+use super::{Failure, print, serve};
+use crate::api::http::NodeReport;
+use crate::api::http::settings::{CONFIRM_SETTINGS_PATH, SettingsConfirmed};
+use crate::app::logging::start_log;
+use crate::app::preflight::Preflight;
+use crate::config::{ApiTokens, NodeConfig};
+
+/// The reasons why a node would not work although each setting is valid.
+#[derive(Debug, thiserror::Error)]
+#[error("a node with this configuration would not work\n  {0}")]
+pub(super) struct Unusable(String);
+
+/// Check a configuration, or confirm a change of the retention
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Check(CheckArgs),
+    Confirm(ConfirmArgs),
+}
+
+/// Validate a node's settings, policy, keys and certificates without starting the node
+#[derive(Debug, clap::Args)]
+#[command(args = serve::flags(), after_help = SOURCES_HELP)]
+struct CheckArgs {
+    #[command(flatten)]
+    settings: SettingFlags,
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        help = "Also print what would change if the running node with this API port used the \
+            configuration. Use https://HOST:PORT if the port has TLS"
+    )]
+    api: Option<String>,
+    /// PEM file with the CA of the API port's certificate [default: the system's trusted CAs]
+    #[arg(long, value_name = "FILE", requires = "api")]
+    ca_file: Option<String>,
+    /// File with an API token for --api [default: the configuration's --api-token-file]
+    #[arg(long, value_name = "FILE", requires = "api")]
+    token_file: Option<String>,
+}
+
+/// End the grace periods of retention changes, and permanently delete the events that they hide
+#[derive(Debug, clap::Args)]
+struct ConfirmArgs {
+    #[command(flatten)]
+    client: ApiClient,
+}
+
+pub(super) async fn run(args: &Args) -> Result<(), Failure> {
+    match &args.command {
+        Command::Check(args) => check(args).await,
+        Command::Confirm(args) => Ok(print(&confirm(&args.client).await?)?),
+    }
+}
+
+async fn check(args: &CheckArgs) -> Result<(), Failure> {
+    // This validates ROOMCAST_LOG, and shows what a node would log about variables and key files.
+    start_log()?;
+    let config = NodeConfig::check(args.settings.sources())?;
+    let loaded = Preflight::check(&config).map_err(|errors| {
+        let texts: Vec<_> = errors.iter().map(|error| with_causes(error)).collect();
+        Unusable(texts.join("\n  "))
+    })?;
+    let policy = loaded.policy();
+    for warning in config.warnings(&policy) {
+        print(&format!("WARNING  {warning}"))?;
+    }
+    print("the configuration is valid")?;
+    let Some(api) = args.api.clone() else {
+        return Ok(());
+    };
+    let own_tokens = config.api.tokens.as_ref().and_then(ApiTokens::file);
+    let token_file = args.token_file.as_deref().or(own_tokens).map(str::to_owned);
+    let client = ApiClient::new(api, args.ca_file.clone(), token_file);
+    let text = match changes::describe(&client, &config, &policy).await {
+        // This is no failure, because the check precedes the upgrade from such a version.
+        Err(OperatorError::Refused { status: 404, .. }) => format!(
+            "WARNING  nothing was compared: {}. If the upgraded node shortens the retention, \
+             events would be {}",
+            too_old(&client).await?,
+            changes::fate_during_upgrade(&config)
+        ),
+        outcome => outcome?,
+    };
+    Ok(print(&text)?)
+}
+
+async fn confirm(client: &ApiClient) -> Result<String, Failure> {
+    let response = match client.post(CONFIRM_SETTINGS_PATH, &json!({})).await {
+        Err(OperatorError::Refused { status: 404, .. }) => {
+            return Err(too_old(client).await?.into());
+        }
+        outcome => outcome?,
+    };
+    let SettingsConfirmed {
+        periods, events, ..
+    } = client.decode(response)?;
+    Ok(match periods {
+        0 => "no grace period is running".to_owned(),
+        _ => format!("grace periods ended: {periods}; events deleted permanently: {events}"),
+    })
+}
+
+/// Explains a 404 response. Fails unless the status confirms that the node is too old.
+async fn too_old(client: &ApiClient) -> Result<String, OperatorError> {
+    let NodeReport { version, .. } = client.decode(client.get("/v1/status").await?)?;
+    if !["0.1.", "0.2."].iter().any(|old| version.starts_with(old)) {
+        let message = format!("version {version} has this route; check the proxy in front of it");
+        return Err(OperatorError::Refused {
+            status: 404,
+            message,
+        });
+    }
+    let address = client.address();
+    Ok(format!(
+        "the node at {address} runs an earlier version, without previews and grace periods"
+    ))
+}

@@ -1,0 +1,83 @@
+//! Digests of the settings that decide which clients a node admits. Nodes compare them.
+//!
+//! The names and digests must be equal in all versions. No secret may enter a digest, and neither
+//! may `jwt-jwks-urls`, because a URL can contain a credential.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring::digest::{SHA256, digest};
+use serde_json::json;
+
+use super::{Mode, NodeConfig, Permissions, Role};
+
+impl NodeConfig {
+    /// Returns the digest of each access setting. A core node admits no clients, so it has none.
+    pub(crate) fn access_digests(&self, policy: &Permissions) -> BTreeMap<String, String> {
+        if self.role == Role::Core {
+            return BTreeMap::new();
+        }
+        let audience = self.jwt.audience.iter();
+        let audience = audience.map(|it| format!("{}={}", it.claim, it.value));
+        let mode = match self.mode {
+            Mode::Production => "production",
+            Mode::Development => "development",
+        };
+        let key_files = match (&self.jwt.secret_file, &self.jwt.key_file) {
+            (None, None) => "none",
+            (Some(_), None) => "secret",
+            (None, Some(_)) => "public",
+            (Some(_), Some(_)) => "both",
+        };
+        let all = [
+            ("policy", of_set(policy.statements())),
+            ("jwt-issuers", of_set(self.jwt.issuers.clone())),
+            ("jwt-audience", of_set(audience)),
+            (
+                "jwt-identity-claim",
+                of_set([self.jwt.identity_claim.clone()]),
+            ),
+            ("mode", mode.to_owned()),
+            ("strict", self.is_strict.to_string()),
+            ("jwt-key-sources", key_files.to_owned()),
+        ];
+        all.map(|(name, value)| (name.to_owned(), value)).into()
+    }
+}
+
+/// The first six bytes of the SHA-256 of the sorted items as a JSON array.
+fn of_set(items: impl IntoIterator<Item = String>) -> String {
+    let items: BTreeSet<String> = items.into_iter().collect();
+    if items.is_empty() {
+        return "none".to_owned();
+    }
+    let hash = digest(&SHA256, json!(items).to_string().as_bytes());
+    let bytes = hash.as_ref().iter().take(6);
+    let number = bytes.fold(0_u64, |number, byte| (number << 8) | u64::from(*byte));
+    format!("{number:012x}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digests_are_equal_in_every_version() {
+        let policy = "['/']\n'u:{sub}' = { allow = 'join publish', when.n = 1, events = ['e'] }";
+        let policy = Permissions::parse(policy).unwrap();
+        let mut config = NodeConfig::defaults();
+        config.jwt.issuers = vec!["b".to_owned(), "a".to_owned()];
+        config.jwt.secret_file = Some("any-name".into());
+        let expected = json!({
+            "policy": "03c3b054b342",
+            "jwt-issuers": "0473ef2dc0d3",
+            "jwt-audience": "none",
+            "jwt-identity-claim": "2b1232fc0546",
+            "mode": "production",
+            "strict": "false",
+            "jwt-key-sources": "secret",
+        });
+        assert_eq!(json!(config.access_digests(&policy)), expected);
+        config.role = Role::Core;
+        assert!(config.access_digests(&policy).is_empty());
+    }
+}

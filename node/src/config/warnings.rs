@@ -1,0 +1,139 @@
+//! Finds settings that are valid but almost certainly wrong. With `strict`, they are errors.
+//!
+//! The search reads the typed configuration, so it also covers values that an application has set.
+
+use std::fmt;
+
+use super::error::{ConfigError, ConfigErrors};
+use super::reader::{Reader, known};
+use super::{NodeConfig, Permissions};
+use crate::auth::policy::has_placeholder;
+
+const AUDIENCE: &str = "jwt-audience";
+
+/// A probable mistake in one setting.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Warning {
+    flag: &'static str,
+    problem: String,
+    expected: &'static str,
+}
+
+impl Warning {
+    pub(super) fn new(flag: &'static str, problem: String, expected: &'static str) -> Self {
+        Self {
+            flag,
+            problem,
+            expected,
+        }
+    }
+
+    /// Returns the warnings about a policy file.
+    pub(crate) fn of_policy(policy: &Permissions) -> Vec<Self> {
+        let all = policy.warnings().into_iter();
+        all.map(|(problem, expected)| Self::new("policy-file", problem, expected))
+            .collect()
+    }
+
+    /// Writes the warning to the server log.
+    pub(crate) fn log(&self) {
+        let warning = self.to_string();
+        tracing::warn!(warning, "a setting is probably a mistake");
+    }
+
+    /// The error that `strict` makes of the warning.
+    pub(crate) fn to_error(&self) -> ConfigError {
+        ConfigError {
+            key: known(self.flag).path(),
+            origin: None,
+            wrong: self.problem.clone(),
+            right: format!("{} (strict is on)", self.expected),
+        }
+    }
+
+    /// Records that error.
+    pub(super) fn reject(&self, reader: &mut Reader) {
+        let ConfigError { wrong, right, .. } = self.to_error();
+        match self.flag {
+            // An invalid audience, or issuers without one, already have an error.
+            AUDIENCE => reader.reject_conflict(AUDIENCE, &["jwt-issuers"], (wrong, right)),
+            flag => reader.reject(flag, (wrong, right)),
+        }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = known(self.flag).path();
+        write!(f, "{key} {}; expected: {}", self.problem, self.expected)
+    }
+}
+
+impl NodeConfig {
+    /// Returns the warnings about this configuration and its policy.
+    pub(crate) fn warnings(&self, policy: &Permissions) -> Vec<Warning> {
+        let mut all = Vec::new();
+        if self.jwt.is_given() && self.jwt.audience.is_empty() {
+            let problem = "is not set, so tokens that the same key has signed for another \
+                application or purpose are accepted";
+            let expected = "the `aud` claim of your clients' tokens";
+            all.push(Warning::new(AUDIENCE, problem.to_owned(), expected));
+        }
+        for (flag, pattern) in self.patterns() {
+            let (why, expected) = if flag == "retention-by-namespace" && pattern.contains('#') {
+                (
+                    "which is read as a namespace",
+                    "rules for rooms in retention_by_room",
+                )
+            } else if has_placeholder(&pattern) {
+                (
+                    "whose braces are literal text",
+                    "a name, or a prefix followed by *",
+                )
+            } else {
+                continue;
+            };
+            all.push(Warning::new(
+                flag,
+                format!("has `{pattern}`, {why}"),
+                expected,
+            ));
+        }
+        all.extend(Warning::of_policy(policy));
+        all
+    }
+
+    /// Fails if `strict` is on and there are warnings.
+    pub(crate) fn enforce_strict(&self, policy: &Permissions) -> Result<(), ConfigErrors> {
+        let errors: Vec<_> = self
+            .warnings(policy)
+            .iter()
+            .map(Warning::to_error)
+            .collect();
+        match self.is_strict && !errors.is_empty() {
+            true => Err(ConfigErrors(errors)),
+            false => Ok(()),
+        }
+    }
+
+    /// Every pattern for namespaces or rooms outside the policy, after the flag that holds it.
+    fn patterns(&self) -> Vec<(&'static str, String)> {
+        let mut all = Vec::new();
+        for rule in self.cluster.retention_by_namespace.to_proto().overrides {
+            all.push(("retention-by-namespace", rule.namespaces));
+        }
+        for rule in &self.cluster.retention_by_room {
+            all.push((
+                "retention-by-room",
+                format!("{}#{}", rule.namespaces, rule.rooms),
+            ));
+        }
+        for hook in &self.webhooks.hooks {
+            all.push(("webhooks", hook.namespaces.as_str().to_owned()));
+        }
+        for (namespaces, _) in &self.backends.policies {
+            all.push(("backend-policies", namespaces.as_str().to_owned()));
+        }
+        all
+    }
+}
