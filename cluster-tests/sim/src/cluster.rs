@@ -77,6 +77,7 @@ pub(crate) struct Cluster {
     pub(crate) feature_level: Cell<u64>,
     /// The replicated settings that the operator has changed.
     pub(crate) settings: RefCell<Flags>,
+    pub(crate) rules: Cell<backend::Rules>,
     /// When the members were last restored.
     pub(crate) restored_at: Cell<Option<Duration>>,
     /// Each fault holds a read lock. The manual allows some operations only without faults.
@@ -177,6 +178,7 @@ impl Cluster {
             vacant_hosts: RefCell::default(),
             feature_level: Cell::new(setup.feature_level),
             settings: RefCell::default(),
+            rules: Cell::default(),
             restored_at: Cell::default(),
             faults: RwLock::default(),
             active_faults: Cell::default(),
@@ -294,7 +296,7 @@ impl Cluster {
     pub(crate) fn write_config(&self, node: &Node) {
         let mut flags = self.identity_flags(node);
         flags.extend(self.settings.borrow().iter().cloned());
-        flags.extend(fixed_flags(self.setup));
+        flags.extend(fixed_flags(self.setup, self.rules.get()));
         flags.push(("feature-level-max", node.feature_level.get().to_string()));
         if node.is_member() {
             flags.extend([
@@ -362,7 +364,7 @@ const ROOM_RULES: &str = "/n*#*=last:2";
 /// The events of a flood expire, or the state would stay full for the rest of the run.
 const LOAD_RETENTION: &str = "/flood*=10s/10s,/quiet*=3s/1s";
 
-fn fixed_flags(setup: &Setup) -> Flags {
+fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
     let (retention, retention_min, resume_window) = match setup.retention {
         Retention::Everything => ("1h", "1h", "1h"),
         Retention::Unacknowledged => ("1h", "1s", "1h"),
@@ -392,7 +394,7 @@ fn fixed_flags(setup: &Setup) -> Flags {
         by_namespace.push(LOAD_RETENTION.to_owned());
     }
     if setup.has_backend {
-        by_room.extend(backend::room_rules());
+        by_room.extend(rules.texts());
         by_namespace.push(backend::namespace_retention());
     }
     for (name, rules) in [

@@ -44,6 +44,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("gap allowed by the retention settings", Call),
     ("join checked against the room rules", Call),
     ("history scrolled back", Call),
+    ("room rules removed and put back", Call),
     ("event deleted", Call),
     ("disks checked at rest", Call),
     ("damaged entries copied at start-up", Call),

@@ -3,9 +3,11 @@
 //! It has a namespace to itself, and repeats each write until it knows the outcome. It therefore
 //! knows exactly what every read may return.
 //!
+//! - `mistakes`: the operator removes the rules, and puts them back.
 //! - `model`: what the retention settings promise.
 //! - `reads`: history requests, and joins with a starting point.
 
+mod mistakes;
 mod model;
 mod reads;
 
@@ -16,7 +18,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-pub(crate) use self::model::{EXPIRY, events_in, namespace_retention, room_rules};
+pub(crate) use self::mistakes::Rules;
+pub(crate) use self::model::{EXPIRY, events_in, namespace_retention};
 use self::model::{Event, Model, NAMESPACE, PREFIX, Page, Query, ROOMS, Room};
 use crate::api::{self, Failure};
 use crate::clients::Phase;
@@ -189,7 +192,8 @@ impl Backend {
     }
 
     fn check(&self, what: &str, node: &Node, (room, query): (Room, Query), page: &Page) {
-        if let Err(error) = self.model.check(room, query, page) {
+        let may_hide = self.run.cluster.rules.get().may_hide();
+        if let Err(error) = self.model.check(room, query, page, may_hide) {
             let (room, node) = (room.name, &node.name);
             fail(
                 "retention",

@@ -40,7 +40,7 @@ pub(crate) fn namespace_retention() -> String {
 }
 
 /// The backend's parts of `retention-by-room`.
-pub(crate) fn room_rules() -> impl Iterator<Item = String> {
+pub(super) fn room_rules() -> impl Iterator<Item = String> {
     ROOMS.into_iter().filter_map(|room| {
         let rule = match (room.seconds, room.last) {
             (None, None) => return None,
@@ -142,8 +142,19 @@ impl Model {
         age < RETENTION_MIN || event.rooms.iter().any(covers)
     }
 
-    /// Checks a page from a node that has applied all publishes and deletions.
-    pub(super) fn check(&self, room: Room, query: Query, page: &Page) -> Result<(), String> {
+    /// Checks a page from a node that has applied all publishes and deletions. With `may_hide`,
+    /// the rules may be in a grace period.
+    pub(super) fn check(
+        &self,
+        room: Room,
+        query: Query,
+        page: &Page,
+        may_hide: bool,
+    ) -> Result<(), String> {
+        let must_list = |number: usize| match may_hide {
+            true => clock::age_max(self.events[number].sent_at) < RETENTION_MIN,
+            false => self.must_retain(number),
+        };
         let total = self.events.len();
         let (range, count) = match query {
             Query::All => (0..total, usize::MAX),
@@ -173,7 +184,7 @@ impl Model {
         let due = readable.into_iter().rev().take(newest);
         for absent in due.filter(|it| *it >= start && !listed.contains(it)) {
             let what = self.describe(absent);
-            if self.must_retain(absent) {
+            if must_list(absent) {
                 return Err(format!("{listed:?} lacks {what}, which must be retained"));
             } else if page.is_complete {
                 return Err(format!("{listed:?} lacks {what}, but is complete"));
@@ -181,7 +192,7 @@ impl Model {
         }
         if !page.is_complete {
             self.of_room(room, start..total)
-                .find(|it| !listed.contains(it) && !self.must_retain(*it))
+                .find(|it| !listed.contains(it) && !must_list(*it))
                 .ok_or_else(|| format!("{listed:?} has a gap, but no event can have expired"))?;
             reached("gap allowed by the retention settings");
         }

@@ -65,6 +65,7 @@ pub(crate) async fn check(run: &'static Run, backend: JoinHandle<Option<Backend>
     run.until("liveness", has_finished).await;
     let backend = backend.await.expect("the backend does not panic");
     if let Some(backend) = &backend {
+        backend.correct_rules().await;
         backend.check_rooms().await;
     }
     run.clients.phase.set(Phase::Leaving);

@@ -81,6 +81,7 @@ pub(super) async fn snapshot(run: &Run, step: &Step) -> Option<()> {
 pub(super) async fn change_settings(run: &Run, step: &Step) -> Option<()> {
     let (lease, rooms) = (format!("{}s", random(3..7)), random(10..1_000).to_string());
     note(format!("the operator sets the lease to {lease}"));
+    run.cluster.rules.set(run.cluster.rules.get().edited());
     run.cluster
         .settings
         .replace(vec![("lease", lease), ("rooms-per-socket-max", rooms)]);
