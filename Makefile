@@ -86,7 +86,7 @@ help: ## List the targets
 
 run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT; MODE=production runs a chat with tokens
 	@echo "The address of the demo page follows; open it in two windows. Ctrl-C stops everything; data stays in roomcast-data."
-	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) --data-dir roomcast-data/$(DATA_$(MODE)) \
+	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) $(if $(filter production,$(MODE)),--strict on) --data-dir roomcast-data/$(DATA_$(MODE)) \
 		$(if $(OFFICIAL),--page-dir $(DEMO) --client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
 
 example: quick $(OFFICIAL) $(VENV)/example ## Start the same cluster with a chat backend in Python (node/examples/python/chat.py)
@@ -141,8 +141,9 @@ test-all: ## Run all other tests and checks; STRICT=1 turns a skipped test into 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
 	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
 
-generate: ## Rewrite the generated files: API listings, alert rules, OpenAPI schemas and the generated reference pages
+generate: build ## Rewrite the generated files: API listings, alert rules, the OpenAPI and chart schemas, and the generated reference pages
 	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- generated_pages api::the_documented
+	python3 -B helm/tests/keys.py $(BIN)
 
 client-dependencies:
 	@set -e; tree=$$($(CARGO) tree -p roomcast-client --edges no-dev --prefix none); \
@@ -175,12 +176,14 @@ verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS)
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) helm helm/e2e
 	$(VENV)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 	$(VENV)/bin/mypy --strict --no-error-summary $(SITE)
 	$(VENV)/bin/mypy --strict --no-error-summary $(PACKAGING)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MUTANTS)
+	$(VENV)/bin/mypy --strict --no-error-summary --disable-error-code import-untyped helm/tests/chart.py
+	MYPYPATH=helm $(VENV)/bin/mypy --strict --no-error-summary helm/e2e
 
 MYPY_SDK := $(abspath $(VENV))/bin/mypy --no-error-summary
 
@@ -305,7 +308,7 @@ balancers:
 chart: build $(VENV)/ready ## Check the Helm chart with a real Helm, against the binary's own flags
 	ROOMCAST_BIN=$(BIN) $(VENV)/bin/python helm/check
 
-e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE: upgrades, drains, lost pods (helm/e2e)
+e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE and OLD_IMAGE: upgrades, drains, lost pods (helm/e2e)
 	helm/e2e
 
 page: page-kill ## Play the demo in headless Chromium: two windows, a killed node, and the chat of production mode

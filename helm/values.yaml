@@ -91,6 +91,25 @@ gateway:
   # extraArgs, extraEnv, extraEnvFrom, extraVolumes, extraVolumeMounts, extraContainers,
   # initContainers, drain. {resources: {requests: {cpu: "1"}}}
   pods: {}
+  # Overrides of `settings` for the gateways: {sessions_max: 50000}. An empty string removes an
+  # inherited setting or rule.
+  settings: {}
+
+# Server settings, named as in the configuration file but without a section
+# (docs/reference/configuration.md). Helm merges this map, and null removes a setting or a rule.
+#   strict: true              # recommended in production
+#   feature_level_max: 8      # keeps a rollback possible; see "Upgrading" in README.md
+#   retention_count: 2000000
+#   retention_by_room:
+#     "/#inbox:*": 7d
+settings: {}
+
+configCheck:
+  # What a Job validates before each install, upgrade and rollback.
+  # auto: the configuration, as far as its Secrets and files are available at that time.
+  # full: everything; all Secrets, ConfigMaps and volumes must already exist.
+  # policy: only the policy file. none: nothing.
+  scope: auto
 
 # production: access is denied by default. development: any client may join and publish.
 # In production a namespace is served by a backend, a webhook, or the handler that `backends` names.
@@ -114,7 +133,8 @@ peerRoundTrip: null
 # Empty: the binary's own default.
 log: ""
 
-# More flags for `roomcast serve`, passed unchanged: ["--ping-interval-ms", "10000"].
+# More flags for `roomcast serve`, passed unchanged. Prefer `settings`: Helm replaces a list as a
+# whole, so setting one flag here drops all others.
 extraArgs: []
 # More variables: [{name: X, value: "y"}], or whole Secrets and ConfigMaps:
 # [{secretRef: {name: x}}].
@@ -330,7 +350,7 @@ test:
   # For production: an existing Secret whose key `token` has a client token. Without it, a rejected
   # connection counts as success in production.
   tokenSecret: ""
-  # For the test pod and for the pod that checks a scale-down. Both must exit, so turn off the sidecar
+  # For the test pod and for the pods of the checks. They must exit, so turn off the sidecar
   # of a service mesh here: {sidecar.istio.io/inject: "false"}
   podAnnotations: {}
 
@@ -385,5 +405,8 @@ updateStrategy:
   type: RollingUpdate
   # Only pods with this ordinal and higher are updated: a canary.
   partition: 0
+  # An upgrade is rejected if it would stop a voter while another is down. For a repair, set this to
+  # the Helm revision that the error names. It has no effect on later upgrades.
+  repairRevision: 0
 # A pod counts as updated when it has been ready for this long.
 minReadySeconds: 10

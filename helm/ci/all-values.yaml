@@ -19,7 +19,11 @@ cluster:
   resumeWindow: 5m
 peerRoundTrip: 300ms
 log: info,roomcast=debug
-extraArgs: ["--ping-interval-ms", "10000"]
+settings:
+  ping_interval_ms: 10000
+  http_compression: off
+configCheck:
+  scope: full
 extraEnv:
   - name: RUST_BACKTRACE
     value: "1"

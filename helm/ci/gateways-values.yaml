@@ -2,8 +2,16 @@
 replicas: 5
 core:
   membership: seeds
+settings:
+  strict: true
+  jwt_audience: [rooms.example.com]
+  retention_count: 2000000
+  retention_by_room:
+    "/#inbox:*": 7d
 gateway:
   enabled: true
+  settings:
+    ping_interval_ms: 10000
   autoscaling:
     enabled: true
     metrics:
@@ -18,7 +26,6 @@ gateway:
     drain:
       timeoutSeconds: 90
       terminationGracePeriodSeconds: 120
-    extraArgs: ["--ping-interval-ms", "10000"]
     nodeSelector:
       pool: edge
 api:

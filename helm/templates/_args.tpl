@@ -1,5 +1,5 @@
-{{/* The flags of `roomcast serve`; helm/check holds each against the binary's own help. */}}
-{{- define "roomcast.args" -}}
+{{/* The flags that come from values other than `settings`. Each flag is followed by its value. */}}
+{{- define "roomcast.valueArgs" -}}
 {{- $role := include "roomcast.role" . -}}
 - --client-addr
 - {{ printf "%s:%d" .Values.listenHost (int .Values.ports.client) | quote }}
@@ -22,7 +22,7 @@
 {{- end }}
 {{- with .Values.drain.pace }}
 - --drain-pace
-- {{ . | quote }}
+- {{ int64 . | quote }}
 {{- end }}
 {{- if ne $role "gateway" }}
 {{ include "roomcast.clusterArgs" . }}
@@ -99,9 +99,6 @@
 - --webhook-secret-file
 - /etc/roomcast/webhooks/secrets
 {{- end }}
-{{- with .Values.extraArgs }}
-{{ toYaml . }}
-{{- end }}
 {{- end -}}
 
 {{/* Who this is, and where the others are. A gateway has no disk and no lasting name. */}}
@@ -177,6 +174,8 @@
 {{- end -}}
 {{- if .Values.api.tokenSecret -}}
 {{- $flags = concat $flags (list "--token-file" "/etc/roomcast/api/tokens") -}}
+{{- else if (.Values.settings).api_token_file -}}
+{{- $flags = concat $flags (list "--token-file" .Values.settings.api_token_file) -}}
 {{- end -}}
 {{- toJson $flags -}}
 {{- end -}}

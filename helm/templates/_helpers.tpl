@@ -114,34 +114,55 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- join "," $seeds -}}
 {{- end -}}
 
-{{/* Refusals that a schema cannot express. */}}
+{{/* Makes a dict the context of the gateway pods, in which `gateway.pods` overrides the values. Takes (list ROOT DICT). */}}
+{{- define "roomcast.fillGatewayContext" -}}
+{{- $root := first . -}}
+{{- $values := mustMergeOverwrite (deepCopy $root.Values) (deepCopy $root.Values.gateway.pods) -}}
+{{- $dead := list -}}
+{{- range list "not-ready" "unreachable" -}}
+{{- $dead = append $dead (dict "key" (printf "node.kubernetes.io/%s" .) "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" $values.gateway.deadMachineSeconds) -}}
+{{- end -}}
+{{- $_ := set $values "tolerations" (concat $dead $values.tolerations) -}}
+{{- range $key, $value := dict "Values" $values "MemberValues" $root.Values "Release" $root.Release "Chart" $root.Chart "Capabilities" $root.Capabilities "Component" "gateway" -}}
+{{- $_ := set (last $) $key $value -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Takes (list DRAIN_VALUES THEIR_NAME). */}}
+{{- define "roomcast.drainGuard" -}}
+{{- $drain := first . -}}
+{{- $needed := add (int $drain.endpointDelaySeconds) (int $drain.timeoutSeconds) 15 -}}
+{{- if lt (int $drain.terminationGracePeriodSeconds) (int $needed) -}}
+{{- fail (printf "%s.terminationGracePeriodSeconds: must be at least %d (endpointDelaySeconds + timeoutSeconds + 15), or a draining node is killed" (last .) $needed) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Checks that a schema cannot express. */}}
 {{- define "roomcast.guards" -}}
 {{- $ports := list (int .Values.ports.client) (int .Values.ports.api) (int .Values.ports.peer) -}}
 {{- if ne (len ($ports | uniq)) 3 -}}
 {{- fail "ports: client, api and peer must be three different ports" -}}
 {{- end -}}
-{{- $drain := add (int .Values.drain.endpointDelaySeconds) (int .Values.drain.timeoutSeconds) 15 -}}
-{{- if lt (int .Values.drain.terminationGracePeriodSeconds) (int $drain) -}}
-{{- fail (printf "drain.terminationGracePeriodSeconds: must be at least %d (endpointDelaySeconds + timeoutSeconds + 15), or a draining node is killed" $drain) -}}
-{{- end -}}
+{{- include "roomcast.drainGuard" (list .Values.drain "drain") -}}
+{{- $settings := default dict .Values.settings -}}
 {{- if ge (int .Values.updateStrategy.partition) (int .Values.replicas) -}}
 {{- fail "updateStrategy.partition: must be smaller than replicas, or no pod would ever be updated" -}}
 {{- end -}}
-{{- if and .Values.webhooks.urls (eq .Values.mode "production") (not .Values.webhooks.secret) -}}
+{{- if and .Values.webhooks.urls (eq .Values.mode "production") (not (or .Values.webhooks.secret $settings.webhook_secret_file)) -}}
 {{- fail "webhooks.secret: required in production: a Secret with the key `secrets`" -}}
 {{- end -}}
 {{- if and (eq .Values.tls.peers "optional") (not .Values.tls.peerSecret) -}}
 {{- fail "tls.peerSecret: required for tls.peers=optional: a Secret with tls.crt, tls.key and ca.crt" -}}
 {{- end -}}
-{{- if and .Values.api.open (not .Values.api.tokenSecret) -}}
+{{- if and .Values.api.open (not (or .Values.api.tokenSecret $settings.api_token_file)) -}}
 {{- fail "api.open: needs api.tokenSecret, because the endpoints that it omits require a token" -}}
 {{- end -}}
 {{- range .Values.clients.issuers -}}
-{{- if not (or (regexMatch "^https?://" .) (hasKey (default dict $.Values.clients.jwksUrls) .)) -}}
+{{- if not (or (regexMatch "^https?://" .) (hasKey (or $.Values.clients.jwksUrls $settings.jwt_jwks_urls dict) .)) -}}
 {{- fail (printf "clients.issuers: `%s` is not a URL, so it needs an entry in clients.jwksUrls" .) -}}
 {{- end -}}
 {{- end -}}
-{{- if and .Values.clients.issuers (not .Values.clients.audience) -}}
+{{- if and .Values.clients.issuers (not (or .Values.clients.audience $settings.jwt_audience)) -}}
 {{- fail "clients.audience: required with clients.issuers, so that tokens issued for other applications are rejected" -}}
 {{- end -}}
 {{- if and .Values.clients.policy .Values.clients.policyConfigMap -}}

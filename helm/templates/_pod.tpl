@@ -15,7 +15,7 @@ metadata:
 spec:
   serviceAccountName: {{ include "roomcast.serviceAccountName" . }}
   automountServiceAccountToken: {{ not (empty (include "roomcast.leaves" .)) }}
-  # Links would set variables such as ROOMCAST_PORT, and the binary reads ROOMCAST_*.
+  # Service links would set variables such as ROOMCAST_PORT, and the binary reads ROOMCAST_*.
   enableServiceLinks: false
   terminationGracePeriodSeconds: {{ .Values.drain.terminationGracePeriodSeconds }}
   securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
@@ -83,7 +83,7 @@ spec:
       startupProbe:
         httpGet: {path: /healthz, port: {{ $clientPort }}, scheme: {{ $scheme }}}
         {{- toYaml .Values.probes.startup | nindent 8 }}
-      # Alive says nothing of quorum: restarting a node that lacks one helps nobody.
+      # Liveness does not depend on quorum, because a restart would not restore it.
       livenessProbe:
         httpGet: {path: /healthz, port: {{ $clientPort }}, scheme: {{ $scheme }}}
         {{- toYaml .Values.probes.liveness | nindent 8 }}

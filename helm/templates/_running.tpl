@@ -57,6 +57,45 @@ true
 {{- end -}}
 {{- end -}}
 
+{{/* A digest of the voters' pod template. The live template has defaults, so it cannot be compared. */}}
+{{- define "roomcast.rolloutDigest" -}}
+{{- include "roomcast.podTemplate" . | fromYaml | toJson | sha256sum | trunc 16 -}}
+{{- end -}}
+
+{{/*
+Rejects a rollout that would stop a ready voter while another voter is down. Takes (list CONTEXT STATEFULSET). A rollout
+starts at the highest ordinal and waits for each pod, but it ignores the pods below that one, and those that it removes.
+*/}}
+{{- define "roomcast.voterGuard" -}}
+{{- $root := first . }}{{ $set := last . }}{{ $strategy := $root.Values.updateStrategy -}}
+{{- $isChanged := ne (dig "metadata" "annotations" "roomcast/rollout" "" $set) (include "roomcast.rolloutDigest" $root) -}}
+{{- $before := $set.spec.updateStrategy -}}
+{{- $isResumed := or (ne $before.type "RollingUpdate") (lt (int $strategy.partition) (int ($before.rollingUpdate).partition)) -}}
+{{- $isRepair := or ($root.Values.recover).enabled (eq (int $strategy.repairRevision) (int $root.Release.Revision)) -}}
+{{- if and (or $isChanged $isResumed) (eq $strategy.type "RollingUpdate") (not $isRepair) -}}
+  {{- $down := list }}{{ $stopsVoter := false }}{{ $isUnsafe := false -}}
+  {{- range $ordinal := until (int $set.spec.replicas) -}}
+    {{- $name := printf "%s-%d" $set.metadata.name $ordinal -}}
+    {{- $pod := include "roomcast.lookup" (list $root "v1" "Pod" $name) | fromJson -}}
+    {{- $isReady := false -}}
+    {{- range dig "status" "conditions" list $pod -}}
+      {{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = not ($pod.metadata).deletionTimestamp }}{{ end -}}
+    {{- end -}}
+    {{- $stays := lt $ordinal (int $root.Values.replicas) -}}
+    {{- if not $isReady -}}
+      {{- $down = append $down $name -}}
+      {{- if and $stopsVoter (not $stays) }}{{ $isUnsafe = true }}{{ end -}}
+    {{- else if and $stays (ge $ordinal (int $strategy.partition)) -}}
+      {{- $stopsVoter = true -}}
+      {{- if $down }}{{ $isUnsafe = true }}{{ end -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if $isUnsafe -}}
+    {{- fail (printf "this upgrade would stop a second voter, which can cost the cluster its majority. Wait until these pods are ready: %s. If the upgrade is their repair, add --set updateStrategy.repairRevision=%d" (join ", " $down) (int $root.Release.Revision)) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "roomcast.upgradeGuards" -}}
 {{- with $set := include "roomcast.runningSet" . | fromJson -}}
 {{- $running := int $set.spec.replicas -}}
@@ -93,5 +132,6 @@ true
 {{- fail "gateway.enabled: the nodes do not serve clients yet. Upgrade with core.role=all first, wait for the rollout, then turn the gateways off" -}}
 {{- end -}}
 {{- end -}}
+{{- include "roomcast.voterGuard" (list $ $set) -}}
 {{- end -}}
 {{- end -}}

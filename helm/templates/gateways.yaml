@@ -1,12 +1,7 @@
 {{- if .Values.gateway.enabled }}
-{{- /* The same pod with values of its own, which go before the others. */ -}}
-{{- $values := mustMergeOverwrite (deepCopy .Values) (deepCopy .Values.gateway.pods) -}}
-{{- $dead := list -}}
-{{- range list "not-ready" "unreachable" -}}
-{{- $dead = append $dead (dict "key" (printf "node.kubernetes.io/%s" .) "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" $.Values.gateway.deadMachineSeconds) -}}
-{{- end -}}
-{{- $_ := set $values "tolerations" (concat $dead $values.tolerations) -}}
-{{- $gateway := dict "Values" $values "Release" .Release "Chart" .Chart "Capabilities" .Capabilities "Component" "gateway" -}}
+{{- $gateway := dict -}}
+{{- include "roomcast.fillGatewayContext" (list . $gateway) -}}
+{{- include "roomcast.drainGuard" (list $gateway.Values.drain "gateway.pods.drain") -}}
 {{- $name := printf "%s-gateway" (include "roomcast.fullname" .) -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -70,7 +65,7 @@ metadata:
   labels: {{- include "roomcast.labels" $gateway | nindent 4 }}
 spec:
   maxUnavailable: 25%
-  # One that is not ready serves nobody, so nothing is lost with it.
+  # A gateway that is not ready receives no clients, so it can always be evicted.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{- include "roomcast.selectorLabels" $gateway | nindent 6 }}

@@ -38,7 +38,7 @@ metadata:
     {{- include "roomcast.labels" $ | nindent 4 }}
     {{- with .labels }}{{ toYaml . | nindent 4 }}{{ end }}
 data:
-  # One name in all releases: Grafana takes no dashboard any more when it finds the same one twice.
+  # All releases use this file name, because Grafana stops loading dashboards if it finds a duplicate.
   roomcast.json: |-
     {{- $.Files.Get "files/dashboard.json" | nindent 4 }}
 {{- end }}

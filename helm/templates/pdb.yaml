@@ -6,7 +6,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: {{- include "roomcast.labels" . | nindent 4 }}
 spec:
-  # One voter at a time keeps the majority. A lone node goes only when a person lets it.
+  # Evicting one voter at a time preserves the majority. A single node is never evicted.
   maxUnavailable: {{ ternary 0 1 (eq (int .Values.replicas) 1) }}
   selector:
     matchLabels: {{- include "roomcast.selectorLabels" . | nindent 6 }}

@@ -11,7 +11,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "roomcast.selectorLabels" . | nindent 4 }}
   ports:
-    # A mesh passes it on as it is.
+    # A service mesh must forward this port as plain TCP.
     - name: peer
       port: {{ .Values.ports.peer }}
       targetPort: peer
@@ -26,7 +26,7 @@ spec:
     {{- end }}
 {{- if .Values.api.expose }}
 ---
-# What backends and other programs dial: any node serves the sockets of all.
+# For backends and API clients, which can reach every socket through any node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -34,7 +34,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "roomcast.labels" . | nindent 4 }}
-    # By which a ServiceMonitor tells it from the others.
+    # The ServiceMonitor selects this label.
     roomcast/port: api
 spec:
   type: ClusterIP
@@ -47,7 +47,7 @@ spec:
       appProtocol: {{ ternary "grpc" "https" (empty .Values.tls.apiSecret) }}
 {{- end }}
 ---
-# What clients connect to. Any request of any session may arrive at any node: no affinity.
+# For clients. It needs no session affinity, because any node can handle any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,8 +75,8 @@ spec:
   {{- with .Values.service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{- toYaml . | nindent 4 }}
   {{- end }}
-  # With gateways all pods of the release: it leads to those that have a port named `client`. So nobody
-  # is without a pod while the others change their role.
+  # With gateways, this selects all pods, and routes to those with a port named `client`. Clients are
+  # therefore served while the nodes change their role.
   selector: {{- include (ternary "roomcast.releaseLabels" "roomcast.selectorLabels" .Values.gateway.enabled) . | nindent 4 }}
   ports:
     - name: client

@@ -5,10 +5,12 @@ metadata:
   name: {{ include "roomcast.fullname" . }}
   namespace: {{ .Release.Namespace }}
   labels: {{- include "roomcast.labels" . | nindent 4 }}
+  annotations:
+    roomcast/rollout: {{ include "roomcast.rolloutDigest" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "roomcast.headlessName" . }}
-  # A cluster is founded, and comes back after an outage, only when its pods run together.
+  # A cluster can bootstrap, or return after an outage, only when its pods run at the same time.
   podManagementPolicy: Parallel
   minReadySeconds: {{ .Values.minReadySeconds }}
   updateStrategy:
@@ -19,7 +21,7 @@ spec:
     rollingUpdate:
       partition: {{ .Values.updateStrategy.partition }}
     {{- end }}
-  # A lost disk is a lost voter: nothing but a person deletes a disk.
+  # Disks are never deleted automatically, because a voter cannot return without its disk.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain

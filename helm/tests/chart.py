@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-
 from command import check_flags, check_start, check_values, flag, later_flags
+from configuration import check_configuration, job_problems
 from links import check_links
 from monitoring import check_monitoring
 from objects import WORKLOADS, Doc, box, find, of_kind, pod
@@ -40,6 +40,17 @@ VALUES = [None, *sorted((CHART / "ci").glob("*-values.yaml"))]
 
 # What must be refused, and a word of the reason that the reader must get.
 REFUSED = [
+    (["settings.retension=1h"], "retension"),
+    (["settings.retention=60"], "retention"),
+    (["settings.retention_count=many"], "retention_count"),
+    (["settings.jwt_secret_file=a-secret"], "jwt_secret_file"),
+    (["settings.webhooks./a=https://ann:secret@app"], "credentials"),
+    (["settings.client_addr=0.0.0.0:1"], "ports.client"),
+    (["settings.retention=1h", "cluster.retention=2h"], "cluster.retention"),
+    (["settings.lease=9s", "extraArgs={--lease=8s}"], "extraArgs"),
+    (["settings.lease=9s", "extraEnv[0].name=ROOMCAST_LEASE"], "extraEnv"),
+    (["gateway.enabled=true", "gateway.settings.retention=1h"], "whole cluster"),
+    (["gateway.enabled=true", "gateway.pods.drain.timeoutSeconds=300"], "at least 320"),
     (["replicas=2"], "replicas"),
     (["replicaCount=3"], "replicaCount"),
     (["mode=open"], "mode"),
@@ -374,6 +385,8 @@ def main() -> None:
     check_version(report, read(template(helm, kubes[-1]).stdout))
     check_scale_guard(report, helm, kubes[0], kubes[-1])
     check_platforms(report, helm, kubes[-1])
+    check_configuration([helm, "template", RELEASE, str(CHART), "--kube-version", kubes[-1]], binary,
+                        report.claim)
     rendered["a scale-down"] = check_upgrades(helm, CHART, kubes[-1], report.claim)
     problems = schema_problems(kubes[-1], rendered["a scale-down"])
     report.claim("a scale-down", f"fits the schemas: {problems}", not problems)
@@ -392,7 +405,7 @@ def main() -> None:
         return check_flags(docs, binary) + ([] if later else check_values(docs, binary))
 
     for where, docs in rendered.items():
-        problems = binary_problems(docs)
+        problems = binary_problems(docs) + job_problems(docs, binary)
         report.claim(where, f"is what the binary takes: {problems}", not problems)
     plain = read(template(helm, kubes[-1], sets=["core.membership=static"]).stdout)
     report.claim("fixed members", "were rendered", bool(plain))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 import tempfile
-from functools import lru_cache
+from functools import cache
 from pathlib import Path
 
 from objects import WORKLOADS, Doc, box, of_kind, pod
@@ -87,7 +87,7 @@ def membership_problems(workload: Doc, arguments: list[str], ordinal: int) -> li
     return problems
 
 
-@lru_cache(maxsize=None)
+@cache
 def help_of(binary: str, command: str) -> str:
     done = subprocess.run([binary, command, "--help"], capture_output=True, text=True, timeout=10,
                           check=False)
@@ -115,7 +115,7 @@ def check_flags(docs: list[Doc], binary: str) -> list[str]:
     problems = []
     for command, *arguments in commands(docs):
         known = known_flags(help_of(binary, command))
-        used = [argument for argument in arguments if argument.startswith("--")]
+        used = [argument.split("=")[0] for argument in arguments if argument.startswith("--")]
         problems += [f"`{command}` has no flag {name}" for name in used if name not in known]
     text = help_of(binary, "serve")
     variables = {"ROOMCAST_" + name[2:].upper().replace("-", "_") for name in known_flags(text)}
@@ -149,7 +149,7 @@ def files(docs: list[Doc]) -> dict[str, str]:
     """What the pods find in their volumes: the reader's, and the chart's own ConfigMap."""
     data = [config["data"] for config in of_kind(docs, "ConfigMap")]
     policies = [each["policy.toml"] for each in data if "policy.toml" in each]
-    return {**GIVEN, **{"/etc/roomcast/policy/policy.toml": text for text in policies}}
+    return {**GIVEN, "/etc/roomcast/policy/policy.toml": policies[-1] if policies else POLICY}
 
 
 def with_file(scratch: str, argument: str, contents: dict[str, str]) -> str:

@@ -6,12 +6,11 @@ import json
 import re
 import subprocess
 import tempfile
-from functools import lru_cache
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import yaml
-
 from objects import Doc, of_kind
 
 TESTS = Path(__file__).parent
@@ -66,7 +65,7 @@ def dashboard_problems(dashboard: Doc) -> list[str]:
         return problems + promtool("check", "rules", file)
 
 
-@lru_cache(maxsize=None)
+@cache
 def known() -> dict[str, set[str]]:
     """Every series of docs/reference/metrics.md with its labels, and what Prometheus says of alerts."""
     series = {"ALERTS": {"alertname", "alertstate"}}

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import yaml
-
 from command import flag
 from objects import WORKLOADS, Doc, box, find, of_kind, pod, port_names
 
@@ -22,6 +21,7 @@ LOOKUP = """{{- define "roomcast.lookup" -}}
 """
 
 GATEWAYS = "gateway.enabled=true"
+RESTART = "settings.resume_window=3m"
 SCALED = "gateway.autoscaling.enabled=true"
 
 
@@ -51,6 +51,21 @@ class Upgrade:
 
 
 UPGRADES = [
+    Upgrade("a restart with pod 1 down", [], [RESTART], "second voter", ("-1",)),
+    Upgrade("a restart that begins with the pod that is down", [], [RESTART], bool, ("-2",)),
+    Upgrade("a restart with all pods down", [], [RESTART], bool, ("-0", "-1", "-2")),
+    Upgrade("a restart while departing pods are down", ["replicas=5"], [RESTART], "second voter",
+            ("-3", "-4")),
+    Upgrade("the end of a canary with pod 0 down", ["updateStrategy.partition=2"], [], "second voter",
+            ("-0",)),
+    Upgrade("pausing a rollout with pod 1 down", [], ["updateStrategy.partition=2"], bool, ("-1",)),
+    Upgrade("the end of OnDelete with pod 0 down", ["updateStrategy.type=OnDelete"], [], "second voter",
+            ("-0",)),
+    Upgrade("more gateways with pod 0 down", [GATEWAYS], [GATEWAYS, "gateway.replicas=3"], bool, ("-0",)),
+    Upgrade("a repair", [], [RESTART, "updateStrategy.repairRevision=1"], bool, ("-0",)),
+    Upgrade("the override of another revision", [], [RESTART, "updateStrategy.repairRevision=7"],
+            "repairRevision=1", ("-0",)),
+    Upgrade("a recovery", [], ["recover.enabled=true"], bool, ("-0", "-1")),
     # Otherwise 7 to 5 and then 5 to 3 could leave three pods for seven voters.
     Upgrade("5 to 3", ["replicas=5"], [], checks_first),
     Upgrade("3 to 5", [], ["replicas=5"], lambda d: not checks_first(d)),
@@ -112,6 +127,14 @@ def check_upgrades(helm: str, chart: Path, kube: str,
             line += [word for pair in sets for word in ("--set", pair)]
             done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
             return [doc for doc in yaml.safe_load_all(done.stdout) if doc], done.stderr
+
+        for kind, sets in (("ServiceAccount", ["serviceAccount.create=false", "serviceAccount.name=parents"]),
+                           ("Secret", ["image.pullSecrets[0].name=parents"])):
+            for name in ("parents", "other"):
+                docs, error = render(sets, {"ConfigMap/kube-root-ca.crt": {"kind": "ConfigMap"},
+                                            f"{kind}/{name}": {"kind": kind}})
+                claim(f"install: the {kind} of a parent chart", f"is needed only if it exists\n{error}",
+                      bool(docs) and ("parents" in str(of_kind(docs, "Job"))) == (name == "parents"))
 
         hooked: list[Doc] = []
         for case in UPGRADES:

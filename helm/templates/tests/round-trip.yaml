@@ -1,14 +1,14 @@
 {{- $name := include "roomcast.fullname" . -}}
 {{- $scheme := ternary "https" "http" (not (empty .Values.tls.clientSecret)) -}}
 {{- $service := printf "%s://%s.%s.svc.%s:%d" $scheme $name .Release.Namespace .Values.clusterDomain (int .Values.service.port) -}}
-# Two clients, on long-polling and WebSocket, join a room and tell each other something.
+# Two clients, on long-polling and WebSocket, join a room and exchange events.
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-test
   namespace: {{ .Release.Namespace }}
   labels:
-    # Not those of the release: it is no node.
+    # The release's selectors must not match this pod.
     app.kubernetes.io/name: {{ $name }}-test
     {{- with .Values.commonLabels }}{{ toYaml . | nindent 4 }}{{ end }}
   annotations:
@@ -39,7 +39,7 @@ spec:
         - --refusal-is-an-answer
         {{- end }}
       {{- if .Values.tls.clientSecret }}
-      # The CA of the clients' Secret counts beside those of the image.
+      # The CA of the clients' Secret is trusted in addition to the CAs of the image.
       env:
         - {name: SSL_CERT_FILE, value: /etc/ssl/certs/ca-certificates.crt}
         - {name: SSL_CERT_DIR, value: /etc/roomcast/ca}

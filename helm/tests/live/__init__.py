@@ -1,0 +1,8 @@
+"""The steps of helm/e2e, which need a Kubernetes cluster.
+
+- cluster: one release, and the commands that act on it.
+- api: requests to a node's API port.
+- membership: restarts, scaling, lost disks and lost machines.
+- changes: mistakes in values, and other ways to deploy.
+- versions: the upgrade from the last release.
+"""
