@@ -39,7 +39,7 @@ def scaled(cluster: Cluster) -> None:
     with cluster.load():
         before = cluster.scale(5)
         cluster.scale(3)
-        # Their disks are kept, but the nodes on them have left for good.
+        # Their disks are kept, but the nodes on them have left permanently.
         after = cluster.scale(5)
         if {after[3], after[4]} & set(before.values()):
             raise Failed(f"nodes came back under ids that had left: {before}, then {after}")

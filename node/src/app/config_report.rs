@@ -62,9 +62,6 @@ impl ConfigReport {
         let texts = warnings.iter().map(Warning::to_string).collect();
         self.diagnostics.set_config_warnings(texts);
         let digests = config.access_digests(policy);
-        // A core node has none, which must not count as a difference.
-        if !digests.is_empty() {
-            self.diagnostics.set_access_settings(digests);
-        }
+        self.diagnostics.set_access_settings(digests);
     }
 }

@@ -253,6 +253,15 @@ struct Node {
     tls: PortTls,
 }
 
+/// Divides a memory limit for a role. A gateway holds the whole state only for an application.
+pub(crate) fn memory_of(role: Role, limit: u64, has_application: bool) -> Arc<Memory> {
+    match role {
+        Role::Core => Memory::of_core(limit),
+        Role::All => Memory::new(limit, true),
+        Role::Gateway => Memory::new(limit, has_application),
+    }
+}
+
 impl Node {
     fn new(
         config: &NodeConfig,
@@ -273,11 +282,7 @@ impl Node {
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
         let diagnostics = Arc::new(Diagnostics::new(config.identity.node_id, metrics.clone()));
         Self {
-            memory: match config.role {
-                Role::Core => Memory::of_core(limit),
-                Role::All => Memory::new(limit, true),
-                Role::Gateway => Memory::new(limit, has_application),
-            },
+            memory: memory_of(config.role, limit, has_application),
             handle: Arc::new(NodeHandle::new(
                 config,
                 clients.tokens.clone(),

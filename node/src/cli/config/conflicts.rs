@@ -1,9 +1,7 @@
 //! Finds node settings that do not fit the running node or its cluster.
 
-use roomcast_platform::memory::Memory;
-
 use crate::api::http::settings::SettingsPreview;
-use crate::app::stored_state;
+use crate::app::{memory_of, stored_state};
 use crate::config::{NodeConfig, Role};
 
 /// Returns a warning for each conflict.
@@ -36,10 +34,7 @@ pub(super) fn find(config: &NodeConfig, running: &SettingsPreview) -> Vec<String
     }
     // The default limit is that of the node's machine, which is unknown here.
     if let Some(limit) = config.memory_limit {
-        let memory = match config.role {
-            Role::Core => Memory::of_core(limit),
-            Role::All | Role::Gateway => Memory::new(limit, true),
-        };
+        let memory = memory_of(config.role, limit, false);
         let shortage = stored_state::shortage(running.state_bytes, &memory);
         all.extend(shortage.map(|why| format!("the node would not start, because {why}")));
     }

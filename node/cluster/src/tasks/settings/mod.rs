@@ -121,6 +121,13 @@ impl SettingsTracker {
         }
     }
 
+    /// The keys that this node's configuration sets. Removing one of them proposes its default.
+    pub(crate) fn given(&self) -> Vec<&'static str> {
+        let own = self.own.borrow();
+        let flags = SETTINGS.iter().map(|key| key.flag);
+        flags.filter(|flag| own.given.contains(flag)).collect()
+    }
+
     /// Passes on this node's reloaded configuration.
     pub(crate) fn change(&self, own: OwnSettings) {
         self.own.send_replace(own);

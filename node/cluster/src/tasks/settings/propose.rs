@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use roomcast_proto::command::{Configure, Settings, command::Body};
 
-use super::SettingsTracker;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::propose::encode;
-use crate::settings::{SETTINGS, Setting};
+use crate::settings::Setting;
 
 /// How often to check a group that has no leader yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -20,15 +19,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(700);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The time after which a concurrent proposal from another node has arrived too.
 const SETTLE: Duration = Duration::from_secs(2);
-
-impl SettingsTracker {
-    /// The keys that this node's configuration sets. Removing one of them proposes its default.
-    pub(crate) fn given(&self) -> Vec<&'static str> {
-        let own = self.own.borrow();
-        let flags = SETTINGS.iter().map(|key| key.flag);
-        flags.filter(|flag| own.given.contains(flag)).collect()
-    }
-}
 
 /// Proposes `keys` of `own` until every group has them, or has the values that another node set
 /// meanwhile.
