@@ -95,6 +95,11 @@ pub enum DisconnectReason {
     /// Another client connected with the name of this durable subscriber. This socket does not
     /// reconnect automatically.
     TakenOver,
+    /// The server disconnected this socket for a specific reason: `namespace_closed` or
+    /// `too_many_sessions`. It does not reconnect automatically.
+    Excluded(String),
+    /// The namespace is moving to another cluster. The socket reconnects until it has resumed.
+    NamespaceMoving,
 }
 
 impl DisconnectReason {
@@ -102,7 +107,7 @@ impl DisconnectReason {
     pub fn is_final(&self) -> bool {
         matches!(
             self,
-            Self::ServerDisconnect | Self::ClientDisconnect | Self::TakenOver
+            Self::ServerDisconnect | Self::ClientDisconnect | Self::TakenOver | Self::Excluded(_)
         )
     }
 }
@@ -120,6 +125,8 @@ impl fmt::Display for DisconnectReason {
             Self::ParseError(error) => write!(f, "parse error ({error})"),
             Self::ServerDisconnect => f.write_str("io server disconnect"),
             Self::ClientDisconnect => f.write_str("io client disconnect"),
+            Self::Excluded(reason) => write!(f, "io server disconnect ({reason})"),
+            Self::NamespaceMoving => f.write_str("the namespace is moving to another cluster"),
             Self::Cut => f.write_str("cut"),
             Self::TakenOver => f.write_str("taken over by a client with the same subscriber name"),
         }

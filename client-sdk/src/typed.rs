@@ -20,6 +20,14 @@ pub struct Meta {
     pub origin: String,
     /// The publishing socket, if the receiver has the `sender` permission.
     pub sender: Option<Sender>,
+    /// False for an event that is in no history, such as a volatile one. An earlier version of the
+    /// server does not report this.
+    #[serde(default = "is_stored_by_default")]
+    pub stored: bool,
+}
+
+fn is_stored_by_default() -> bool {
+    true
 }
 
 /// The socket that published an event.

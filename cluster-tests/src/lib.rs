@@ -30,6 +30,7 @@
 //! - `external`: the driver of third-party clients.
 //! - `fixture`: the fixture that most tests share.
 //! - `http`: single HTTP requests.
+//! - `jwt`: signed client tokens.
 //! - `leaders`: the distribution of group leaders.
 //! - `ledger`: acknowledged writes in every Raft group.
 //! - `load_balancer`: HAProxy and nginx.
@@ -49,6 +50,7 @@
 //! - `replicas`: the comparison of replica states.
 //! - `sdk`: the adapter for the Rust client.
 //! - `session`: a raw socket that does not reconnect.
+//! - `split`: the operator's commands that split a cell.
 //! - `subscriber`: a subscriber that reports to the oracle.
 //!
 //! The raw connection, the TCP proxy and the wait function are in `roomcast-testkit`.
@@ -65,6 +67,7 @@ pub mod disk;
 pub mod external;
 pub mod fixture;
 pub mod http;
+pub mod jwt;
 pub mod leaders;
 pub mod ledger;
 pub mod load;
@@ -84,4 +87,5 @@ pub mod raw;
 pub mod replicas;
 pub mod sdk;
 pub mod session;
+pub mod split;
 pub mod subscriber;

@@ -1,4 +1,4 @@
-//! One raw socket in the main namespace, for tests of packet order. It keeps every event, responds
+//! One raw socket in one namespace, for tests of packet order. It keeps every event, responds
 //! only to pings, and never reconnects.
 
 use std::net::SocketAddr;
@@ -11,8 +11,6 @@ use crate::offset::Offset;
 
 /// The deadline for an acknowledgement. The server responds within 5 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// The socket's namespace.
-const NAMESPACE: &str = "/";
 
 /// A connected socket.
 #[derive(Debug)]
@@ -28,13 +26,20 @@ pub struct Session {
 }
 
 impl Session {
-    /// Connects. `query` is added to the usual parameters of the handshake.
+    /// Connects to `/`. `query` is added to the usual parameters of the handshake.
     ///
     /// # Errors
     /// When the server is unreachable or does not accept the CONNECT.
     pub async fn open(addr: SocketAddr, query: &str, auth: &Value) -> Result<Self, WireError> {
-        let mut wire = Wire::connect(addr, query).await?;
-        let connected = wire.connect_namespace(NAMESPACE, auth).await?;
+        Self::over(Wire::connect(addr, query).await?, "/", auth).await
+    }
+
+    /// Connects to any namespace over an open connection.
+    ///
+    /// # Errors
+    /// When the server does not accept the CONNECT.
+    pub async fn over(mut wire: Wire, namespace: &str, auth: &Value) -> Result<Self, WireError> {
+        let connected = wire.connect_namespace(namespace, auth).await?;
         if connected.kind != '0' {
             return Err(WireError::Protocol(format!("{connected:?}")));
         }
@@ -75,7 +80,7 @@ impl Session {
     /// On timeout, or when another kind of packet arrives.
     pub async fn ask(&mut self, name: &str, args: &[Value]) -> Result<Value, WireError> {
         self.last_id += 1;
-        let (text, attachments) = event(NAMESPACE, Some(self.last_id), name, args);
+        let (text, attachments) = event(&self.connected.namespace, Some(self.last_id), name, args);
         self.wire.send_all(text, attachments).await;
         loop {
             let packet = self.wire.packet(ANSWER_WITHIN).await?;

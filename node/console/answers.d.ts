@@ -127,6 +127,16 @@ export interface Namespace {
   rooms: number;
   events: number;
   event_bytes: number;
+  memory_bytes: number | null;
+  subscribers: number | null;
+  fence: string | null;
+}
+
+export interface Fence {
+  namespaces: string;
+  closed: boolean;
+  location: string;
+  complete: boolean;
 }
 
 export interface Room {

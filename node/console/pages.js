@@ -13,6 +13,7 @@ const TYPING_MS = 300;
  * @typedef {object} Query
  * @property {string | null} search
  * @property {string | null} after
+ * @property {string} [sort]
  * @property {number} limit
  */
 
@@ -21,6 +22,7 @@ const TYPING_MS = 300;
  * @typedef {object} Listing
  * @property {string} name
  * @property {string} [hint] the search placeholder; without it there is no search field
+ * @property {Record<string, string>} [orders] the label of each value of `sort`, the default first
  * @property {(query: Query) => Promise<{items: T[], next: string | null, total?: string}>} read
  * @property {(item: T) => string} key
  * @property {import("./table.js").Column<T>[]} columns
@@ -32,8 +34,9 @@ const TYPING_MS = 300;
  * @param {Listing<T>} listing
  * @param {AbortSignal} signal stops refreshing
  */
-export function pages({ name, hint, read, key, columns, empty }, signal) {
+export function pages({ name, hint, orders = {}, read, key, columns, empty }, signal) {
   let search = "";
+  let [sort] = Object.keys(orders);
   // The cursors of the previous pages, for the Back button.
   /** @type {string[]} */
   let passed = [];
@@ -69,7 +72,7 @@ export function pages({ name, hint, read, key, columns, empty }, signal) {
   keep(
     place,
     EVERY_MS,
-    () => read({ search: search || null, after: passed.at(-1) ?? null, limit: PAGE }),
+    () => read({ search: search || null, sort, after: passed.at(-1) ?? null, limit: PAGE }),
     ({ items, next, total }) => [
       total && element("p", { class: "bar-above" }, total),
       items.length > 0 ? table(name, items, key, columns) : nothing(),
@@ -94,5 +97,17 @@ export function pages({ name, hint, read, key, columns, empty }, signal) {
       }, TYPING_MS);
     },
   });
-  return element("div", { class: "list" }, hint ? field : null, place);
+  const order = element(
+    "select",
+    {
+      "aria-label": "Sort order",
+      onchange: () => {
+        sort = order.value;
+        turn([]);
+      },
+    },
+    ...Object.entries(orders).map(([value, label]) => element("option", { value }, label)),
+  );
+  const filters = hint && element("div", { class: "filters" }, field, sort && order);
+  return element("div", { class: "list" }, filters, place);
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// The Rooms view: namespaces, their rooms and sockets, and each room's members and events.
+// The Rooms view: namespaces, their fences, rooms and sockets, and each room's members and events.
 
 import { read } from "./api.js";
 import { element, section } from "./dom.js";
@@ -14,14 +14,21 @@ const ROOMS_NAMED = 3;
 /** @typedef {import("./answers.js").Socket} Socket */
 /** @typedef {import("./answers.js").RoomMember} RoomMember */
 
+/** @param {string | null} fence */
+const fenceState = (fence) =>
+  element("b", { class: fence ? "state away" : "state good" }, fence ?? "open");
+
 /** @type {import("./table.js").Column<Namespace>[]} */
 const NAMESPACE = [
   ["Namespace", ({ name }) => namespaceLink(name), "name"],
+  ["State", ({ fence }) => fenceState(fence)],
   ["Sockets", ({ connected }) => count(connected), "figure"],
   ["Away", ({ away }) => count(away), "figure"],
   ["Rooms", ({ rooms }) => count(rooms), "figure"],
   ["Retained events", ({ events }) => count(events), "figure"],
   ["Retained size", ({ event_bytes: size }) => bytes(size), "figure"],
+  ["Memory", ({ memory_bytes: size }) => bytes(size), "figure"],
+  ["Subscribers", ({ subscribers }) => count(subscribers), "figure"],
   [
     "Group",
     ({ group, leader }) => `${group}, ${leader === null ? "no leader" : `led by node ${leader}`}`,
@@ -41,19 +48,53 @@ const namespaces = (openSingle, signal) =>
     {
       name: "Namespaces",
       hint: "Search namespaces",
+      orders: {
+        name: "By name",
+        connected: "Most sockets",
+        away: "Most away",
+        rooms: "Most rooms",
+        events: "Most events",
+        event_bytes: "Largest size",
+        memory_bytes: "Most memory",
+        subscribers: "Most subscribers",
+      },
       read: async (query) => {
         const answer = await read("/v1/namespaces", { ...query });
         const items = /** @type {Namespace[]} */ (answer.namespaces);
         // A list that the operator already uses stays open when it shrinks.
-        if (items.length > 1 || answer.next || query.search) openSingle = false;
+        if (items.length > 1 || answer.next || query.search || items[0]?.fence) openSingle = false;
         if (openSingle && items.length === 1 && !signal.aborted) {
           location.replace(address("rooms", { namespace: items[0].name }));
         }
-        return { items, next: answer.next };
+        return { items, next: answer.next, total: several(answer.total, "namespace") };
       },
       key: ({ name }) => name,
       columns: NAMESPACE,
       empty: "No client has connected yet. A namespace appears when its first socket connects.",
+    },
+    signal,
+  );
+
+/** @param {AbortSignal} signal */
+const fences = (signal) =>
+  pages(
+    {
+      name: "Fences",
+      read: async ({ after, limit }) => {
+        const answer = await read("/v1/fences", { after, limit });
+        const items = /** @type {import("./answers.js").Fence[]} */ (answer.fences);
+        const busy = several(answer.pending, "namespace");
+        const work = `Disconnects or a purge are in progress in ${busy}.`;
+        return { items, next: answer.next, total: answer.pending > 0 ? work : undefined };
+      },
+      key: ({ namespaces: pattern }) => pattern,
+      columns: [
+        ["Pattern", ({ namespaces: pattern }) => element("b", {}, pattern), "name"],
+        ["Location", ({ location }) => (location === "here" ? "here" : fenceState(location))],
+        ["Closed", ({ closed }) => (closed ? fenceState("closed") : "no")],
+        ["Applied", ({ complete }) => (complete ? "in all groups" : "partly: repeat the command")],
+      ],
+      empty: "No namespace is closed, moving or in another cell.",
     },
     signal,
   );
@@ -156,7 +197,10 @@ const way = (...steps) => element("nav", { class: "way", "aria-label": "Breadcru
 export function showRooms(place, { namespace, room, all }, signal) {
   const start = element("a", { href: address("rooms", { all: true }) }, "Namespaces");
   if (namespace === undefined) {
-    place.append(section("Namespaces", namespaces(!all, signal)));
+    place.append(
+      section("Namespaces", namespaces(!all, signal)),
+      section("Fences", fences(signal)),
+    );
   } else if (room === undefined) {
     place.append(
       way(start, element("b", {}, namespace)),

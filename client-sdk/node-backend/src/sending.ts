@@ -5,6 +5,8 @@ import type { Event } from "./protocol/roomcast/v1/Event.js";
 export const BATCH_BYTES_MAX = 1024 * 1024;
 /** Refusals that pass: the log has no leader, or too much to do. */
 export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", "timeout"]);
+/** The namespace accepts no operations in this cell. */
+export const FENCED = new Set(["namespace_closed", "namespace_moving"]);
 
 /** The pause before a retry: the node's retry time plus up to 50%, and at least `usualMs`. */
 export function retryPause(usualMs: number, retryAfterMs = 0): number {

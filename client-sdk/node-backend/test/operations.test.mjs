@@ -103,3 +103,23 @@ test("a batch waits for the retry time of its call or of its outcomes", async (t
   await new Promise((done) => outbox.push({ publish: {}, done }));
   assert.deepEqual(wait.mock.calls.map((call) => call.arguments[0]), [1250, 2500, 200]);
 });
+
+test("an operation in a closed namespace fails without delaying later ones", async (t) => {
+  const error = { code: "namespace_closed", message: "the namespace is closed" };
+  const model = new Model(), later = t.mock.fn();
+  model.submit({ emit: { target } });
+  model.queue.afterCommit(later);
+  model.queue.settle({ number: 1, error });
+  assert.equal(later.mock.callCount(), 1);
+
+  const outbox = new Outbox({ nodes: ["127.0.0.1:1"] }), outcomes = [];
+  const done = (outcome) => outcomes.push(outcome.code ?? outcome);
+  const failure = { code: status.FAILED_PRECONDITION, details: "", metadata: Metadata.fromHttp2Headers({ "roomcast-code": error.code }) };
+  const PublishBatch = (...args) => args.at(-1)(null, { outcomes: [{ error }, { published: { offset: "1" } }] });
+  t.mock.method(outbox.caller.nodes, "dial", () => ({ close() {}, api: { PublishBatch } }));
+  t.mock.method(outbox.caller, "wait", () => assert.fail("a permanent failure is retried"));
+  outbox.push({ call: (...args) => args.at(-1)(failure), done });
+  for (const namespace of ["/closed", "/open"]) outbox.push({ publish: { namespace }, done });
+  await outbox.flush();
+  assert.deepEqual(outcomes, [error.code, error.code, "1"]);
+});

@@ -80,3 +80,38 @@ async def test_a_repeated_gap_keeps_the_starting_points_of_a_running_replay() ->
             await until(lambda: 6 in values)
     assert values == [2, 6]
     assert gaps[:2] == [Gap("limit")] * 2
+
+
+async def test_a_client_resumes_after_a_move_and_reports_each_removal_once() -> None:
+    server = socketio.AsyncServer(async_mode="aiohttp", always_connect=True)
+    meta: dict[str, object] = {"offset": None, "rooms": [], "origin": "server", "resume": "e.7.0"}
+    connects: list[tuple[str, str | None]] = []
+    gaps: list[Gap] = []
+
+    async def close(sid: str) -> None:
+        await server.eio.sockets[server.manager.eio_sid_from_sid(sid, "/")].close(wait=False)
+
+    async def connect(sid: str, _: object, auth: dict[str, str]) -> None:
+        connects.append((sid, auth.get("pid")))
+        if len(connects) in (2, 3, 4):
+            await close(sid)
+            return
+        session = {"id": "id", "pid": "pid", "recovered": "pid" in auth, "reason": None, "rooms": ["b", "c"]}
+        await server.emit("roomcast:session", (session, meta), to=sid)
+
+    async def leave(sid: str, room: str) -> None:
+        await server.emit("roomcast:left", (["a", "b", room], meta), to=sid)
+
+    server.on("connect", connect)
+    server.on("leave", leave)
+    server.on("join", lambda *_: {"ok": True, "offset": "e.7.0"})
+    async with serving(server) as url, Client(url, on_gap=gaps.append, timeout=DEADLINE_S) as client:
+        for room in "abc":
+            await client.join(room)
+        await server.emit("roomcast:reconnect", ({"reason": "namespace_moving"}, meta))
+        await close(connects[0][0])
+        await until(lambda: len(gaps) == 1)
+        await client.leave("c")
+        await until(lambda: len(gaps) == 2)
+    assert [pid for _, pid in connects] == [None, *["pid"] * 4]
+    assert gaps == [Gap("removed", ("a",)), Gap("removed", ("b",))]

@@ -1,5 +1,6 @@
 //! Handles the node's own events, which are meant for the client rather than the application.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -8,6 +9,11 @@ use crate::socket_core::state::{SocketCore, State};
 use crate::state::DisconnectReason;
 
 impl SocketCore {
+    /// Takes the rooms that the session was in at its last resume.
+    pub(crate) fn take_resumed_rooms(&self) -> Option<BTreeSet<String>> {
+        self.lock().resumed_rooms.take()
+    }
+
     /// Returns true if the event was consumed. `args` do not include the offset.
     pub(super) fn on_control_event(
         self: &Arc<Self>,
@@ -26,9 +32,21 @@ impl SocketCore {
                 let is_loss = body["reason"] == "limit" || body["reason"] == "dropped";
                 let offset = args.get(1).and_then(|meta| meta["resume"].as_str());
                 state.loss_offset = offset.filter(|_| is_loss).map(str::to_owned);
+                state.resumed_rooms = serde_json::from_value(body["rooms"].clone()).ok();
+                self.readable.wake();
             }
-            "roomcast:disconnect" if body["reason"] == "taken_over" => {
-                state.server_reason = DisconnectReason::TakenOver;
+            "roomcast:disconnect" => {
+                state.server_reason = match body["reason"].as_str() {
+                    Some("taken_over") => DisconnectReason::TakenOver,
+                    Some("server_disconnect") | None => DisconnectReason::ServerDisconnect,
+                    Some(reason) => DisconnectReason::Excluded(reason.to_owned()),
+                };
+            }
+            // The other reasons have their own close codes.
+            "roomcast:reconnect" => {
+                if state.has_meta && body["reason"] == "namespace_moving" {
+                    state.server_reason = DisconnectReason::NamespaceMoving;
+                }
             }
             "roomcast:token_expiring" => {
                 let Some(provider) = state.provider.clone() else {

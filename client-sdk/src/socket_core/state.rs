@@ -1,6 +1,6 @@
 //! The state of one socket: its phase, its queues, its resume state.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
@@ -103,6 +103,8 @@ pub(super) struct State {
     pub(super) handled: Option<String>,
     /// The session's first offset, if the node has reported a loss. Its `ack` confirms the loss.
     pub(super) loss_offset: Option<String>,
+    /// The rooms at the last resume, until a subscription has compared them with its own.
+    pub(super) resumed_rooms: Option<BTreeSet<String>>,
     /// The receivers of presence diffs, by room.
     pub(super) presence: HashMap<String, broadcast::Sender<Value>>,
 }
@@ -143,6 +145,7 @@ impl SocketCore {
             renewal: None,
             handled: None,
             loss_offset: None,
+            resumed_rooms: None,
             presence: HashMap::new(),
         };
         Self {

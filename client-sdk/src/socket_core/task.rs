@@ -152,6 +152,7 @@ impl SocketCore {
         state.id = Some(reply.sid.clone());
         state.connection += 1;
         state.has_meta = false;
+        state.resumed_rooms = None;
         state.server_reason = DisconnectReason::ServerDisconnect;
         state.handled.take_if(|_| !recovered);
         let session = state.resume.session();
@@ -255,15 +256,19 @@ impl SocketCore {
         Ok(())
     }
 
-    /// Handles the server's DISCONNECT. The session ends, and the socket does not reconnect.
+    /// Handles the server's DISCONNECT. The socket does not reconnect. Its session ends, unless the
+    /// namespace was closed.
     pub(crate) fn on_server_disconnect(&self) {
         let mut state = self.lock();
         match state.phase {
             Phase::Idle | Phase::Wanted | Phase::Connecting { after_leave: true } => {}
             Phase::Leaving { then_connect } => state.settle(after_leave(then_connect)),
             Phase::Connecting { .. } | Phase::Connected => {
-                state.resume.end();
-                let reason = state.server_reason.clone();
+                let reason =
+                    std::mem::replace(&mut state.server_reason, DisconnectReason::ServerDisconnect);
+                if !matches!(&reason, DisconnectReason::Excluded(it) if it == "namespace_closed") {
+                    state.resume.end();
+                }
                 state.on_lost(Phase::Idle, reason);
             }
         }
@@ -282,6 +287,10 @@ impl SocketCore {
             Phase::Connecting { .. } => {
                 state.phase = Phase::Wanted;
                 state.show_failure(&reason.to_string());
+            }
+            Phase::Connected if state.server_reason == DisconnectReason::NamespaceMoving => {
+                state.server_reason = DisconnectReason::ServerDisconnect;
+                state.on_lost(Phase::Wanted, DisconnectReason::NamespaceMoving);
             }
             Phase::Connected => state.on_lost(Phase::Wanted, reason.clone()),
             Phase::Leaving { then_connect } => state.settle(after_leave(then_connect)),

@@ -46,7 +46,7 @@ impl Deref for Message {
 #[non_exhaustive]
 pub struct Gap {
     /// The server's [reason](crate::ResumeReport::reason), `unknown` if the server gave none,
-    /// `rooms_changed` if the checkpoint was saved with other rooms, or `removed` if the policy had
+    /// `rooms_changed` if the checkpoint was saved with other rooms, or `removed` if the server had
     /// removed the socket from one of them.
     pub reason: String,
     /// If true, all events of the subscription's rooms are replayed, and only private or

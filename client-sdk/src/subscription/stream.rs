@@ -165,6 +165,8 @@ impl Subscription {
         }
         if let Some(Poll::Ready(joined)) = self.joining.as_mut().map(|join| join.poll_unpin(cx)) {
             self.joining = None;
+            // The list can be older than the join.
+            self.socket.core().take_resumed_rooms();
             self.checkpoint
                 .on_joined(joined.map_err(SubscriptionError::Join)?);
             // Without a saved starting point, a restart would skip the first events.
@@ -178,6 +180,7 @@ impl Subscription {
         match self.peeked.take() {
             Some(entry) => self.on_state(entry)?,
             None if is_closed => self.inbox = None,
+            None if self.was_removed_while_away() => self.rejoin(),
             None => return Poll::Pending,
         }
         Poll::Ready(Ok(()))
@@ -210,13 +213,30 @@ impl Subscription {
         self.joining = Some(join(self.socket.pubsub(), session, rooms, after).boxed());
     }
 
+    /// Records the gap of a removal, and joins the rooms again.
+    fn rejoin(&mut self) {
+        if let Some(session) = self.session {
+            self.checkpoint.on_removed();
+            self.start_join(session);
+        }
+    }
+
+    fn was_removed_while_away(&self) -> bool {
+        // Before the first connect is read, the list must stay for the next step.
+        let is_joined = self.session.is_some() && self.checkpoint.is_joined();
+        let rooms = is_joined.then(|| self.socket.core().take_resumed_rooms());
+        rooms
+            .flatten()
+            .is_some_and(|rooms| !self.checkpoint.rooms.is_subset(&rooms))
+    }
+
     /// Whether a message is the node's notice that the socket was removed from one of the rooms.
     fn is_removal(&self, Message { event, meta, .. }: &Message) -> bool {
         let is_ours = |room: &str| self.checkpoint.rooms.contains(room);
         // An event to one of the rooms comes from the application.
         let is_from_node =
             |meta: &Meta| meta.origin == "server" && !meta.rooms.iter().any(|room| is_ours(room));
-        event.name == "left"
+        matches!(event.name.as_str(), "left" | "roomcast:left")
             && meta.as_ref().is_some_and(is_from_node)
             && event
                 .decode::<(Vec<String>,)>()
@@ -247,9 +267,8 @@ impl Subscription {
             meta,
             json: entry.json,
         };
-        if let Some(session) = self.session.filter(|_| self.is_removal(&message)) {
-            self.checkpoint.on_removed();
-            self.start_join(session);
+        if self.is_removal(&message) {
+            self.rejoin();
         }
         Some(Ok(message))
     }

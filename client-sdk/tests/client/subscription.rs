@@ -279,3 +279,30 @@ async fn an_expiring_token_is_renewed_from_the_provider() {
     .await;
     peer.expect(r#"42["token","1"]"#).await;
 }
+
+#[tokio::test]
+async fn a_subscription_resumes_after_a_move_and_reports_a_removal_that_it_has_missed() {
+    let server = FakeServer::start().await;
+    let client = client_of(&server);
+    let (_socket, events) = client.subscribe("/").rooms(["r"]).open().await.unwrap();
+    let mut items = read(events);
+    let mut peer = accept(&server, CONNECT, "p").await;
+    peer.exchange(JOIN, JOINED).await;
+    peer.send(&logged("2", "r", "e.2.0", "e.2.0")).await;
+    expect(&mut items, &[Ok(2)]).await;
+    let notice = |head: &str| format!(r#"42[{head},{NOTICE},"e.2.0"]"#);
+    let moving = notice(r#""roomcast:reconnect",{"reason":"namespace_moving"}"#);
+    peer.send(&moving).await;
+    for _ in 0..4 {
+        peer.close(4003, "fenced").await;
+        peer = server.accept().await;
+        peer.expect(&resume("p", "e.2.0")).await;
+    }
+    peer.send(r#"40{"sid":"s","pid":"p"}"#).await;
+    peer.send(&notice(r#""roomcast:session",{"pid":"p","rooms":[]}"#))
+        .await;
+    let joined = r#"431[{"ok":true,"offset":"e.2.0","complete":true}]"#;
+    peer.exchange(r#"421["join","r",{"after":"e.2.0"}]"#, joined)
+        .await;
+    expect(&mut items, &[Err(false)]).await;
+}

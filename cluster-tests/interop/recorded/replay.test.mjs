@@ -97,7 +97,7 @@ const recipes = {
     const two = await publish("two");
 
     const second = await reconnect({ pid, offset: meta.resume ?? meta.offset });
-    await expectSession(second, { id, pid, recovered: true, reason: null });
+    await expectSession(second, { id, pid, recovered: true, reason: null, rooms: ["lobby"] });
     await expectWithMeta(second, "two", two);
     await expectWithMeta(second, "three", await publish("three"));
   },

@@ -19,6 +19,12 @@ impl Latencies {
         Self::new(self.0)
     }
 
+    /// The longest time in milliseconds, or 0 if the set is empty.
+    #[must_use]
+    pub fn longest_ms(&self) -> f64 {
+        self.0.last().map_or(0.0, |us| f64::from(*us) / 1e3)
+    }
+
     /// The percentile `share` in milliseconds, or 0 if the set is empty.
     #[must_use]
     pub fn ms(&self, share: usize) -> f64 {

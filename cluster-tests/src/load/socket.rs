@@ -43,10 +43,19 @@ impl LeanSocket {
     /// # Errors
     /// When the server rejects the handshake or the CONNECT.
     pub async fn connect_to(addr: SocketAddr, namespace: &str) -> io::Result<Self> {
+        let mut socket = Self::handshake(addr).await?;
+        socket.enter(namespace).await?;
+        Ok(socket)
+    }
+
+    /// Opens a WebSocket without connecting to a namespace.
+    ///
+    /// # Errors
+    /// When the server rejects the handshake.
+    pub async fn handshake(addr: SocketAddr) -> io::Result<Self> {
         let mut socket = Self::open(addr).await?;
         socket.upgrade(addr, "").await?;
         socket.wait_for(b"0{").await?;
-        socket.enter(namespace).await?;
         Ok(socket)
     }
 

@@ -53,6 +53,10 @@ async fn responses_to_fuzzed_requests_conform_to_the_openapi_document() {
             "--exclude-path",
             "/v1/follow",
         ])
+        // These would fence the namespaces that the other operations use.
+        .args(["--exclude-path", "/v1/close-namespaces"])
+        .args(["--exclude-path", "/v1/purge-namespaces"])
+        .args(["--exclude-path", "/v1/begin-split"])
         .args(["--header", &format!("Authorization: Bearer {TOKEN}")])
         .args(["--generation-database", "none", "--no-color"])
         .current_dir(cluster.folder())

@@ -225,3 +225,9 @@ async fn the_application_survives_a_killed_node() {
     }
     assert!(running.wait().await.unwrap().success(), "{said}");
 }
+
+#[tokio::test]
+#[ignore = "needs Node.js packages"]
+async fn a_fenced_namespace_delays_no_other_namespace_of_a_server_or_an_emitter() {
+    pass("fences.test.mjs").await;
+}

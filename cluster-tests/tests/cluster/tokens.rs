@@ -7,18 +7,19 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use ring::hmac;
 use roomcast_cluster_tests::client::{Client, Signal, Tap};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
-use roomcast_proto::engineio::base64;
+pub(crate) use roomcast_cluster_tests::jwt::{SECRET, sign};
+use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::proxy::{Proxy, Route};
 use roomcast_testkit::wait::until_within;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use crate::fences::post;
+
 const SOON: Duration = Duration::from_secs(20);
-pub(crate) const SECRET: &str = "a secret of the tests, of thirty-two bytes or more";
 const POLICY: &str = r#"
 ["/"]
 lobby         = "join publish history"
@@ -96,18 +97,6 @@ fn token(sub: &str, ends_in_s: i64, team: &str) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let exp = i64::try_from(now.as_secs()).unwrap() + ends_in_s;
     sign(&json!({ "sub": sub, "exp": exp, "team": team }))
-}
-
-pub(crate) fn sign(claims: &Value) -> String {
-    let url_safe = |bytes: &[u8]| {
-        let text = base64::encode(bytes).replace('+', "-").replace('/', "_");
-        text.trim_end_matches('=').to_owned()
-    };
-    let head = url_safe(br#"{"alg":"HS256","typ":"JWT"}"#);
-    let signed = format!("{head}.{}", url_safe(claims.to_string().as_bytes()));
-    let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
-    let signature = url_safe(hmac::sign(&key, signed.as_bytes()).as_ref());
-    format!("{signed}.{signature}")
 }
 
 fn fresh(sub: &str, team: &str) -> Value {
@@ -266,4 +255,30 @@ fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     std::fs::write(&new, text).unwrap();
     std::fs::rename(new, path).unwrap();
+}
+
+#[tokio::test]
+async fn a_request_for_new_tokens_reaches_the_clients_of_a_member_and_a_gateway() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, SECRET).unwrap();
+    let spec = ClusterSpec::new(1).gateways(1);
+    let spec = spec.flag("--jwt-secret-file", secret.path().to_str().unwrap());
+    let cluster = Cluster::start(&spec).await.unwrap();
+    cluster.wait_all_ready().await.unwrap();
+    cluster.wait_thin(1).await.unwrap();
+    let (auth, mut sessions) = (fresh("ada", "red"), Vec::new());
+    for node in &cluster.addrs {
+        let mut session = Session::open(node.client, "", &auth).await.unwrap();
+        session.join("lobby").await.unwrap();
+        sessions.push(session);
+    }
+    for (index, &node) in cluster.addrs.iter().enumerate() {
+        let (status, response) = post(node, "/v1/renew-tokens", json!({ "identity": "ada" })).await;
+        assert_eq!(status, 200, "{response}");
+        for session in &mut sessions {
+            session.wait_events(index + 1, SOON).await.unwrap();
+            assert_eq!(session.events[index][0], "roomcast:token_expiring");
+            assert_eq!(session.events[index][1]["reason"], "requested");
+        }
+    }
 }

@@ -52,7 +52,7 @@ pub use socket::meta::MetaView;
 pub use socket::unlogged::{Stamped, UnloggedClass};
 pub use socket::{
     ChangedChannels, DisconnectListener, Frozen, Kick, LocalSocket, MARKER_PID_PREFIX,
-    PACKET_REQUEST, PLAIN_PID_PREFIX, PendingAck,
+    PACKET_REQUEST, PLAIN_PID_PREFIX, PendingAck, SERVER_DISCONNECT, SilentLeave,
 };
 pub use tasks::digest::Digest;
 pub use tasks::grace::GraceSummary;

@@ -256,6 +256,35 @@ async function checkNames(window) {
   );
 }
 
+async function checkUsage(window, api) {
+  // The name comes before NAMESPACE, which holds more.
+  const [small, pattern] = ["/1-small", `/former-${HOSTILE}*`];
+  await api("publish", { namespace: small, rooms: ["lobby"], event: "note" });
+  await api("close-namespaces", { namespaces: [small, pattern] });
+  await show(window, "namespaces");
+  const rows = (name) => shown(window, `table[aria-label=${name}] tbody`);
+  await soon("a closed namespace is marked", async () =>
+    new RegExp(`^${small}\\s+closed`).test(await rows("Namespaces")),
+  );
+  claim("the namespaces are counted", (await shown(window, "main")).includes("2 namespaces"));
+  await soon("a fence without a namespace is listed, as text", async () =>
+    (await rows("Fences")).includes(pattern),
+  );
+  await window.run(`{ const order = document.querySelector(".filters select");
+    order.value = "memory_bytes";
+    order.dispatchEvent(new Event("change")); }`);
+  await soon("sorting by memory puts the largest namespace first", async () =>
+    (await rows("Namespaces")).startsWith(NAMESPACE),
+  );
+  const { verdict } = await api(`explain?namespace=${small}&identity=ada`);
+  claim("an explanation names the fence", verdict.includes(`${small} is closed`));
+  const isReported = async () => (await shown(window, "#problems")).includes("split is unfinished");
+  await api("begin-split", { namespaces: ["/moving"] });
+  await soon("an unfinished split is a problem", isReported);
+  await api("abandon-split", {});
+  await soon("an abandoned split is not", async () => !(await isReported()));
+}
+
 // Two of three nodes hang; the third one serves the page.
 async function checkRootCause(window, clients) {
   await show(window, "cluster");
@@ -351,6 +380,7 @@ try {
   await checkDelete(window, api);
   await checkGatewayNames(window);
   await checkNames(window);
+  await checkUsage(window, api);
   await checkPhone(chromium, url.href);
   await checkDisconnect(window, clients);
   await checkRevoke(window, api);

@@ -208,6 +208,14 @@ impl Outbox {
         Ok(false)
     }
 
+    /// Queues a small message even if the outbox is full. The caller must close the outbox next.
+    pub(crate) fn push_last(&self, frames: &Arc<Frames>) {
+        let mut state = self.state.lock();
+        if !state.closed {
+            state.push(frames);
+        }
+    }
+
     /// Counts frames in the pool. Returns false if the pool has no space for them.
     fn reserve(&self, state: &mut State, frames: &Frames) -> bool {
         let pool = &self.account.memory().deliveries;

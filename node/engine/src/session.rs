@@ -184,6 +184,13 @@ impl SessionHandle {
         self.begin_close(reason);
     }
 
+    /// Like [`Self::close`], but first queues a small message, even if the outbox is full.
+    #[doc(hidden)]
+    pub fn close_after(&self, last: &Arc<Frames>, reason: CloseReason) {
+        self.0.outbox.push_last(last);
+        self.begin_close(reason);
+    }
+
     /// Asks the session to close as soon as its client has no acknowledgement outstanding, because
     /// the node is draining. Returns false if this was already requested.
     pub(crate) fn request_drain(&self) -> bool {

@@ -51,6 +51,13 @@ impl Rate {
         Self::per_second(self.count.get() / divisor).at_once(self.burst)
     }
 
+    /// Returns a multiple of the rate.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn times(self, factor: u64) -> Self {
+        Self::per_second(self.count.get().saturating_mul(factor)).at_once(self.burst)
+    }
+
     /// Returns the time needed to refill `amount` tokens.
     fn refill_time(self, amount: u64) -> Duration {
         let nanos = u128::from(amount) * 1_000_000_000 / u128::from(self.count.get());

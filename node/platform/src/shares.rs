@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_types::limits;
 use tokio::sync::{Notify, mpsc};
 
 use crate::metrics;
@@ -75,6 +76,11 @@ impl Shares {
         accounts.get(&user).is_some_and(|it| it.used >= self.max)
     }
 
+    /// The units that the user holds.
+    pub fn used(&self, user: User) -> usize {
+        self.accounts.lock().get(&user).map_or(0, |it| it.used)
+    }
+
     /// Takes `amount` units, even if that exceeds the share.
     pub fn charge(self: &Arc<Self>, user: User, amount: usize) -> Charge {
         self.add(self.accounts.lock().entry(user).or_default(), user, amount)
@@ -82,29 +88,27 @@ impl Shares {
 
     /// Takes one unit, unless the share is used up.
     pub fn try_take(self: &Arc<Self>, user: User) -> Option<Charge> {
+        self.try_take_below(self.max, user)
+    }
+
+    /// Takes one unit of the user's share of a namespace. In all namespaces together, the user has
+    /// [`limits::IDENTITY_SHARES`] shares.
+    pub fn try_take_in(self: &Arc<Self>, namespace: &str, user: User) -> Option<[Charge; 2]> {
+        Some([
+            self.try_take(User::new((namespace, user)))?,
+            self.try_take_below(limits::IDENTITY_SHARES * self.max, user)?,
+        ])
+    }
+
+    fn try_take_below(self: &Arc<Self>, max: usize, user: User) -> Option<Charge> {
         let mut accounts = self.accounts.lock();
         let account = accounts.entry(user).or_default();
-        if account.used < self.max {
+        if account.used < max {
             return Some(self.add(account, user, 1));
         }
         drop(accounts);
         metrics::limits_reached(self.name).increment(1);
         None
-    }
-
-    /// Queues an item that holds one unit of the user's share, or no unit without a user. Returns
-    /// false if the share is used up or the queue rejects the item.
-    #[must_use]
-    pub fn try_send<T>(
-        self: &Arc<Self>,
-        user: Option<User>,
-        queue: &mpsc::Sender<T>,
-        item: impl FnOnce(Option<Charge>) -> T,
-    ) -> bool {
-        match user.map(|user| self.try_take(user)) {
-            Some(None) => false,
-            charge => queue.try_send(item(charge.flatten())).is_ok(),
-        }
     }
 
     /// Waits until the user has a unit left, and takes it. Cancel safe.
@@ -150,6 +154,42 @@ impl Drop for Charge {
     }
 }
 
+/// Divides a queue of unlogged events. Its first half is divided by user. Its second half is a
+/// reserve that is divided by namespace, because the users of one can fill the first half.
+#[derive(Debug)]
+pub struct QueueShares {
+    users: Arc<Shares>,
+    namespaces: Arc<Shares>,
+}
+
+impl Default for QueueShares {
+    fn default() -> Self {
+        Self {
+            users: Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX),
+            namespaces: Shares::new(
+                "unlogged_per_namespace",
+                limits::UNLOGGED_RESERVE_PER_NAMESPACE_MAX,
+            ),
+        }
+    }
+}
+
+impl QueueShares {
+    /// Returns `None` if an event must be dropped. Otherwise, returns the charge, if any, that the
+    /// event holds while it is in the queue.
+    pub fn admit<T>(
+        &self,
+        queue: &mpsc::Sender<T>,
+        namespace: &str,
+        user: Option<User>,
+    ) -> Option<Option<Charge>> {
+        if queue.capacity() <= queue.max_capacity() / 2 {
+            return self.namespaces.try_take(User::new(namespace)).map(Some);
+        }
+        user.map_or(Some(None), |user| self.users.try_take(user).map(Some))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -178,5 +218,29 @@ mod tests {
         drop(large);
         timeout(8 * SECOND, tasks.join_all()).await.unwrap();
         assert!(shares.accounts.lock().is_empty());
+    }
+
+    #[test]
+    fn an_identity_has_a_share_of_each_namespace_and_two_in_total() {
+        let (shares, admin) = (Shares::new("test", 1), User::new("admin"));
+        let taken = ["/a", "/a", "/b", "/c"].map(|name| shares.try_take_in(name, admin));
+        assert_eq!(taken.map(|it| it.is_some()), [true, false, true, false]);
+        assert!(shares.accounts.lock().is_empty());
+    }
+
+    #[test]
+    fn the_users_of_one_namespace_cannot_fill_a_queue() {
+        let (queue, _receiver) = mpsc::channel(2 * limits::RELAY_QUEUE_MAX);
+        let shares = QueueShares::default();
+        let send = |namespace: &str, user: u64| {
+            let charge = shares.admit(&queue, namespace, Some(User(user)));
+            charge.is_some_and(|charge| queue.try_send(charge).is_ok())
+        };
+        let sent = (0..5000).filter(|user| send("/evil", *user)).count();
+        assert_eq!(
+            sent,
+            limits::RELAY_QUEUE_MAX + limits::UNLOGGED_RESERVE_PER_NAMESPACE_MAX
+        );
+        assert!(send("/acme", 0));
     }
 }

@@ -1,10 +1,12 @@
 //! The API that backends and operators call on a node's API port.
 //!
 //! - `messages`: conversions between protobuf messages and the node's types.
+//! - `caller`: the namespaces that a request may use.
 //! - `operations`: the data operations that both protocols share.
 //! - `http`: the HTTP routes, their access control and the listener.
 //! - `grpc`: the gRPC service.
 
+pub(crate) mod caller;
 pub(crate) mod grpc;
 pub(crate) mod http;
 pub(crate) mod messages;

@@ -13,6 +13,7 @@ use crate::auth::Authenticator;
 use crate::auth::tokens::{KeyStore, TokenVerifier};
 use crate::config::{Mode, NodeConfig, Permissions, Warning};
 use crate::pubsub::Authorizer;
+use crate::socketio::Namespaces;
 
 /// The token verifier and permission policy for Socket.IO clients.
 pub(super) struct ClientAccess {
@@ -85,8 +86,17 @@ impl ClientAccess {
         }
     }
 
+    /// Checks tokens and the policy's restrictions on connecting before any handler runs.
+    pub(super) fn protect(&self, namespaces: Namespaces) -> Namespaces {
+        let namespaces = namespaces.with_authenticator(self.guard());
+        match &self.permits {
+            Some(permits) => permits.restrict(namespaces, self.admin_ui.clone()),
+            None => namespaces,
+        }
+    }
+
     /// Returns the client authenticator, or `None` if tokens are not verified.
-    pub(super) fn guard(&self) -> Option<Authenticator> {
+    fn guard(&self) -> Option<Authenticator> {
         let tokens = Arc::clone(self.tokens.as_ref()?);
         let (permits, is_development) = (self.permits.clone(), self.is_development);
         // In development, namespaces that the policy file does not list allow guests.

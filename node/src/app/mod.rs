@@ -149,6 +149,8 @@ struct ClientSide {
     port: ClientPort,
     client_acceptor: Arc<Door>,
     forwarder: Arc<Forwarder>,
+    /// The configured limit, or less if the process has too few file descriptors.
+    sessions_max: usize,
     tasks: Tasks,
 }
 
@@ -205,6 +207,7 @@ impl ClientSide {
             port,
             client_acceptor,
             forwarder,
+            sessions_max,
             tasks,
         })
     }
@@ -223,7 +226,13 @@ impl ClientSide {
         cluster.acknowledge(config.engine.ping_interval);
         let event_bytes_max = config.cluster.event_bytes_max as usize;
         let connects = config.rates.connects_per_connection;
-        let clients = Clients::limited(Arc::clone(cluster), namespaces, event_bytes_max, connects);
+        let clients = Clients::limited(
+            Arc::clone(cluster),
+            namespaces,
+            event_bytes_max,
+            connects,
+            self.sessions_max,
+        );
         if config.role != Role::Core {
             self.client_acceptor.unlock(clients);
         }

@@ -8,16 +8,28 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::shutdown::Tasks;
 use tokio::sync::watch;
 
-use crate::config::{self, ApiTokens, NodeConfig, WebhookSecret};
+use crate::config::{self, ApiOpen, ApiTokens, NodeConfig, Warning, WebhookSecret};
 
 /// Watches the API port's tokens.
-pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Receiver<ApiTokens>> {
+pub(super) fn of_api(
+    tokens: &ApiTokens,
+    endpoints: ApiOpen,
+    tasks: &Tasks,
+) -> io::Result<watch::Receiver<ApiTokens>> {
     let Some(file) = tokens.file().map(str::to_owned) else {
         return Ok(watch::channel(tokens.clone()).1);
     };
     let read = {
         let file = file.clone();
-        move || ApiTokens::reload(&file).map_err(|(wrong, _)| wrong)
+        let has_warned = Warning::of_api(tokens, endpoints).is_some();
+        move || -> Result<ApiTokens, String> {
+            let tokens = ApiTokens::reload(&file).map_err(|(wrong, _)| wrong)?;
+            // Even `strict` accepts the file, because it may also withdraw a token.
+            if !has_warned && let Some(warning) = Warning::of_api(&tokens, endpoints) {
+                warning.log();
+            }
+            Ok(tokens)
+        }
     };
     follow(open("api-token-file", file, read)?, tasks)
 }

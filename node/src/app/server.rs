@@ -252,7 +252,7 @@ impl ServerBuilder {
         let opened = open_to(&backends, opened, opens_all);
         node.backends.unlock(&backends);
         let opened = observing::open_admin_ui(&config, &node, opened, auth);
-        let opened = opened.with_state(state).with_authenticator(clients.guard());
+        let opened = clients.protect(opened.with_state(state));
         client_side.accept_clients(&config, &node, &cluster, opened);
         node.operations
             .unlock(Io::new(Arc::clone(&cluster), "/".into()));

@@ -18,6 +18,7 @@
 //! 3. Unless the token is cached, [`jwt`] checks its times and audience. It then verifies the
 //!    signature with keys from a file or from the token's OpenID provider.
 //! 4. `socketio::connect` passes the verified claims to the namespace's `Handler::decide_with`.
+//!    Before any handler, `pubsub::authorizer` rejects a client that the policy excludes.
 //! 5. The built-in handler's `pubsub::authorizer` substitutes the claims into the [`policy`]. The
 //!    resulting [`policy::Grants`] decide the client's rooms, and authorize each later event.
 //! 6. `socketio::connect` writes the session to the log, with the token's `jti` and `iat`. The

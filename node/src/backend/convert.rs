@@ -9,9 +9,7 @@ use serde_json::value::RawValue;
 
 use crate::api::messages;
 use crate::auth::jwt::Claims;
-use crate::socketio::{
-    Admission, Answers, Completed, OperationError, Recovery, Refusal, Rejection, Socket,
-};
+use crate::socketio::{Admission, Answers, Completed, Recovery, Refusal, Rejection, Socket};
 
 /// Converts a client's Engine.IO handshake.
 pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
@@ -129,16 +127,12 @@ pub(super) fn published(result: Result<Completed, Refusal>) -> result::Outcome {
 }
 
 /// Converts the result of an emit with acknowledgement.
-pub(super) fn answered(answers: Result<Answers, OperationError>) -> result::Outcome {
+pub(super) fn answered(answers: Result<Answers, Refusal>) -> result::Outcome {
     match answers {
         Ok(answers) => {
             let answers: EmitWithAckResponse = messages::answers(answers);
             result::Outcome::Answers(answers)
         }
-        Err(error) => error_outcome(error),
+        Err(refusal) => result::Outcome::Error(messages::error_of(&refusal)),
     }
-}
-
-fn error_outcome(error: OperationError) -> result::Outcome {
-    result::Outcome::Error(messages::error_of(&Refusal::from(error)))
 }

@@ -22,7 +22,7 @@ use super::convert;
 use super::hub::Hub;
 use super::registry::Backend;
 use crate::api::messages::{self, Payload};
-use crate::socketio::{self, Broadcast, Code, Io, Refusal, Socket, replay_request};
+use crate::socketio::{self, Broadcast, Class, Code, Io, Refusal, Socket, replay_request};
 
 /// On whose behalf the operations run.
 #[derive(Debug)]
@@ -118,7 +118,7 @@ impl Executor {
             return std::future::ready(convert::published(Err(refusal))).boxed();
         }
         let result = logged.start_or_reject(is_ordered).map(move |result| {
-            let code = result.as_ref().err().map(|refusal| refusal.code);
+            let code = result.as_ref().err().map(messages::grpc_code);
             if is_ordered
                 && matches!(
                     code,
@@ -239,6 +239,9 @@ impl Executor {
 
     fn emit(&self, emit: Emit) -> Result<Started, Refusal> {
         let class = messages::class(emit.class)?;
+        if class != Class::Logged {
+            self.io(String::new())?.check_writable()?;
+        }
         let Payload { json, attachments } = convert::payload(emit.event, emit.numeric_name)?;
         let broadcast = self.to(emit.target)?.key(emit.key);
         let logged = broadcast.emit_as(class, json, attachments)?;
@@ -256,7 +259,9 @@ impl Executor {
         };
         let acks = self.to(request.target)?.timeout(timeout);
         let acks = acks.emit_with_ack_raw(json, attachments);
-        Ok(Started::AwaitingAcks(acks.map(convert::answered).boxed()))
+        let io = self.io(String::new())?;
+        let outcome = acks.map(move |acks| convert::answered(acks.map_err(|it| io.refusal(it))));
+        Ok(Started::AwaitingAcks(outcome.boxed()))
     }
 
     /// Selects the recipients of an emit. The default is the call's socket, or the whole namespace

@@ -3,6 +3,7 @@
 //! - `backends`: starts and drains this node's backend tasks.
 //! - `hub`: the shared state and the fallback policy.
 //! - `service`: the gRPC service to which backends connect.
+//! - `access`: keeps a backend within the namespaces of its token.
 //! - `description`: validates a backend's `Hello`.
 //! - `pattern_map`: looks up namespaces among many names and few patterns.
 //! - `registry`: the cluster's backends, and the choice of one for a socket.
@@ -30,6 +31,7 @@
 //! Each backend holds one gRPC stream to the API port of any node. The node that owns a socket
 //! binds it to one backend. It calls a local backend directly, and a remote one through a tunnel.
 
+mod access;
 mod acks;
 mod active_namespaces;
 mod announce;

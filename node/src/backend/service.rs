@@ -16,6 +16,7 @@ use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::access;
 use super::backends::Backends;
 use super::description::Description;
 use super::executor::{Executor, reject_closed, report_done};
@@ -23,6 +24,7 @@ use super::hub::Hub;
 use super::registry::{Backend, Transport};
 use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
+use crate::api::caller::Caller;
 use crate::api::messages;
 use crate::socketio::{Io, Refusal};
 
@@ -72,14 +74,20 @@ impl BackendService for Service {
         let hub = self.0.hub().filter(|hub| !hub.is_draining());
         let hub = hub.ok_or_else(|| Status::unavailable("this node is starting or draining"))?;
         let (stream, sent) = BackendStream::new(hub.cluster.memory());
-        edge::spawn(run(Arc::clone(hub), stream, request.into_inner()));
+        let caller = Caller::of(request.extensions());
+        edge::spawn(run(Arc::clone(hub), stream, caller, request.into_inner()));
         Ok(Response::new(sent))
     }
 }
 
-async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut incoming: Streaming<FromBackend>) {
-    let served = match hello(&hub, &mut incoming).await {
-        Ok(description) => serve(&hub, &stream, description, incoming).await,
+async fn run(
+    hub: Arc<Hub>,
+    stream: Arc<BackendStream>,
+    caller: Caller,
+    mut incoming: Streaming<FromBackend>,
+) {
+    let served = match hello(&hub, &caller, &mut incoming).await {
+        Ok(description) => serve(&hub, &stream, &caller, description, incoming).await,
         Err(status) => Err(status),
     };
     match served {
@@ -91,7 +99,11 @@ async fn run(hub: Arc<Hub>, stream: Arc<BackendStream>, mut incoming: Streaming<
     }
 }
 
-async fn hello(hub: &Hub, incoming: &mut Streaming<FromBackend>) -> Result<Description, Status> {
+async fn hello(
+    hub: &Hub,
+    caller: &Caller,
+    incoming: &mut Streaming<FromBackend>,
+) -> Result<Description, Status> {
     let first = timeout(limits::BACKEND_HELLO_DEADLINE, incoming.message()).await;
     let first =
         first.map_err(|_| Status::deadline_exceeded("the backend sent no Hello in time"))??;
@@ -101,12 +113,16 @@ async fn hello(hub: &Hub, incoming: &mut Streaming<FromBackend>) -> Result<Descr
             "the first message must be a Hello",
         ));
     };
+    access::check_hello(caller, &hello).map_err(|it| messages::refusal_status(&it))?;
     if hello.instance.is_empty() || !has_level(hub, LEVEL_OF_CHANNELS) {
         // All nodes must read the registration alike, including those of an earlier version.
         (hello.instance, hello.draining) = (String::new(), false);
         for registration in &mut hello.namespaces {
             registration.more_namespaces.clear();
         }
+    } else if let Some(name) = caller.limited_name() {
+        // A stream replaces those of the same instance, which must not belong to another token.
+        hello.instance = format!("{name}:{}", hello.instance);
     }
     Description::read(hello).map_err(Status::invalid_argument)
 }
@@ -114,6 +130,7 @@ async fn hello(hub: &Hub, incoming: &mut Streaming<FromBackend>) -> Result<Descr
 async fn serve(
     hub: &Arc<Hub>,
     stream: &Arc<BackendStream>,
+    caller: &Caller,
     description: Description,
     incoming: Streaming<FromBackend>,
 ) -> Result<(), Status> {
@@ -142,7 +159,7 @@ async fn serve(
     if backend.channels.is_some() {
         edge::spawn(send_limits(Arc::clone(hub), Arc::clone(&backend), limits));
     }
-    let ended = listen(hub, stream, &backend, incoming).await;
+    let ended = listen(hub, stream, &backend, caller, incoming).await;
     hub.leave(&backend.id);
     ended
 }
@@ -183,6 +200,7 @@ async fn listen(
     hub: &Arc<Hub>,
     stream: &Arc<BackendStream>,
     backend: &Arc<Backend>,
+    caller: &Caller,
     mut incoming: Streaming<FromBackend>,
 ) -> Result<(), Status> {
     loop {
@@ -215,10 +233,10 @@ async fn listen(
                 }
                 for operation in batch.operations {
                     let operation = from_backend::Message::Operation(operation);
-                    handle_message(hub, stream, backend, operation).await?;
+                    handle_message(hub, stream, backend, caller, operation).await?;
                 }
             }
-            Some(message) => handle_message(hub, stream, backend, message).await?,
+            Some(message) => handle_message(hub, stream, backend, caller, message).await?,
             None => {
                 return Err(Status::invalid_argument(
                     "the backend sent an empty message",
@@ -233,8 +251,15 @@ async fn handle_message(
     hub: &Arc<Hub>,
     stream: &BackendStream,
     backend: &Arc<Backend>,
-    message: from_backend::Message,
+    caller: &Caller,
+    mut message: from_backend::Message,
 ) -> Result<(), Status> {
+    if let from_backend::Message::Operation(operation) = &mut message
+        && let Err(refusal) = access::confine(caller, operation)
+    {
+        report_done(backend, operation.number, Err(refusal)).await;
+        return Ok(());
+    }
     match message {
         from_backend::Message::Operation(operation) if operation.call == 0 => {
             operate(hub, backend, operation).await?;

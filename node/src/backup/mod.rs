@@ -38,6 +38,8 @@ pub(crate) const LAST_DATE_MS: u64 = 253_402_300_799_000;
 /// An error from creating or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BackupError {
+    #[error("no namespace is leaving in this backup: run `roomcast split begin`, then back up")]
+    NoSplit,
     /// The backup file is unreadable or invalid.
     #[error(transparent)]
     File(#[from] FileError),
@@ -90,9 +92,9 @@ pub(crate) fn describe_undone(header: &Header) -> String {
         false => date(header.taken_ms.saturating_sub(catch_up_ms)),
     };
     format!(
-        "token revocations made after {since} may be lost, and so may later lifts and event \
-         deletions: repeat them\nthe server logs of the old nodes name them, and GET \
-         /v1/revocations lists the revocations that were kept"
+        "token revocations made after {since} may be lost, and so may later lifts, changes of \
+         fences and event deletions: repeat them\nthe server logs of the old nodes name them, and \
+         GET /v1/revocations lists the revocations that were kept"
     )
 }
 

@@ -34,6 +34,8 @@ pub(crate) struct NewCluster {
     pub(crate) members: Vec<PeerAddress>,
     /// The random cluster token, which must be equal on all members.
     pub(crate) token: String,
+    /// Whether the cluster is the new cell of a split, which keeps only the leaving namespaces.
+    pub(crate) is_split: bool,
 }
 
 /// The result of a restore.
@@ -46,6 +48,8 @@ pub(crate) struct Restored {
     pub(crate) lacking: u64,
     /// The memory that the states of all groups count for.
     pub(crate) state_bytes: u64,
+    /// Whether some namespace is leaving or arriving.
+    pub(crate) is_splitting: bool,
     /// Where the directory's previous contents were moved.
     pub(crate) set_aside: Option<std::path::PathBuf>,
 }
@@ -69,17 +73,22 @@ pub(crate) fn restore(
         groups,
     };
     let mut directory = NewDirectory::begin(reserved, &initial)?;
-    let (mut lacking, mut state_bytes) = (0, 0);
+    let (mut lacking, mut state_bytes, mut is_splitting) = (0, 0, false);
     for (group, of) in (0..).zip(&header.groups) {
         let group = GroupRestore {
             group,
             last: of.index,
             shared_through: of.index.saturating_sub(of.unconfirmed),
             header: &header,
+            is_split: cluster.is_split,
         };
-        let (lost, bytes) = group.restore(&mut reader, &mut directory)?;
+        let (lost, state) = group.restore(&mut reader, &mut directory)?;
         lacking += lost;
-        state_bytes += bytes;
+        state_bytes += state.memory_bytes();
+        is_splitting |= state.fences().is_splitting();
+    }
+    if cluster.is_split && !is_splitting {
+        return Err(BackupError::NoSplit);
     }
     match reader.next()? {
         Part::End => {}
@@ -93,6 +102,7 @@ pub(crate) fn restore(
         header,
         lacking,
         state_bytes,
+        is_splitting,
         set_aside,
     })
 }
@@ -100,7 +110,11 @@ pub(crate) fn restore(
 fn cluster_id(header: &pb::Header, cluster: &NewCluster) -> String {
     let members = canonical(&cluster.members);
     let id: String = header.id.iter().map(|byte| format!("{byte:02x}")).collect();
-    let text = format!("{}\n{id}\n{members}\n{RESTORE_VERSION}", cluster.token);
+    let split = if cluster.is_split { "\nsplit" } else { "" };
+    let text = format!(
+        "{}\n{id}\n{members}\n{RESTORE_VERSION}{split}",
+        cluster.token
+    );
     format!("{:032x}", xxh3_128(text.as_bytes()))
 }
 
@@ -112,15 +126,16 @@ struct GroupRestore<'a> {
     /// The last entry that the old cluster is known to have had in this form.
     shared_through: u64,
     header: &'a pb::Header,
+    is_split: bool,
 }
 
 impl GroupRestore<'_> {
-    /// Restores the group from its parts. Returns the lost entries' count and the state's memory.
+    /// Restores the group from its parts. Returns the lost entries' count and the state.
     fn restore(
         self,
         reader: &mut Reader<impl Read>,
         directory: &mut NewDirectory,
-    ) -> Result<(u64, u64), BackupError> {
+    ) -> Result<(u64, GroupState), BackupError> {
         let group = self.group;
         let invalid = |reason: String| BackupError::State { group, reason };
         if self.last >= limits::COUNTER_MAX {
@@ -159,9 +174,12 @@ impl GroupRestore<'_> {
         if !missing.is_empty() {
             state.lose_entries(&missing);
         }
-        state.begin_restored_log(self.shared_through, self.header.taken_ms);
+        match self.is_split {
+            true => state.begin_split_log(self.shared_through, self.header.taken_ms),
+            false => state.begin_restored_log(self.shared_through, self.header.taken_ms),
+        }
         directory.add_state(group, last, &state.encode())?;
-        Ok((declared_missing, state.memory_bytes()))
+        Ok((declared_missing, state))
     }
 }
 

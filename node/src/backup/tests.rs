@@ -93,6 +93,7 @@ fn encode(parts: &[Part]) -> Vec<u8> {
 fn restore_into(dir: &Path, file: &[u8]) -> Result<Restored, BackupError> {
     let address = "127.0.0.1:1".to_owned();
     let cluster = NewCluster {
+        is_split: false,
         node_id: 1,
         members: vec![PeerAddress { id: 1, address }],
         token: "token".to_owned(),

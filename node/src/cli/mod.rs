@@ -10,6 +10,7 @@
 //! - `add_node`, `remove_node`: change the membership.
 //! - `drain`, `pre_stop`, `transfer_leader`, `snapshot`: maintain a node.
 //! - `backup`, `restore`, `recover`: save data, and bootstrap a cluster from it.
+//! - `namespace`, `split`: manage namespaces, and move them to a new cell.
 //! - `token`, `policy`: sign client tokens and inspect permissions.
 //! - `completions`: print a completion script for a shell.
 //!
@@ -17,6 +18,7 @@
 //!
 //! - `api_client`: the HTTP client for the API port.
 //! - `error`: the error of the commands that call the API port.
+//! - `fences`: reads and changes a cell's fences.
 //! - `settings`: the flags that are generated from the configuration keys.
 //! - `text`: formatting helpers.
 //! - `compat`: entry points that released versions made public.
@@ -39,6 +41,8 @@ pub(crate) mod dev;
 mod drain;
 mod error;
 mod explain;
+mod fences;
+mod namespace;
 mod policy;
 mod pre_stop;
 mod recover;
@@ -47,6 +51,7 @@ mod restore;
 mod serve;
 mod settings;
 mod snapshot;
+mod split;
 mod status;
 mod text;
 mod token;
@@ -94,6 +99,8 @@ enum Command {
     Backup(backup::Args),
     Restore(restore::Args),
     Recover(recover::Args),
+    Namespace(namespace::Args),
+    Split(split::Args),
     Token(token::Args),
     Policy(policy::Args),
     Alerts(alerts::Args),
@@ -127,6 +134,8 @@ impl Command {
             }
             Self::Restore(args) => print(&restore::run(&args)?)?,
             Self::Recover(args) => print(&recover::run(&args)?)?,
+            Self::Namespace(args) => print(&block_on(namespace::run(&args))?)?,
+            Self::Split(args) => print(&block_on(split::run(&args))?)?,
             Self::Token(args) => print(&token::run(&args)?)?,
             Self::Policy(args) => print(&policy::run(&args)?)?,
             Self::Alerts(_) => print(&alerts::run())?,

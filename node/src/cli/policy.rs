@@ -13,7 +13,8 @@ use crate::config::Warning;
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";
-const ACTIONS: [&str; 7] = [
+const ACTIONS: [&str; 8] = [
+    "connect",
     "join",
     "publish",
     "members",
@@ -78,6 +79,9 @@ struct CheckArgs {
     /// The event to publish excludes other sockets with `except`
     #[arg(long, requires = "event")]
     except: bool,
+    /// The event to publish is volatile
+    #[arg(long, requires = "event")]
+    volatile: bool,
 }
 
 impl CheckArgs {
@@ -109,7 +113,10 @@ impl CheckArgs {
     fn action(&self, name: &str) -> Result<Action<'_>, PolicyError> {
         // Every other action is the name of a right.
         let Ok(wanted) = Rights::parse(name) else {
-            return Ok(Action::Subscribe);
+            return Ok(match name {
+                "connect" => Action::Connect,
+                _ => Action::Subscribe,
+            });
         };
         let room = match self.room.as_deref() {
             Some("{socket}") => Room::Private,
@@ -128,6 +135,7 @@ impl CheckArgs {
                     name,
                     bytes: self.bytes.unwrap_or_default(),
                     excludes_others: self.except,
+                    is_volatile: self.volatile,
                 };
                 Ok(Action::Publish(room, event))
             }
@@ -169,21 +177,22 @@ fn evaluate(args: &CheckArgs, permissions: &Permissions) -> Result<String, Polic
     if let Some(action) = &args.action {
         return args.explain(action, permissions, claims.as_ref());
     }
-    let listed: Vec<&str> = match args.namespace.as_deref() {
-        Some(namespace) => vec![namespace],
-        None => permissions.namespaces().collect(),
+    let listed = match args.namespace.as_deref() {
+        Some(namespace) => vec![namespace.to_owned()],
+        None => permissions.namespaces_of(claims.as_ref()),
     };
     let mut output = describe_client(claims.as_ref());
-    for namespace in listed {
+    for namespace in &listed {
         let grants = permissions.grants(namespace, claims.as_ref());
         let grants =
             grants.map_err(|too_many| invalid_flag(TOKEN, format!("is invalid: {too_many}")))?;
         write!(output, "\n\n{namespace}").expect("writing to a String cannot fail");
         let Some(grants) = grants else {
-            output.push_str(match permissions.lists(namespace) {
-                true => "\n  connection rejected: the namespace allows no guests",
-                false => "\n  connection rejected: the namespace is not in the policy file",
-            });
+            let explained = permissions.explain(namespace, claims.as_ref(), Action::Connect);
+            for reason in explained.map(|it| it.reasons).unwrap_or_default() {
+                output.push_str("\n  connection rejected: ");
+                output.push_str(&reason);
+            }
             continue;
         };
         let lines: Vec<_> = grants.lines().collect();
@@ -311,6 +320,31 @@ durable_subscribers = { when = { role = "worker" } }
         }
         let error = run(&["--policy", path, "--action", "join"]).unwrap_err();
         assert_eq!(error, "flag --room is needed for the action `join`");
+    }
+
+    #[test]
+    fn the_command_explains_restricted_namespaces_and_volatile_events() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let rules = "['/o-{org}']\nr = { allow = 'publish', volatile = false }\n\
+            ['/staff']\nconnect.when.org = 'us'";
+        std::fs::write(file.path(), rules).unwrap();
+        let claims = json!({ "sub": "ada", "org": ["a", "b"] });
+        let token = jwt::sign(claims.as_object().unwrap(), &"s".repeat(32));
+        for (more, expected) in [
+            ("", "/o-a\n  r  publish\n\n/o-b\n  r  publish"),
+            ("", "/staff\n  connection rejected: line 4"),
+            ("--namespace o-a --action connect", "allowed\n  line 1"),
+            ("--namespace o-c --action connect", "`org` must be \"c\""),
+            (
+                "--namespace o-a --action publish --room r --event e --volatile",
+                "must not be volatile",
+            ),
+        ] {
+            let mut flags = vec!["--policy", file.path().to_str().unwrap(), "--token", &token];
+            flags.extend(more.split_whitespace());
+            let output = run(&flags).unwrap();
+            assert!(output.contains(expected), "{more}: {output}");
+        }
     }
 
     #[test]

@@ -70,6 +70,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         return Ok(output);
     }
     let new_cluster = NewCluster {
+        is_split: false,
         node_id: disk.node_id(),
         members: vec![own(&config, &disk)?],
         token: random_cluster_token(),

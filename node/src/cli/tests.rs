@@ -76,6 +76,8 @@ fn every_command_parses_into_its_typed_arguments() {
         "backup --to -",
         "restore --from -",
         "recover --accept-missing-events --to a",
+        "namespace open --force /a b*",
+        "split finish --to a:1 --to-token-file b",
         "token --secret-file a --sub b --claim c=d",
         "policy check --policy a",
         "alerts",

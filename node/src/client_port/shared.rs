@@ -95,8 +95,7 @@ impl Shared {
             permit.map_err(|_| RequestRejection::Temporary(refused("too many sessions")))?;
         let too_many = || refused("too many sessions for this node's memory");
         let pool = &self.engine.memory().connections;
-        // The rest is for further sockets of the connected clients.
-        if pool.free() <= pool.capacity() / 64 {
+        if pool.free() <= pool.capacity() / limits::SOCKET_RESERVE_DIVISOR {
             metrics::overloads(pool.name()).increment(1);
             return Err(RequestRejection::Temporary(too_many()));
         }

@@ -89,6 +89,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_open_status_is_a_mistake_only_next_to_limited_tokens() {
+        for (scopes, open, warns) in [
+            ("read,/a", "status", true),
+            ("read,/a", "metrics,openapi", false),
+            ("read", "status", false),
+        ] {
+            let tokens = ApiTokens::parse(&format!("a {scopes} 0123456789abcdef")).unwrap();
+            let warning = crate::config::Warning::of_api(&tokens, ApiOpen::parse(open).unwrap());
+            assert_eq!(warning.is_some(), warns, "{scopes} {open}");
+        }
+    }
+
+    #[test]
     fn api_open_is_a_list_of_routes_or_none() {
         let metrics = ApiOpen {
             metrics: true,

@@ -93,7 +93,7 @@ pub(crate) use rates::RatesSection;
 pub(crate) use reader::host_port;
 pub use role::Role;
 pub use roomcast_types::namespace_pattern::{Fit, NamespacePattern};
-pub(crate) use scopes::Scope;
+pub(crate) use scopes::{Scope, TokenNamespaces, covers};
 pub use sources::{Lookup, Sources};
 pub use tls::{CertificateFiles, MemberFiles};
 pub use tokens::ApiTokens;

@@ -1,4 +1,6 @@
-//! The scopes of API tokens.
+//! The scopes of API tokens, and the namespaces to which a token is limited.
+
+use super::NamespacePattern;
 
 /// A group of API operations that a token can be allowed to use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,9 +69,54 @@ impl Scopes {
     }
 }
 
+/// The namespaces of a limited token: at least one name, or prefix followed by `*`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct TokenNamespaces(Vec<String>);
+
+impl TokenNamespaces {
+    pub(super) fn parse(patterns: &[&str]) -> Option<Self> {
+        let is_valid = |text: &&str| {
+            let stem = text.strip_suffix('*').unwrap_or(text);
+            NamespacePattern::parse(text).is_ok() && !stem.contains('*')
+        };
+        let are_valid = !patterns.is_empty() && patterns.iter().all(is_valid);
+        are_valid.then(|| Self(patterns.iter().map(|it| (*it).to_owned()).collect()))
+    }
+
+    pub(crate) fn patterns(&self) -> &[String] {
+        &self.0
+    }
+
+    /// Whether the token may use a namespace, or every namespace that a pattern matches.
+    pub(crate) fn cover(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| covers(pattern, name))
+    }
+}
+
+/// Whether `outer` matches every namespace that `inner` matches. `outer` may end with `*`.
+pub(crate) fn covers(outer: &str, inner: &str) -> bool {
+    match outer.strip_suffix('*') {
+        Some(prefix) => inner.starts_with(prefix),
+        None => outer == inner,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pattern_is_covered_only_if_all_its_namespaces_are() {
+        let own = TokenNamespaces::parse(&["/acme", "/shop-*"]).unwrap();
+        for name in ["/acme", "/shop-", "/shop-1", "/shop-*", "/shop-*/x"] {
+            assert!(own.cover(name), "{name}");
+        }
+        for name in [
+            "", "/", "*", "/acme2", "/acme*", "/Acme", "/shop*", "*/shop-",
+        ] {
+            assert!(!own.cover(name), "{name}");
+        }
+    }
 
     #[test]
     fn a_scope_list_grants_exactly_the_named_scopes() {

@@ -1,14 +1,15 @@
 //! The API token file. Tokens never appear in errors or logs.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;
 
+use ring::digest::{SHA256, digest};
 use roomcast_platform::files::{credential_lines, credential_warnings, text, wrapped_credential};
 
 use super::error::Invalid;
-use super::scopes::{Scope, Scopes};
+use super::scopes::{Scope, Scopes, TokenNamespaces};
 
 /// The shortest token, in bytes. Shorter tokens could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -16,17 +17,22 @@ const TOKEN_BYTES_MIN: usize = 16;
 const TOKEN_BYTES_MAX: usize = 1024;
 /// Longest name of a token, in bytes.
 const NAME_BYTES_MAX: usize = 63;
-/// The maximum number of tokens in a file. It leaves room for rotation and for one per service.
-const TOKENS_MAX: usize = 64;
+/// The maximum number of tokens in a file. It leaves room for rotation and for one per customer.
+const TOKENS_MAX: usize = 65_536;
+/// The largest file. It has 256 bytes for each token's line.
+const FILE_BYTES_MAX: u64 = 256 * TOKENS_MAX as u64;
 const FORM: &str = "a file with one token per line, each of 16 to 1024 visible ASCII characters, \
     for example from `openssl rand -hex 32`; a line may also be `NAME SCOPES TOKEN`, where SCOPES \
-    is all or a list of publish,read,sockets,backend,operate";
+    is all or a list of publish,read,sockets,backend,operate, optionally followed by namespaces \
+    such as /chat,/org-*";
 
 /// The tokens of the API port. Several can be valid at once, for rotation without downtime.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ApiTokens {
     /// The tokens in file order. The list can be empty only after [`ApiTokens::reload`].
     known: Arc<[ApiToken]>,
+    /// The index in `known`, by the SHA-256 digest of the token.
+    by_digest: Arc<BTreeMap<[u8; 32], usize>>,
     /// The source file, which is reloaded when it changes.
     file: Option<Arc<str>>,
 }
@@ -45,6 +51,31 @@ pub(crate) struct Principal {
     /// The name in logs, errors and metrics. An unnamed token is named after its line number.
     pub(crate) name: String,
     pub(crate) scopes: Scopes,
+    /// `None` if the token is not limited to namespaces.
+    pub(crate) namespaces: Option<TokenNamespaces>,
+}
+
+impl Principal {
+    pub(crate) fn is_limited(&self) -> bool {
+        self.namespaces.is_some()
+    }
+
+    /// Whether this token may use every namespace that `other` may use.
+    pub(crate) fn has_namespaces_of(&self, other: &Self) -> bool {
+        match (&self.namespaces, &other.namespaces) {
+            (None, _) => true,
+            (Some(_), None) => false,
+            (Some(own), Some(other)) => other.patterns().iter().all(|it| own.cover(it)),
+        }
+    }
+
+    /// The token's label in metrics. Limited tokens share one, because there can be thousands.
+    pub(crate) fn label(&self) -> String {
+        match self.is_limited() {
+            true => "(limited)".to_owned(),
+            false => self.name.clone(),
+        }
+    }
 }
 
 impl fmt::Debug for ApiTokens {
@@ -72,7 +103,7 @@ impl ApiTokens {
     }
 
     fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Invalid> {
-        let text = text::read(Path::new(path));
+        let text = text::read_large(Path::new(path), FILE_BYTES_MAX);
         let text = text.map_err(|what| invalid(format!("`{path}` {what}")))?;
         let tokens = parse(&text).map_err(|what| invalid(format!("`{path}` {what}")))?;
         let file = Some(path.into());
@@ -101,6 +132,7 @@ impl ApiTokens {
             return Err(format!("has more than {TOKENS_MAX} tokens"));
         }
         let mut known: Vec<ApiToken> = Vec::new();
+        let mut by_digest = BTreeMap::new();
         for (line, number) in lines.iter().copied() {
             let next =
                 read_line(line, number).map_err(|problem| match wrapped_credential(&lines) {
@@ -108,42 +140,49 @@ impl ApiTokens {
                     None => problem,
                 })?;
             // Duplicate plain lines are harmless. If either has a name, the token is ambiguous.
-            let mut same = known.iter().filter(|known| known.token == next.token);
-            if same.any(|known| !(known.is_plain && next.is_plain)) {
+            let same = by_digest.insert(sha256(&next.token), known.len());
+            if same.is_some_and(|index| !(known[index].is_plain && next.is_plain)) {
                 return Err(format!("has a duplicate token in line {number}"));
             }
             known.push(next);
         }
         Ok(Self {
             known: known.into(),
+            by_digest: Arc::new(by_digest),
             file: None,
         })
     }
 
-    /// Looks up the owner of a token. The timing reveals only the lengths of the known tokens.
+    /// Looks up the owner of a token. Only digests are compared, so the timing reveals no token.
     pub(crate) fn principal(&self, token: &str) -> Option<&Arc<Principal>> {
-        let mut found = None;
-        for known in &*self.known {
-            if same(known.token.as_bytes(), token.as_bytes()) {
-                found = Some(&known.principal);
-            }
-        }
-        found
+        let index = self.by_digest.get(&sha256(token))?;
+        Some(&self.known[*index].principal)
     }
 
-    /// The first token that has `scope`, for use in a request. Falls back to the first token.
+    /// The first token that has `scope`, preferably in all namespaces, for use in a request. Falls
+    /// back to the first token.
     pub(crate) fn token_for(&self, scope: Scope) -> &str {
-        let mut good = self.known.iter();
-        let good = good.find(|known| known.principal.scopes.has(scope));
-        good.or(self.known.first())
+        let good = self
+            .known
+            .iter()
+            .filter(|known| known.principal.scopes.has(scope));
+        good.min_by_key(|known| known.principal.is_limited())
+            .or(self.known.first())
             .map_or("", |known| known.token.as_str())
     }
 
-    /// The number of tokens with limited scopes, and the number with all scopes.
+    /// The number of tokens with limited scopes or namespaces, and the number of all others.
     pub(crate) fn counts(&self) -> (usize, usize) {
-        let good = |known: &&ApiToken| known.principal.scopes == Scopes::ALL;
+        let good = |known: &&ApiToken| {
+            known.principal.scopes == Scopes::ALL && !known.principal.is_limited()
+        };
         let plain = self.known.iter().filter(good).count();
         (self.known.len() - plain, plain)
+    }
+
+    /// Whether any token is limited to namespaces.
+    pub(super) fn has_limited(&self) -> bool {
+        self.known.iter().any(|known| known.principal.is_limited())
     }
 
     /// The path of the source file, if there is one.
@@ -155,18 +194,16 @@ impl ApiTokens {
 fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let invalid_token = |why: &str| Err(format!("has an invalid token in line {number}: {why}"));
-    let (name, scopes, token) = match fields[..] {
+    let (name, (scopes, namespaces), token) = match fields[..] {
         [_, comment, ..] | [_, _, _, comment, ..] if comment.starts_with('#') => {
             return invalid_token("a comment needs a line of its own");
         }
-        [token] => (format!("line {number}"), Scopes::ALL, token),
+        [token] => (format!("line {number}"), (Scopes::ALL, None), token),
         [name, scopes, token] => {
             if !is_name(name) {
                 return Err(format!("has an invalid name in line {number}"));
             }
-            let scopes = Scopes::parse(scopes);
-            let scopes = scopes.ok_or_else(|| format!("has invalid scopes in line {number}"))?;
-            (name.to_owned(), scopes, token)
+            (name.to_owned(), read_scopes(scopes, number)?, token)
         }
         _ => return invalid_token(&format!("the line has {} words", fields.len())),
     };
@@ -179,7 +216,11 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     Ok(ApiToken {
         token: token.to_owned(),
         is_plain: fields.len() == 1,
-        principal: Arc::new(Principal { name, scopes }),
+        principal: Arc::new(Principal {
+            name,
+            scopes,
+            namespaces,
+        }),
     })
 }
 
@@ -188,13 +229,22 @@ fn is_name(text: &str) -> bool {
     text.len() <= NAME_BYTES_MAX && text.bytes().all(fits)
 }
 
-fn same(known: &[u8], given: &[u8]) -> bool {
-    if known.len() != given.len() {
-        return false;
+/// Parses a comma-separated list of scopes and namespace patterns.
+fn read_scopes(list: &str, number: u32) -> Result<(Scopes, Option<TokenNamespaces>), String> {
+    let (patterns, scopes): (Vec<&str>, Vec<&str>) =
+        list.split(',').partition(|item| item.starts_with('/'));
+    let scopes = Scopes::parse(&scopes.join(","));
+    let scopes = scopes.ok_or_else(|| format!("has invalid scopes in line {number}"))?;
+    match TokenNamespaces::parse(&patterns) {
+        None if !patterns.is_empty() => Err(format!("has an invalid namespace in line {number}")),
+        namespaces => Ok((scopes, namespaces)),
     }
-    let pairs = known.iter().zip(given);
-    let difference = pairs.fold(0, |difference, (a, b)| black_box(difference | (a ^ b)));
-    difference == 0
+}
+
+fn sha256(token: &str) -> [u8; 32] {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
+    bytes
 }
 
 fn invalid(what: String) -> Invalid {
@@ -248,6 +298,25 @@ mod tests {
     }
 
     #[test]
+    fn a_file_fits_two_tokens_for_each_of_10_000_customers() {
+        let line = |n| format!("{n:036} publish,read,/org-{n:036},/org-{n:036}/* {n:064}");
+        let lines: Vec<String> = (0..20_000_u32).map(line).collect();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, lines.join("\n")).unwrap();
+        let tokens = ApiTokens::read(file.path().to_str().unwrap()).unwrap();
+        assert_eq!(tokens.counts(), (20_000, 0));
+    }
+
+    #[test]
+    fn commands_prefer_a_token_for_all_namespaces() {
+        let text = "acme all,/acme 0123456789abcdef\nops read fedcba9876543210";
+        let tokens = ApiTokens::parse(text).unwrap();
+        assert_eq!(tokens.token_for(Scope::Read), "fedcba9876543210");
+        assert_eq!(tokens.token_for(Scope::Operate), "0123456789abcdef");
+        assert_eq!(tokens.counts(), (2, 0));
+    }
+
+    #[test]
     fn an_invalid_token_file_is_rejected_with_the_reason() {
         for (text, fields) in [
             ("", "has no token"),
@@ -274,6 +343,12 @@ mod tests {
             ),
             ("a write 0123456789abcdef", "has invalid scopes in line 1"),
             ("a 0123456789abcdef read", "has invalid scopes in line 1"),
+            ("a /x 0123456789abcdef", "has invalid scopes in line 1"),
+            ("a read,x 0123456789abcdef", "has invalid scopes in line 1"),
+            (
+                "a read,/*x 0123456789abcdef",
+                "has an invalid namespace in line 1",
+            ),
             ("ä read 0123456789abcdef", "has an invalid name in line 1"),
             (
                 "a read, publish 0123456789abcdef",
@@ -286,10 +361,10 @@ mod tests {
         ] {
             assert_eq!(ApiTokens::parse(text).unwrap_err(), fields, "{text:?}");
         }
-        let many = "0123456789abcdef\n".repeat(65);
+        let many = "0123456789abcdef\n".repeat(TOKENS_MAX + 1);
         assert_eq!(
             ApiTokens::parse(&many).unwrap_err(),
-            "has more than 64 tokens"
+            "has more than 65536 tokens"
         );
         assert!(
             ApiTokens::read("nowhere")
@@ -302,7 +377,7 @@ mod tests {
     #[test]
     fn fuzz_api_token_files() {
         const TOKEN: &str = "a123456789abcdef";
-        let valid = format!("# tokens\nb123456789abcdef\nbilling publish,read {TOKEN}\n");
+        let valid = format!("# tokens\nb123456789abcdef\nbilling publish,read,/a* {TOKEN}\n");
         roomcast_types::fuzz::run(3000, |mutator| {
             let tokens = ApiTokens::parse(&mutator.text(&valid));
             match &tokens {

@@ -6,7 +6,7 @@ use std::fmt;
 
 use super::error::{ConfigError, ConfigErrors};
 use super::reader::{Reader, known};
-use super::{NodeConfig, Permissions};
+use super::{ApiOpen, ApiTokens, NodeConfig, Permissions};
 use crate::auth::policy::has_placeholder;
 
 const AUDIENCE: &str = "jwt-audience";
@@ -33,6 +33,19 @@ impl Warning {
         let all = policy.warnings().into_iter();
         all.map(|(problem, expected)| Self::new("policy-file", problem, expected))
             .collect()
+    }
+
+    /// Warns if the holder of a limited token can learn of other namespaces by omitting it.
+    pub(crate) fn of_api(tokens: &ApiTokens, open: ApiOpen) -> Option<Self> {
+        let problem = "includes status, which names namespaces to every caller, although some API \
+            tokens are limited to their own";
+        (open.status && tokens.has_limited()).then(|| {
+            Self::new(
+                "api-open",
+                problem.to_owned(),
+                "none, or a list without status",
+            )
+        })
     }
 
     /// Writes the warning to the server log.
@@ -98,6 +111,9 @@ impl NodeConfig {
                 format!("has `{pattern}`, {why}"),
                 expected,
             ));
+        }
+        if let Some(tokens) = &self.api.tokens {
+            all.extend(Warning::of_api(tokens, self.api.open));
         }
         all.extend(Warning::of_policy(policy));
         all

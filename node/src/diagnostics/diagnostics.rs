@@ -21,7 +21,7 @@ use super::gateways::{GatewayWatch, Responder};
 use super::hidden_events;
 use super::hosts::NodeHost;
 use super::local_sockets::{self, SocketProgress};
-use super::namespaces::{self, NamespaceStats};
+use super::namespaces::{self, NamespaceList, NamespaceQuery};
 use super::problems::{self, Problem, Problems};
 use super::profiles::{self, Profile};
 use super::reading::Reading;
@@ -29,6 +29,7 @@ use super::remote;
 use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
 use super::totals::Totals;
+use crate::socketio::Refusal;
 
 /// The number of readings retained for the rules: five minutes' worth, plus one.
 const READINGS_MAX: usize = 31;
@@ -331,12 +332,12 @@ impl Diagnostics {
         }
     }
 
-    /// All namespaces of the cluster, or the reason why they cannot be read.
-    pub(crate) async fn namespaces(&self) -> Result<Vec<NamespaceStats>, String> {
-        match self.cluster.get() {
-            Some(cluster) => namespaces::all(cluster).await.map_err(|it| it.to_string()),
-            None => Ok(Vec::new()),
-        }
+    /// One page of the cluster's namespaces, with their usage.
+    pub(crate) async fn namespaces(
+        &self,
+        query: &NamespaceQuery,
+    ) -> Result<NamespaceList, Refusal> {
+        namespaces::list(self.cluster.get().map(|it| &**it), query).await
     }
 
     /// Explains a socket or an event, or returns the reason why that is not possible now.

@@ -9,7 +9,7 @@ use roomcast_cluster::{Cluster, Group, ReadFailure, Wait, offset};
 use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
-use roomcast_state::{Event, Fate, GroupState, Session};
+use roomcast_state::{Event, Fate, Fence, GroupState, Session};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 
@@ -82,6 +82,10 @@ impl Explainer<'_> {
                 verdict = format!("{verdict}; however, {}", last.text);
             }
             self.lines.extend(refusals);
+        }
+        let namespace = &self.query.namespace;
+        if let Some(fence) = self.group.with_state(|state| state.fence(namespace)) {
+            verdict = format!("{verdict}; the namespace {namespace} {}", describe(fence));
         }
         if self.cluster.consensus().leader(self.group.id).is_none() {
             verdict.push_str("; the group has no known leader, so this may be out of date");
@@ -236,6 +240,15 @@ impl Explainer<'_> {
         };
         let recipients = members.iter().filter(is_recipient).map(|of| (*of).clone());
         (recipients.collect(), members.len() >= limit)
+    }
+}
+
+fn describe(fence: Fence) -> &'static str {
+    match fence {
+        Fence::Closed => "is closed: it rejects clients and events until `roomcast namespace open`",
+        Fence::Leaving => "is leaving this cell: it is paused until the split ends",
+        Fence::Arriving => "is arriving in this cell: it is paused until the split is finished",
+        Fence::Elsewhere => "belongs to another cell: check the route, and query that cell",
     }
 }
 

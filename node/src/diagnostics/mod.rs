@@ -19,7 +19,7 @@
 //! - `session_history`: the lifecycle records and rejections of a session.
 //! - `delivery_status`: which events a session has received.
 //! - `local_sockets`: the delivery progress of this node's sockets.
-//! - `namespaces`: counts per namespace.
+//! - `namespaces`: usage per namespace.
 //! - `diagnostics`: the entry point, and the sampling task.
 //! - `overload`: who uses a scarce resource.
 //! - `sampler`: samples the engine and the groups into the metrics.
@@ -67,7 +67,7 @@ pub(crate) use explanation::{ExplainQuery, Explanation, Severity, Subject};
 pub(crate) use gateways::announce_shutdown;
 pub(crate) use hosts::{NodeHost, with_gateway_hosts};
 pub(crate) use local_sockets::SocketProgress;
-pub(crate) use namespaces::NamespaceStats;
+pub(crate) use namespaces::{NamespaceList, NamespaceQuery, NamespaceStats};
 pub(crate) use paths::{explain_path, percent_encode};
 pub(crate) use problems::{Problem, Problems};
 pub(crate) use prometheus::alert_rules;

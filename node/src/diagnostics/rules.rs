@@ -386,6 +386,19 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Warning,
+        what: "a split is unfinished: the namespaces that are moving accept no clients or events",
+        help: "`roomcast namespace list` names them; run `roomcast split finish` or `roomcast \
+             split abandon` with the old cell in `--api`",
+        see: "guides/monitoring.md#fences",
+        minutes: 15,
+        ..rule(
+            "SplitUnfinished",
+            "roomcast_split_unfinished",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        level: Level::Warning,
         what: "a change of retention hides events: they are deleted when its grace period ends",
         help: "to restore the events, put the previous retention settings back; to delete them \
              now, run `roomcast config confirm`",

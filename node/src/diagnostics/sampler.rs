@@ -56,6 +56,9 @@ fn process() {
 /// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.
 pub(crate) fn sample_health(cluster: &Cluster) {
     voters(cluster);
+    let mut groups = cluster.groups().iter();
+    let is_splitting = groups.any(|group| group.with_state(|state| state.is_splitting()));
+    metrics::split_unfinished().set(f64::from(u8::from(is_splitting)));
     for group in cluster.groups() {
         let held = f64::from(u8::from(group.holds_lease()));
         metrics::lease_held(group.id.to_string()).set(held);
@@ -124,6 +127,7 @@ fn states(cluster: &Cluster) {
         metrics::events_spared(label.clone()).set(counts.spared as f64);
         metrics::subscribers(label.clone()).set(counts.subscribers as f64);
         metrics::revocations(label.clone()).set(view.revocation_count() as f64);
+        metrics::fence_bytes(label.clone()).set(view.fences().bytes() as f64);
         metrics::lifecycle_records(label.clone()).set(view.record_count() as f64);
         let lag = Duration::from_micros(view.lag_us());
         metrics::acknowledge_lag_seconds(label).set(lag.as_secs_f64());

@@ -2,12 +2,17 @@
 //!
 //! [`Authorizer`] decides about connects, and updates the rooms of connected sockets when the file
 //! or a token changes.
+//!
+//! - `restricted`: applies the restrictions on connecting to every other handler too.
+
+mod restricted;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_engine::CloseReason;
 use roomcast_platform::edge;
 use roomcast_platform::files::Watched;
 use roomcast_platform::logging::LogThrottle;
@@ -19,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::checks::check_read;
 use crate::auth::jwt::Claims;
-use crate::auth::policy::{Grants, Permissions, Rights};
+use crate::auth::policy::{EXCLUDED, Grants, Permissions, Rights};
 use crate::socketio::{
     Decision, OperationError, Rejection, RoomSet, Socket, TokenPolicy, WeakSocket,
 };
@@ -99,12 +104,13 @@ impl TokenPolicy for Authorizer {
         })?;
         let Some(grants) = grants else {
             let message = match permissions.lists(namespace) {
+                true if claims.is_some() => EXCLUDED,
                 true => "this namespace does not allow guests: a token is needed",
                 false => {
                     "the policy file does not list this namespace, so no client may connect to it"
                 }
             };
-            return Err(Rejection::new(message).with_data(json!({ "code": "forbidden" })));
+            return Err(forbidden(message));
         };
         for note in grants.ignored() {
             IGNORED.count(note, |reason, count| {
@@ -149,7 +155,10 @@ impl Authorizer {
     pub(super) fn recheck_all(&self) {
         let tracked: Vec<WeakSocket> = self.tracked.lock().sockets.values().cloned().collect();
         for socket in tracked.iter().filter_map(WeakSocket::upgrade) {
-            self.recheck(&socket);
+            match Self::is_tracked(&socket) {
+                true => self.recheck(&socket),
+                false => self.close_if_excluded(&socket),
+            }
         }
     }
 
@@ -173,13 +182,14 @@ impl Authorizer {
         let policy: Arc<dyn TokenPolicy> = Arc::new(self.clone());
         socket.extensions().insert(policy);
         self.tracked.lock().add(socket);
+        socket.local.announce_removals_as_left();
         notify_left(socket, socket.lost_rooms());
         // The file may have changed since the decision, and a recovered session may lack rooms
         // that its new token grants.
         self.recheck(socket);
     }
 
-    /// Whether the policy is enforced on a socket when the file or a token changes.
+    /// Whether the rules for rooms are enforced on a socket when the file or a token changes.
     pub(super) fn is_tracked(socket: &Socket) -> bool {
         socket.extensions().get::<Arc<dyn TokenPolicy>>().is_some()
     }
@@ -192,8 +202,7 @@ impl Authorizer {
                 socket.close_for_retry()
             }
             Ok(()) => self.sync_rooms(socket),
-            // The client reconnects and is then rejected with the reason.
-            Err(_) => socket.close_for_retry(),
+            Err(_) => close_as_forbidden(socket),
         }
     }
 
@@ -223,7 +232,7 @@ impl Authorizer {
         }
         let grants = permissions.grants(socket.namespace(), claims.as_deref());
         // A socket that the file no longer covers has no rights.
-        let grants = Arc::new(grants.ok().flatten().unwrap_or_default());
+        let grants = Arc::new(grants.ok().flatten().unwrap_or_else(Grants::void));
         let granted = CachedGrants {
             permissions,
             claims,
@@ -277,7 +286,7 @@ impl Authorizer {
         let mut gone = socket.rooms_by_right();
         gone.retain(is_gone);
         if !gone.is_empty() {
-            let (left, socket) = (socket.leave(gone.clone()).start(), socket.clone());
+            let (left, socket) = (socket.leave_silently(gone.clone()).start(), socket.clone());
             edge::spawn(async move {
                 match left.await {
                     Ok(_) => notify_left(&socket, gone),
@@ -326,6 +335,16 @@ impl Authorizer {
     pub(super) fn may_read(&self, socket: &Socket, room: &str, right: Rights) -> bool {
         check_read(self.grants(socket).as_deref(), socket, room, right).is_ok()
     }
+}
+
+/// The client reconnects and is then rejected. Its session stays resumable, so a mistake in the
+/// policy loses no events if it is corrected in time.
+fn close_as_forbidden(socket: &Socket) {
+    socket.close_with_reason("forbidden", CloseReason::Overloaded);
+}
+
+fn forbidden(message: &str) -> Rejection {
+    Rejection::new(message).with_data(json!({ "code": "forbidden" }))
 }
 
 /// Tells a client which rooms it was removed from. Otherwise it would miss events without knowing.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::reply::{Code, Refusal};
 use super::request::Publish;
 use crate::auth::policy::{EventFacts, Grants, Rights, Room, Violation, check_event_name};
-use crate::socketio::Socket;
+use crate::socketio::{Class, Socket};
 
 /// Checks that a client may read a room's members, presence or history. This is never allowed for a
 /// session's private room.
@@ -19,7 +19,7 @@ pub(super) fn check_read(
 ) -> Result<(), Refusal> {
     let Some(grants) = grants else { return Ok(()) };
     let has_right =
-        grants.rights(room).contains(right) || socket.room_token_rights(room).contains(right);
+        grants.rights(room).contains(right) || token_allows(grants, socket, room, right);
     match has_right && !socket.is_private_room(room) {
         true => Ok(()),
         false => Err(forbidden(right, room)),
@@ -60,6 +60,7 @@ pub(super) fn check_publish(
         // The excluded names are stored too.
         bytes: bytes + except.iter().map(String::len).sum::<usize>(),
         excludes_others: except.iter().any(|room| room != socket.id()),
+        is_volatile: publish.class != Class::Logged,
     };
     for name in &publish.target.rooms {
         let room = match socket.is_private_room(name) {
@@ -67,8 +68,11 @@ pub(super) fn check_publish(
             false => Room::Named(name),
         };
         let checked = grants.check_publish(room, event).or_else(|violation| {
-            match socket.room_token_rights(name).contains(Rights::PUBLISH) {
+            match token_allows(grants, socket, name, Rights::PUBLISH) {
                 true if event.excludes_others => Err(Violation::Except),
+                true if event.is_volatile && grants.forbids_volatile(name) => {
+                    Err(Violation::Volatile)
+                }
                 true => Ok(()),
                 false => Err(violation),
             }
@@ -80,12 +84,19 @@ pub(super) fn check_publish(
                     Refusal::forbidden("no permission for private messages")
                 }
                 (Violation::Room, _) => forbidden(Rights::PUBLISH, name),
-                (Violation::Name(_) | Violation::Except, _) => Refusal::forbidden(message),
+                (Violation::Name(_) | Violation::Except | Violation::Volatile, _) => {
+                    Refusal::forbidden(message)
+                }
                 (Violation::Size(_), _) => Refusal::new(Code::TooLarge, message),
             });
         }
     }
     Ok(())
+}
+
+/// Requests can still be queued when the policy closes a connection.
+fn token_allows(grants: &Grants, socket: &Socket, room: &str, right: Rights) -> bool {
+    !grants.is_void && socket.room_token_rights(room).contains(right)
 }
 
 fn forbidden(right: Rights, room: &str) -> Refusal {

@@ -8,20 +8,21 @@ use std::time::Duration;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
 use roomcast_platform::rates::Buckets;
+use roomcast_types::limits;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::reply::{Refusal, error_ack};
-use super::room_limit::{RoomLimit, SHARE_DIVISOR};
+use super::reply::Refusal;
+use super::room_limit::{PendingRooms, RoomLimit, SHARE_DIVISOR};
 use crate::config::RatesSection;
-use crate::socketio::{Code, Event, Socket};
+use crate::socketio::{Code, Socket};
 
 /// The rate and room limits of the built-in handler. Clones share their counters. The default has
 /// no limits.
 #[derive(Debug, Clone, Default)]
 pub struct Floods {
-    /// Publishes per identity, or per socket for a client without an identity.
-    by_identity: Option<Arc<Buckets>>,
+    /// Publishes per identity, in one namespace and in all. A guest is counted by its socket.
+    by_identity: Option<Arc<[Buckets; 2]>>,
     /// Publishes per namespace.
     by_namespace: Option<Arc<Buckets>>,
     /// Publishes per user, while the namespace has used more than half of its burst.
@@ -35,7 +36,9 @@ impl From<&RatesSection> for Floods {
     fn from(config: &RatesSection) -> Self {
         let buckets = |rate| Arc::new(Buckets::new(rate));
         Self {
-            by_identity: config.publishes_per_identity.map(buckets),
+            by_identity: config.publishes_per_identity.map(|rate| {
+                Arc::new([rate, rate.times(limits::IDENTITY_SHARES as u64)].map(Buckets::new))
+            }),
             by_namespace: config.publishes_per_namespace.map(buckets),
             by_share: config
                 .publishes_per_namespace
@@ -46,26 +49,38 @@ impl From<&RatesSection> for Floods {
 }
 
 impl Floods {
-    /// Returns the error acknowledgement for an event that exceeds a limit.
-    pub(super) async fn refusal(&self, socket: &Socket, event: &Event) -> Option<String> {
-        let name = event.name.as_str();
-        if matches!(name, "publish" | "status")
-            && let Some(refusal) = self.rate(socket)
-        {
-            return Some(refusal);
+    /// Admits the rooms of a permitted request. Returns `None` if that needs [`Self::admit_rooms`].
+    pub(super) fn admit_rooms_at_once(
+        &self,
+        socket: &Socket,
+        rooms: &[String],
+    ) -> Option<PendingRooms> {
+        match &self.rooms {
+            Some(limit) => limit.admit_at_once(socket, rooms.len()).map(Some),
+            None => Some(None),
         }
-        let limit = self.rooms.as_ref();
-        let limit = limit.filter(|it| matches!(name, "publish" | "join") && it.is_near(socket))?;
-        Some(error_ack(
-            &Box::pin(limit.check(socket, event)).await.err()?,
-        ))
     }
 
-    fn rate(&self, socket: &Socket) -> Option<String> {
+    /// Admits the rooms of a permitted request. The client's rights can change while this waits.
+    pub(super) async fn admit_rooms(
+        &self,
+        socket: &Socket,
+        rooms: &[String],
+    ) -> Result<PendingRooms, Refusal> {
+        match &self.rooms {
+            Some(limit) => limit.admit(socket, rooms).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Charges a permitted publish or status. Above a rate, returns the error acknowledgement.
+    pub(super) fn rate(&self, socket: &Socket) -> Option<String> {
         let now = Instant::now();
-        if let Some(buckets) = &self.by_identity {
+        if let Some([buckets, in_total]) = self.by_identity.as_deref() {
             let taken = match socket.identity() {
-                Some(identity) => buckets.try_take((true, identity), now),
+                Some(identity) => buckets
+                    .try_take((true, socket.namespace(), identity), now)
+                    .and_then(|()| in_total.try_take(identity, now)),
                 None => buckets.try_take((false, socket.id()), now),
             };
             if let Err(wait) = taken {

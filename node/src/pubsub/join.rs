@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::authorizer::Authorizer;
 use super::reply::{Code, Refusal, error_ack, ok_offset, reply};
+use super::room_limit::PendingRooms;
 use super::{Pubsub, checks, request, with};
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::rooms::boundary;
@@ -76,14 +77,37 @@ pub(crate) fn retries_by_reconnect(socket: &Socket, event: &Event, refusal: &Ref
 }
 
 impl Pubsub {
+    /// Authorizes a join, and then charges its rooms.
+    async fn admit_join(
+        &self,
+        socket: &Socket,
+        event: &Event,
+    ) -> Result<(Operation, JoinOptions, PendingRooms), Refusal> {
+        let (rooms, grants) = (request::room_list(event)?, self.grants(socket));
+        let (operation, options) = authorize(grants.as_deref(), socket, &rooms, event).await?;
+        if let Some(pending) = self.floods.admit_rooms_at_once(socket, &rooms) {
+            return Ok((operation, options, pending));
+        }
+        let pending = Box::pin(self.floods.admit_rooms(socket, &rooms)).await?;
+        let grants = self.grants(socket);
+        let (operation, options) = authorize(grants.as_deref(), socket, &rooms, event).await?;
+        Ok((operation, options, pending))
+    }
+
     pub(super) async fn join(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
         let grants = self.grants(socket);
-        let (operation, options) = match authorize(grants.as_deref(), socket, event).await {
+        let (operation, options, pending) = match self.admit_join(socket, event).await {
             Ok(authorized) => authorized,
             Err(refusal) => return reply(ack, Err(refusal)),
         };
         let has_token = options.token.is_some();
-        let completed = in_order(operation, socket, ack, options.starts_at_boundary());
+        let completed = in_order(
+            operation,
+            socket,
+            ack,
+            options.starts_at_boundary(),
+            pending,
+        );
         let (Some(authorizer), Some(grants)) = (&self.authorizer, grants) else {
             return;
         };
@@ -108,7 +132,13 @@ pub(super) fn leave(grants: Option<&Grants>, socket: &Socket, event: &Event, ack
         checks::check_leave(grants, &room).map(|()| room)
     });
     with(room, ack, |room, ack| {
-        drop(in_order(socket.leave(room), socket, ack, false))
+        drop(in_order(
+            socket.leave_silently(room),
+            socket,
+            ack,
+            false,
+            None,
+        ))
     });
 }
 
@@ -116,26 +146,26 @@ pub(super) fn leave(grants: Option<&Grants>, socket: &Socket, event: &Event, ack
 async fn authorize(
     grants: Option<&Grants>,
     socket: &Socket,
+    rooms: &[String],
     event: &Event,
 ) -> Result<(Operation, JoinOptions), Refusal> {
-    let rooms = request::room_list(event)?;
     rooms
         .iter()
         .try_for_each(|room| request::check_not_private(socket, room))?;
-    request::check_lengths(socket, &rooms)?;
+    request::check_lengths(socket, rooms)?;
     let options: JoinOptions = request::options(event)?;
     let (replay, token) = (options.replay()?, grants.and(options.token.as_ref()));
     let (operation, rights) = match token {
-        Some(token) => Box::pin(with_room_token(socket, &rooms, token)).await?,
+        Some(token) => Box::pin(with_room_token(socket, rooms, token)).await?,
         None => {
             rooms
                 .iter()
                 .try_for_each(|room| checks::check_join(grants, room))?;
-            (socket.join_by_right(rooms.clone()), Rights::default())
+            (socket.join_by_right(rooms.to_vec()), Rights::default())
         }
     };
     if replay.is_some() && !rights.contains(Rights::HISTORY) {
-        for room in &rooms {
+        for room in rooms {
             checks::check_read(grants, socket, room, Rights::HISTORY)?;
         }
     }
@@ -168,11 +198,12 @@ pub(super) fn in_order(
     socket: &Socket,
     ack: Option<Ack>,
     starts_at_boundary: bool,
+    pending: PendingRooms,
 ) -> oneshot::Receiver<()> {
     let (completing, completed) = oneshot::channel();
     let socket = socket.downgrade();
     operation.send_ack(ack, AckTiming::InOrder, move |result| {
-        drop(completing);
+        drop((pending, completing));
         match result {
             Ok(done) => {
                 let Some(Joined {

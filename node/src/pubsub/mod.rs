@@ -6,6 +6,7 @@
 //! - `authorizer`: enforces the policy file.
 //! - `checks`: authorizes single requests.
 //! - `join`: the `join` and `leave` events.
+//! - `publish`: the `publish` event.
 //! - `floods`: limits publish rates.
 //! - `room_limit`: limits the number of rooms.
 //! - `members`: the `members` event.
@@ -31,6 +32,8 @@ mod room_limit;
 
 mod join;
 
+mod publish;
+
 mod members;
 
 mod history;
@@ -48,15 +51,13 @@ pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
 pub(crate) use join::{requests_replay, retries_by_reconnect};
 pub use presence::Presence;
-use reply::{Refusal, error_ack, ok_offset, reply};
-use request::Publish;
+use reply::{Refusal, reply};
 pub(crate) use request::rooms_named;
-use roomcast_platform::edge::is_planted;
 use roomcast_types::limits;
 
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::{
-    Ack, AckTiming, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket,
+    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket,
     TokenPolicy, Unadmitted,
 };
 use crate::spelling;
@@ -184,9 +185,6 @@ impl Handler for Pubsub {
     }
 
     async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>) {
-        if let Some(refusal) = self.floods.refusal(socket, &event).await {
-            return reply(ack, Ok(refusal));
-        }
         let grants = self.grants(socket);
         let grants = grants.as_deref();
         // A malformed request is reported first, because it names no room to check.
@@ -199,16 +197,18 @@ impl Handler for Pubsub {
             "join" => Box::pin(self.join(socket, &event, ack)).await,
             "leave" => join::leave(grants, socket, &event, ack),
             "publish" => {
-                let publish = Publish::read(event).and_then(|publish| {
-                    publish.check_limits(socket)?;
-                    checks::check_publish(grants, socket, &publish)?;
-                    Ok(publish)
-                });
-                with(publish, ack, |publish, ack| send(socket, publish, ack));
+                if let Some(waiting) = self.publish(grants, socket, event, ack) {
+                    waiting.await;
+                }
             }
-            "status" => with(status::operation(socket, &event), ack, |operation, ack| {
-                drop(join::in_order(operation, socket, ack, false));
-            }),
+            "status" => with(
+                status::operation(socket, &event),
+                ack,
+                |operation, ack| match self.floods.rate(socket) {
+                    Some(refusal) => reply(ack, Ok(refusal)),
+                    None => drop(join::in_order(operation, socket, ack, false, None)),
+                },
+            ),
             "ack" => socket.take_acknowledgement(&event, ack),
             // These futures are boxed, so that they do not enlarge the future of every publish.
             "members" => match may(Rights::MEMBERS) {
@@ -245,20 +245,5 @@ fn with<T>(request: Result<T, Refusal>, ack: Option<Ack>, go: impl FnOnce(T, Opt
     match request {
         Ok(request) => go(request, ack),
         Err(refusal) => reply(ack, Err(refusal)),
-    }
-}
-
-fn send(socket: &Socket, publish: Publish, ack: Option<Ack>) {
-    let key = publish
-        .key
-        .filter(|_| !is_planted("idempotency-key-ignored"));
-    let broadcast = socket.publish(publish.target).key(key).by_client();
-    match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
-        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, |result| match result {
-            Ok(done) => ok_offset(&done.offset, done.is_duplicate),
-            Err(refusal) => error_ack(&refusal),
-        }),
-        Ok(None) => reply(ack, Ok(ok_offset(&socket.delivered(), false))),
-        Err(error) => reply(ack, Err(error.into())),
     }
 }

@@ -2,8 +2,12 @@
 //!
 //! The first half of the limit is open to every user. A room that a user creates in the second half
 //! counts against that user's share on this node until the room is gone.
+//!
+//! The rooms of this node's pending operations count as created. Other nodes cannot see them, so a
+//! request for a new room waits while they amount to a share.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -13,8 +17,7 @@ use roomcast_state::queries::ExistingRooms;
 use tokio::time::Instant;
 
 use super::reply::{Code, Refusal};
-use super::request;
-use crate::socketio::{Event, Io, OperationError, Socket};
+use crate::socketio::{Io, OperationError, Socket};
 
 /// A user's share is this fraction of a namespace's limit.
 pub(super) const SHARE_DIVISOR: usize = 32;
@@ -27,17 +30,40 @@ pub(super) struct RoomLimit {
     /// Rooms per namespace, not counting the private rooms of sockets.
     max: usize,
     shares: Arc<Shares>,
-    /// The charged rooms. Requests look at them in turn, and release those that are gone.
-    charged: Mutex<VecDeque<ChargedRoom>>,
+    /// The rooms that pending operations may create, by namespace.
+    pending: Arc<Shares>,
+    charged: Mutex<Charged>,
+}
+
+#[derive(Debug, Default)]
+struct Charged {
+    /// Each namespace's charged rooms. Its requests look at them in turn, and release those that
+    /// are gone.
+    rooms: BTreeMap<Arc<str>, VecDeque<ChargedRoom>>,
+    /// Requests also visit the other namespaces in turn, because these may have no more requests.
+    visited: Arc<str>,
 }
 
 #[derive(Debug)]
 struct ChargedRoom {
-    namespace: Arc<str>,
     name: String,
     /// Until this time, a missing room may still be created by a pending operation.
     pending_until: Instant,
     _charge: Charge,
+}
+
+/// Counts the rooms that an operation may create. It must be held until the operation completes.
+pub(super) type PendingRooms = Option<Charge>;
+
+impl Charged {
+    fn visit_next(&mut self) -> Option<Arc<str>> {
+        let mut later = self
+            .rooms
+            .range::<str, _>((Excluded(&*self.visited), Unbounded));
+        let next = Arc::clone(later.next().or(self.rooms.first_key_value())?.0);
+        self.visited = Arc::clone(&next);
+        Some(next)
+    }
 }
 
 impl RoomLimit {
@@ -45,43 +71,82 @@ impl RoomLimit {
         Self {
             max,
             shares: Shares::new("rooms_per_user", max.div_ceil(SHARE_DIVISOR)),
+            pending: Shares::new("pending_rooms", max.div_ceil(SHARE_DIVISOR)),
             charged: Mutex::default(),
         }
     }
 
-    /// Whether the socket's namespace is at least half full. Only then is [`Self::check`] needed.
-    pub(super) fn is_near(&self, socket: &Socket) -> bool {
-        socket.room_count() >= self.max / 2
+    /// Admits a request without a query, if it would fit even if all of its rooms were new.
+    pub(super) fn admit_at_once(&self, socket: &Socket, rooms: usize) -> Option<Charge> {
+        let namespace = User::new(socket.namespace());
+        let charge = self.pending.charge(namespace, rooms);
+        // This order can count an operation that is just completing twice, but cannot miss it.
+        let pending = self.pending.used(namespace);
+        let fits = pending + socket.room_count() <= self.max / 2;
+        (fits && pending < self.max / SHARE_DIVISOR).then_some(charge)
     }
 
-    /// Checks a `join` or a `publish`.
-    pub(super) async fn check(&self, socket: &Socket, event: &Event) -> Result<(), Refusal> {
-        let mut new = request::rooms_named(event);
-        // A request with more rooms is rejected later.
-        new.truncate(roomcast_state::TARGETS_MAX);
+    /// Admits a `join` or a `publish` that names these rooms.
+    pub(super) async fn admit(
+        &self,
+        socket: &Socket,
+        rooms: &[String],
+    ) -> Result<PendingRooms, Refusal> {
+        let mut new = rooms.to_vec();
+        new.sort_unstable();
+        new.dedup();
         // The socket's own rooms exist, and need no query.
         socket.with_session(|session| new.retain(|room| !session.is_in(room)));
         if new.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
-        request::check_lengths(socket, &new)?;
-        let ((count, existing), max) = (find_rooms(&socket.io(), new.clone()).await?, self.max);
+        let (io, local_count) = (socket.io(), socket.room_count());
+        let (count, existing) = find_rooms(socket, &io, new.clone()).await?;
         let mut existing = existing.into_iter();
         new.retain(|_| existing.next() == Some(false));
-        if new.is_empty() || count < max / 2 {
+        if new.is_empty() {
+            return Ok(None);
+        }
+        let checks = CHECKS_PER_REQUEST + 2 * new.len();
+        self.release_gone(socket, &io, checks).await?;
+        let other = self.charged.lock().visit_next();
+        if let Some(other) = other.filter(|it| **it != *io.namespace()) {
+            self.release_gone(socket, &io.of(&other), checks).await.ok();
+        }
+        let namespace = User::new(socket.namespace());
+        let turn = self.pending.take(namespace).await;
+        let charge = self.pending.charge(namespace, new.len());
+        drop(turn);
+        let pending = self.pending.used(namespace);
+        // A thin gateway's own count can be old, unless it has changed during this request.
+        let count = match socket.room_count() {
+            now if now == local_count => count,
+            now => now.max(count),
+        };
+        self.charge_user(socket, new, count + pending)?;
+        Ok(Some(charge))
+    }
+
+    /// Charges the new rooms that are in the second half. `total` includes all new rooms.
+    fn charge_user(
+        &self,
+        socket: &Socket,
+        mut new: Vec<String>,
+        total: usize,
+    ) -> Result<(), Refusal> {
+        let max = self.max;
+        if total <= max / 2 {
             return Ok(());
         }
-        self.release_gone(socket, CHECKS_PER_REQUEST + 2 * new.len())
-            .await?;
-        if count >= max {
+        if total > max {
             metrics::limits_reached("rooms_per_namespace").increment(1);
             let message = format!("this namespace has reached its limit of {max} rooms");
             return Err(Refusal::new(Code::Overloaded, message));
         }
+        new.truncate(total - max / 2);
         let user = User::new((socket.namespace(), socket.user()));
         let charged = new.into_iter().map(|name| {
             Some(ChargedRoom {
-                namespace: Arc::clone(&socket.local.namespace),
                 name,
                 pending_until: Instant::now() + super::PENDING_MAX,
                 _charge: self.shares.try_take(user)?,
@@ -91,45 +156,56 @@ impl RoomLimit {
             let message = format!("this user has used up its share of the namespace's {max} rooms");
             Refusal::new(Code::Overloaded, message)
         })?;
-        self.charged.lock().extend(charged);
+        let (namespace, mut all) = (Arc::clone(&socket.local.namespace), self.charged.lock());
+        all.rooms.entry(namespace).or_default().extend(charged);
         Ok(())
     }
 
-    /// Looks at the next charged rooms, and releases those that are gone.
-    async fn release_gone(&self, socket: &Socket, checks: usize) -> Result<(), OperationError> {
-        let mut by_namespace: BTreeMap<Arc<str>, Vec<String>> = BTreeMap::new();
-        for room in self.charged.lock().iter().take(checks) {
-            let names = by_namespace.entry(Arc::clone(&room.namespace));
-            names.or_default().push(room.name.clone());
-        }
-        let (mut exists, now) = (BTreeMap::new(), Instant::now());
-        for (namespace, names) in by_namespace {
-            let (_, existing) = find_rooms(&socket.io().of(&namespace), names.clone()).await?;
-            let keys = names.into_iter().map(|name| (Arc::clone(&namespace), name));
-            exists.extend(keys.zip(existing));
-        }
-        let mut charged = self.charged.lock();
-        for _ in 0..checks.min(charged.len()) {
+    /// Looks at a namespace's next charged rooms, and releases those that are gone.
+    async fn release_gone(
+        &self,
+        socket: &Socket,
+        io: &Io,
+        checks: usize,
+    ) -> Result<(), OperationError> {
+        let names = match self.charged.lock().rooms.get(io.namespace()) {
+            Some(rooms) => Vec::from_iter(rooms.iter().take(checks).map(|it| it.name.clone())),
+            None => return Ok(()),
+        };
+        let now = Instant::now();
+        let (_, existing) = find_rooms(socket, io, names.clone()).await?;
+        let mut all = self.charged.lock();
+        let Some(charged) = all.rooms.get_mut(io.namespace()) else {
+            return Ok(());
+        };
+        for (name, exists) in names.into_iter().zip(existing) {
             // Another request may have looked at these rooms in the meantime.
-            let key = |room: &ChargedRoom| (Arc::clone(&room.namespace), room.name.clone());
-            let found = charged.front().and_then(|room| exists.get(&key(room)));
-            let Some((&exists, mut room)) = found.and_then(|it| Some((it, charged.pop_front()?)))
-            else {
-                break;
-            };
-            if exists {
-                room.pending_until = now;
+            if charged.front().is_some_and(|room| room.name == name)
+                && let Some(mut room) = charged.pop_front()
+            {
+                if exists {
+                    room.pending_until = Instant::now();
+                }
+                if exists || now < room.pending_until {
+                    charged.push_back(room);
+                }
             }
-            if exists || now < room.pending_until {
-                charged.push_back(room);
-            }
+        }
+        if charged.is_empty() {
+            all.rooms.remove(io.namespace());
         }
         Ok(())
     }
 }
 
-/// Counts the rooms of a namespace, and returns for each of `rooms` whether it exists.
-async fn find_rooms(io: &Io, rooms: Vec<String>) -> Result<(usize, Vec<bool>), OperationError> {
+/// Counts the rooms of a namespace, and returns for each of `rooms` whether it exists. The query
+/// uses the share of the socket's namespace, so that it never waits for a busier one.
+async fn find_rooms(
+    socket: &Socket,
+    io: &Io,
+    rooms: Vec<String>,
+) -> Result<(usize, Vec<bool>), OperationError> {
     let namespace = io.namespace().into();
-    Ok(io.query(ExistingRooms { namespace, rooms }).await?.1)
+    let query = ExistingRooms { namespace, rooms };
+    Ok(io.group().query_for(socket.namespace(), query).await?.1)
 }

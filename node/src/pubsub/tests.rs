@@ -2,10 +2,13 @@
 
 mod authorizer;
 mod client;
+mod fairness;
 mod join_replay;
 mod meta;
+mod moderation;
 mod notices;
 mod policy_model;
+mod policy_namespaces;
 mod policy_search;
 mod tokens;
 

@@ -11,6 +11,7 @@
 //! - `emit`: sends and deletes events.
 //! - `rooms`: reads members, history and event streams.
 //! - `revocation`: makes, lists and lifts revocations across the cluster.
+//! - `fences`: closes, opens and purges namespaces, and moves them between cells.
 //! - `operation`: a write to the replicated log, and its errors.
 //! - `refusal`: the error for a rejected event.
 //!
@@ -22,6 +23,7 @@ mod arguments;
 mod connect;
 mod connection;
 mod emit;
+mod fences;
 mod handler;
 mod io;
 mod namespace;

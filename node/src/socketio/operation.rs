@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 pub use roomcast_cluster::OperationError;
 pub(crate) use roomcast_cluster::{Completed, OperationResult};
-use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket};
+use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket, SilentLeave};
 use roomcast_engine::CloseReason;
 use roomcast_platform::traces::{self, Attribute};
 use roomcast_proto::command::ReplayRequest;
@@ -36,6 +36,7 @@ pub struct Operation {
     socket: Option<Arc<LocalSocket>>,
     kind: Result<Kind, OperationError>,
     is_ordered: bool,
+    silent: Option<SilentLeave>,
 }
 
 /// When an acknowledgement is sent, relative to the socket's events.
@@ -54,6 +55,7 @@ impl Operation {
             socket,
             kind: Ok(kind),
             is_ordered: false,
+            silent: None,
         }
     }
 
@@ -63,7 +65,13 @@ impl Operation {
             socket: None,
             kind: Err(error),
             is_ordered: false,
+            silent: None,
         }
+    }
+
+    /// Suppresses the notice of a leave until the operation has completed.
+    pub(super) fn silenced_by(self, silent: Option<SilentLeave>) -> Self {
+        Self { silent, ..self }
     }
 
     /// Makes a join replay earlier events.
@@ -85,7 +93,7 @@ impl Operation {
         render: impl FnOnce(ReportedResult) -> String + Send + 'static,
     ) {
         let (group, context) = (Arc::clone(&self.group), event_context::current());
-        self.issue(move |result, _| {
+        self.issue(move |result, by| {
             let Some(ack) = ack else {
                 if let Err(error) = result {
                     event_context::run_with(context, || Refusal::from(error).count());
@@ -98,7 +106,7 @@ impl Operation {
             let args = match result {
                 Ok(applied) => render(Ok(applied)),
                 Err(error) => {
-                    event_context::run_with(context, || render(Err(refusal(&group, error))))
+                    event_context::run_with(context, || render(Err(refusal(&group, error, by))))
                 }
             };
             match (timing, position) {
@@ -135,13 +143,13 @@ impl Operation {
         Self { is_ordered, ..self }
             .decide()
             .map(move |(result, by)| {
-                result.map_err(|error| match (error, is_ordered) {
-                    (OperationError::Gone, true) => Refusal::invalid(error.to_string()),
-                    (OperationError::Overloaded, true) if by == DecidedBy::Log => Refusal::new(
+                result.map_err(|error| match (error, by, is_ordered) {
+                    (OperationError::Gone, _, true) => Refusal::invalid(error.to_string()),
+                    (OperationError::Overloaded, DecidedBy::Log, true) => Refusal::new(
                         Code::Other("memory_full"),
                         "the namespace has used up its share of the cluster's memory",
                     ),
-                    _ => refusal(&group, error),
+                    _ => refusal(&group, error, by),
                 })
             })
     }
@@ -162,10 +170,12 @@ impl Operation {
         }
         let user = socket.as_ref().and_then(|socket| socket.user.get());
         let charge = user.map(|user| self.group.charge_operation(*user, &kind));
+        let silent = self.silent;
         let traced = Traced::begin(&kind);
         let resumes = matches!(&kind, Kind::Join(join) if join.replay.is_some() && !join.by_server);
         let call = Completion::Call(Box::new(move |result, by| {
             drop(charge);
+            drop(silent);
             // A client's join with a starting point fails like a connect. If it were applied after
             // its error, the client would get the replay without learning of a gap.
             if let (true, Err(error), Some(socket)) = (resumes, result, &socket)
@@ -198,7 +208,10 @@ impl IntoFuture for Operation {
 
 /// Converts an operation's error for a client. If a disk problem makes the group unavailable, the
 /// message says so.
-pub(super) fn refusal(group: &Group, error: OperationError) -> Refusal {
+pub(super) fn refusal(group: &Group, error: OperationError, by: DecidedBy) -> Refusal {
+    if let DecidedBy::Fence(fence) = by {
+        return Refusal::fenced(fence);
+    }
     let refusal = Refusal::from(error);
     match (error, group.trouble()) {
         (OperationError::Unavailable, Some(trouble)) => Refusal::new(refusal.code, trouble),

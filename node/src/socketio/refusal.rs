@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use roomcast_platform::denials::{self, Caller, DenialKind};
 use roomcast_platform::metrics;
+use roomcast_state::Fence;
 use roomcast_types::limits;
 use serde_json::{Value, json};
 
@@ -105,6 +106,24 @@ impl Refusal {
     /// Creates an error with [`Code::Forbidden`], for a missing permission.
     pub fn forbidden(message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(Code::Forbidden, message)
+    }
+
+    /// The error for a namespace that accepts no operations. A split is a temporary failure.
+    pub(crate) fn fenced(fence: Fence) -> Self {
+        let (code, message) = match fence {
+            Fence::Closed => (Code::Other(fence.code()), "the namespace is closed"),
+            Fence::Elsewhere => (Code::Unavailable, "the namespace belongs to another cell"),
+            Fence::Leaving => (Code::Unavailable, "the namespace is moving to another cell"),
+            _ => (Code::Unavailable, "the namespace is moving to this cell"),
+        };
+        Self::new(code, message)
+    }
+
+    /// Whether a retry must go to another cell.
+    pub(crate) fn needs_other_cell(&self) -> bool {
+        [Fence::Leaving, Fence::Elsewhere]
+            .map(Self::fenced)
+            .contains(self)
     }
 
     /// The error for an event that has no handler.

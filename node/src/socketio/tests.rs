@@ -113,6 +113,22 @@ impl Handler for Script {
 }
 
 #[tokio::test]
+async fn history_is_unavailable_while_its_namespace_moves_but_not_while_it_is_closed() {
+    let node = Script::new().node().await;
+    let io = Io::new(Arc::clone(&node.cluster), "/a".into());
+    let names = ["/a".to_owned()];
+    io.to("r").emit("e", ()).await.unwrap();
+    io.close_namespaces(&names).await.unwrap();
+    io.begin_split(&names).await.unwrap();
+    let page = io.history("r", HistoryFrom::Oldest, 9).await;
+    assert_eq!(page.err(), Some(OperationError::Unavailable));
+    io.abandon_split().await.unwrap();
+    let page = io.history("r", HistoryFrom::Oldest, 9).await;
+    assert_eq!(page.unwrap().events.len(), 1);
+    node.end().await;
+}
+
+#[tokio::test]
 async fn a_volatile_flood_of_one_user_does_not_displace_other_events() {
     let script = Script::new();
     let node = script.node().await;

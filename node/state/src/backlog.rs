@@ -8,7 +8,8 @@ use roomcast_types::ids::{Incarnation, Position, SocketId};
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{read_producer, write_producer};
 use crate::producer::Producer;
-use crate::versions::FORMAT_OF_BOUNDED_ENTRIES;
+use crate::versions::{FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_FENCES};
+use crate::wire::Wire;
 
 /// Why the server closes a session. The numbers are part of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +42,10 @@ pub(super) struct Backlog {
     pub(super) oversized: OrdMap<Arc<str>, bool>,
     /// Events that have lost their last pin. Snapshots omit this set, because it can be derived.
     pub(super) unpinned: OrdSet<(Arc<str>, Position)>,
+    /// Fenced namespaces that may have connected sessions, with the last session visited.
+    pub(super) excluding: OrdMap<Arc<str>, Option<SocketId>>,
+    /// Namespaces whose data is being removed.
+    pub(super) purging: OrdSet<Arc<str>>,
 }
 
 impl Backlog {
@@ -52,6 +57,8 @@ impl Backlog {
             && self.closing.is_empty()
             && self.oversized.is_empty()
             && self.unpinned.is_empty()
+            && self.excluding.is_empty()
+            && self.purging.is_empty()
     }
 
     pub(super) fn write(&self, out: &mut Writer, version: u8) {
@@ -78,6 +85,10 @@ impl Backlog {
                 out.text(name);
                 out.flag(*is_reported);
             }
+        }
+        if version >= FORMAT_OF_FENCES {
+            Vec::from_iter(self.excluding.clone()).put(out);
+            Vec::from_iter(self.purging.clone()).put(out);
         }
     }
 
@@ -108,6 +119,12 @@ impl Backlog {
             backlog
                 .oversized
                 .extend(from.list(|from| Ok((from.text()?, from.flag()?)))?);
+        }
+        if version >= FORMAT_OF_FENCES {
+            backlog
+                .excluding
+                .extend(Vec::<(Arc<str>, Option<SocketId>)>::get(from)?);
+            backlog.purging.extend(from.list(Reader::text)?);
         }
         Ok(backlog)
     }

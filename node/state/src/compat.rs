@@ -194,6 +194,7 @@ fn effect_of(effect: effect::Effect) -> Option<Effect> {
         Detached { position, node, incarnation },
         Founded { epoch, group };
         effect::Effect::Suspended { .. } | effect::Effect::Lost { .. } => return None,
+        effect::Effect::Excluded { .. } => return None,
         effect::Effect::Published(event) => {
             Effect::Published(Arc::new(Arc::unwrap_or_clone(event).into()))
         }
@@ -212,7 +213,7 @@ fn result_of(result: effect::OpResult) -> OpResult {
             effect::Refusal::KeyReused => Refusal::KeyReused,
             effect::Refusal::Limit | effect::Refusal::Overloaded => Refusal::Limit,
             effect::Refusal::TooLarge => Refusal::TooLarge,
-            effect::Refusal::Invalid => Refusal::Invalid,
+            effect::Refusal::Invalid | effect::Refusal::Fenced(_) => Refusal::Invalid,
             effect::Refusal::NamespacesFull => Refusal::NamespacesFull,
             effect::Refusal::SubscribersFull => Refusal::SubscribersFull,
             effect::Refusal::TokenRevoked => Refusal::TokenRevoked,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
 use crate::event::Event;
+use crate::fences::Fence;
 
 /// One consequence of an entry. An operation's effects precede its [`Effect::Op`].
 #[derive(Debug, Clone)]
@@ -59,6 +60,14 @@ pub enum Effect {
         position: Position,
         socket: SocketId,
         owner: Incarnation,
+    },
+    /// The namespace of a connected session has a fence. `owner` stops delivering at this position
+    /// and notifies the client. [`Effect::WentAway`] or [`Effect::Ended`] follows.
+    Excluded {
+        position: Position,
+        socket: SocketId,
+        owner: Incarnation,
+        fence: Fence,
     },
     /// A session lost its transport (by its own `Away` operation). It can still resume and receive
     /// the events that it misses.
@@ -291,6 +300,8 @@ pub enum Refusal {
     RevocationsFull,
     /// The namespace or the identity has used up its share of the memory.
     Overloaded,
+    /// The namespace accepts no operations.
+    Fenced(Fence),
 }
 
 /// Which limit ended a durable subscriber.

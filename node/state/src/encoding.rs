@@ -9,6 +9,7 @@ use roomcast_types::ids::{Pid, SocketId};
 
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
+use crate::fences::Fence;
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
 use crate::identity::GroupIdentity;
 use crate::join_replays::JoinReplays;
@@ -305,6 +306,7 @@ pub(super) fn write_result(out: &mut Writer, result: &OpResult) {
             Refusal::TooManySessions => 17,
             Refusal::RevocationsFull => 18,
             Refusal::Overloaded => 19,
+            Refusal::Fenced(fence) => 20 + *fence as u8,
         }),
     }
 }
@@ -344,6 +346,10 @@ pub(super) fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult
         17 => OpResult::Refused(Refusal::TooManySessions),
         18 => OpResult::Refused(Refusal::RevocationsFull),
         19 => OpResult::Refused(Refusal::Overloaded),
+        20 => OpResult::Refused(Refusal::Fenced(Fence::Closed)),
+        21 => OpResult::Refused(Refusal::Fenced(Fence::Leaving)),
+        22 => OpResult::Refused(Refusal::Fenced(Fence::Arriving)),
+        23 => OpResult::Refused(Refusal::Fenced(Fence::Elsewhere)),
         _ => return Err(SnapshotError::Invalid("operation result")),
     })
 }

@@ -21,6 +21,7 @@
 //! - `footprint`: the memory that each part counts for.
 //! - `records`: lifecycle records.
 //! - `revocations`, `allowed_rooms`: revoked tokens, and the rooms that a resume may keep.
+//! - `fences`: the namespaces that are closed, or that move between cells.
 //! - `tombstones`, `rule_bounds`, `age_map`: what deleted rooms and namespaces have dropped.
 //! - `timers`: timers in log time.
 //! - `backlog`, `budget`: work that is spread over entries, and the budget of one entry.
@@ -58,6 +59,7 @@ mod effect;
 mod encoding;
 mod event;
 mod fair_queue;
+mod fences;
 mod footprint;
 mod group;
 mod idempotency;
@@ -102,6 +104,7 @@ pub use effect::{
     Verdict, WindowCuts,
 };
 pub use event::{AckRequest, Event};
+pub use fences::{FENCE_PATTERNS_MAX, Fence, FenceConflict, Fences, NamespaceStatus, SplitOrigin};
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor, FollowItem,
     FollowPage, FollowQuery, GivenNode, GraceStatus, GroupState, HistoryFrom, HistoryPage,
@@ -123,7 +126,7 @@ pub use settings::{CrowdPolicy, Settings};
 pub use source::Source;
 pub use versions::{
     COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_EPOCHS,
-    LEVEL_OF_EVENT_READS, LEVEL_OF_GATEWAYS, LEVEL_OF_GRACE, LEVEL_OF_JOIN_REPLAYS,
-    LEVEL_OF_LOST_EVENTS, LEVEL_OF_MEMORY_LIMITS, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES,
-    LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS,
+    LEVEL_OF_EVENT_READS, LEVEL_OF_FENCES, LEVEL_OF_GATEWAYS, LEVEL_OF_GRACE,
+    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_LOST_EVENTS, LEVEL_OF_MEMORY_LIMITS, LEVEL_OF_RIGHTS,
+    LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS,
 };

@@ -104,6 +104,13 @@ impl EndedByLimit {
         self.0.remove(&(Arc::clone(namespace), name.clone()));
     }
 
+    /// Removes the names of the selected namespaces.
+    pub(super) fn forget(&mut self, is_selected: impl Fn(&str) -> bool) {
+        for (_, key) in self.0.clone().iter().filter(|(_, key)| is_selected(&key.0)) {
+            self.0.remove(key);
+        }
+    }
+
     /// Writes the names to a snapshot, oldest first.
     pub(super) fn write(&self, out: &mut Writer) {
         out.count(self.0.len());

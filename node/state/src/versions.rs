@@ -61,6 +61,9 @@ pub(crate) const LEVEL_OF_EXACT_RULES: u32 = 9;
 /// The feature level at which shortened retention settings have a grace period.
 pub const LEVEL_OF_GRACE: u32 = 9;
 
+/// The feature level at which namespaces can be closed, purged and moved to another cell.
+pub const LEVEL_OF_FENCES: u32 = 9;
+
 /// The latest snapshot format. All older formats can still be read:
 ///
 /// - 1 lacks `namespaces_max`.
@@ -74,7 +77,7 @@ pub const LEVEL_OF_GRACE: u32 = 9;
 /// - 9 lacks join replays, and a subscriber's last resume and loss.
 /// - 10 lacks the backlog and room rules.
 /// - 11 lacks whether the log continues copies of disks, the memory limit, unfinished work and the
-///   state of [`LEVEL_OF_EXACT_RULES`] and [`LEVEL_OF_GRACE`].
+///   state of [`LEVEL_OF_EXACT_RULES`], [`LEVEL_OF_GRACE`] and [`LEVEL_OF_FENCES`].
 ///
 /// Formats 5 to 11 are still written until the feature level is raised. Until then there is nothing
 /// to add, and old and new nodes exchange and compare their snapshots.
@@ -97,6 +100,9 @@ pub(crate) const FORMAT_OF_EXACT_RULES: u8 = 12;
 
 /// The first format with the state of [`LEVEL_OF_GRACE`].
 pub(crate) const FORMAT_OF_GRACE: u8 = 12;
+
+/// The first format with the state of [`LEVEL_OF_FENCES`].
+pub(crate) const FORMAT_OF_FENCES: u8 = 12;
 
 /// The first format with the state of [`LEVEL_OF_SLICES`], and with room rules.
 pub(crate) const FORMAT_OF_SLICES: u8 = 11;

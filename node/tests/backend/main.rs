@@ -15,6 +15,7 @@ mod disconnects;
 mod handover;
 mod late_acks;
 mod mock;
+mod namespaces;
 mod node;
 mod policies;
 mod subscriber_acks;

@@ -68,7 +68,15 @@ impl MockBackend {
             message: Some(hello),
         };
         said.send(hello).await.expect("the stream is open");
-        let first = timeout(LIMIT, heard.message()).await.expect("an answer")?;
+        let mut first = timeout(LIMIT, heard.message()).await.expect("an answer")?;
+        // At level 2, the node's route may precede the Welcome.
+        if let Some(ToBackend {
+            message: Some(to_backend::Message::Route(_)),
+            ..
+        }) = first
+        {
+            first = timeout(LIMIT, heard.message()).await.expect("an answer")?;
+        }
         match first.and_then(|first| first.message) {
             Some(to_backend::Message::Welcome(welcome)) => Ok(Self {
                 said,

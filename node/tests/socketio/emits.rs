@@ -78,7 +78,9 @@ async fn a_transient_event_is_not_replayed_and_resuming_from_its_offset_loses_no
     let (_, first) = ann.event().await;
     transient(2);
     let (event, stamp) = ann.event().await;
-    assert_eq!((event[0].clone(), &stamp), (json!("t"), &first), "up to 1");
+    let (entry, _) = first.rsplit_once('.').unwrap();
+    assert_eq!(event[0], "t");
+    assert_eq!(stamp, format!("{entry}.1z141z3"), "the end of that entry");
     drop(ann);
     logged(3).await.unwrap();
     transient(4);

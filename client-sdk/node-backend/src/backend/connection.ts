@@ -7,7 +7,7 @@ import type { Report__Output } from "../protocol/roomcast/v1/Report.js";
 import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
 import { privateRoom } from "../rooms.js";
-import { eventBytes } from "../sending.js";
+import { eventBytes, FENCED } from "../sending.js";
 import {
   ACK, CONNECT_ERROR, copyBytes, DISCONNECT, EVENT, fromEvent, readPacket, toEvent, writePacket, type NamedEvent, type Packet,
 } from "../text.js";
@@ -249,7 +249,7 @@ export class Connection extends EventEmitter {
     if (data === undefined || data === this.storedData) return;
     this.storedData = data;
     this.application.uplink.operations.submit({ namespace: this.namespace, setData: { socket: this.sid, data } }, mode, ({ error }) => {
-      if (error?.code !== "memory_full") return;
+      if (!error || (error.code !== "memory_full" && !FENCED.has(error.code))) return;
       if (this.storedData === data) this.storedData = "";
       this.fail(new RoomcastError(error.code, `socket.data was not stored: ${error.message}`));
     });
@@ -259,7 +259,9 @@ export class Connection extends EventEmitter {
     this.isEnding = true;
     this.channel?.logUnconfirmed();
     this.kick = { target: this.target, close };
-    this.application.uplink.operations.submit({ namespace: this.namespace, disconnectSockets: this.kick }, "ordered");
+    this.application.uplink.operations.submit({ namespace: this.namespace, disconnectSockets: this.kick }, "ordered", ({ error }) => {
+      if (error && FENCED.has(error.code)) this.fail(new RoomcastError(error.code, `the session was not ended: ${error.message}`));
+    });
   }
 
   /** Closes the client's connection. Engine.IO's own argument, `discard`, has no effect. */

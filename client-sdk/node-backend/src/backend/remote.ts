@@ -72,6 +72,8 @@ async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<P
       const watching = setInterval(() => { if (uplink.link.node !== node) call.cancel(); }, RETRY_PAUSE_MS);
     });
     if (page) return page;
+    // The namespace has no connected sockets in this cell. `disconnect` handlers read them during a split, so this must not throw.
+    if (error?.metadata.get("roomcast-code")[0] === "namespace_moving") break;
     if (error && PERMANENT.has(error.code)) throw error;
     retryAt = performance.now() + retryPause(0, retryAfterOf(error));
   }

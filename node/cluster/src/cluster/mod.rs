@@ -17,7 +17,7 @@ use std::time::Duration;
 use roomcast_engine::Engine;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
-use roomcast_platform::memory::Memory;
+use roomcast_platform::memory::{Memory, Pool, Reservation};
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::shares::User;
 use roomcast_proto::command::Settings;
@@ -28,7 +28,6 @@ use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::{Event, Removals, bucket_of};
 use roomcast_types::ids::{Entropy, GroupId, NodeId, SocketId};
 use roomcast_types::limits;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::fanout::requests::{AckArguments, Requests};
 use crate::group::Group;
@@ -69,8 +68,8 @@ pub struct ClusterParts {
     /// Held while a preview scans the events.
     scanning: Arc<tokio::sync::Mutex<()>>,
     peers: Arc<PeerDispatcher>,
-    /// One permit per consumer of a namespace's event stream.
-    stream_slots: Arc<Semaphore>,
+    /// One slot per consumer of a namespace's event stream.
+    stream_slots: Arc<Pool>,
     pub shares: UserShares,
     settings: Late<Arc<SettingsTracker>>,
     leaders: Arc<LeaderBalancer>,
@@ -248,8 +247,8 @@ impl Cluster {
     }
 
     /// Reserves a slot for a stream consumer; `None` at the limit.
-    pub fn reserve_stream_slot(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.stream_slots).try_acquire_owned().ok()
+    pub fn reserve_stream_slot(&self, namespace: &str) -> Option<Reservation> {
+        self.stream_slots.try_reserve(namespace, 1)
     }
 
     /// The packet encoding that this node's clients use.

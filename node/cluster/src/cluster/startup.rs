@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::late::Late;
-use roomcast_platform::memory::Memory;
+use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
@@ -15,7 +15,7 @@ use roomcast_raft::{Config, Consensus, StartError, StateMachine};
 use roomcast_state::{ExpiredSession, LEVEL_OF_THIN_GATEWAYS};
 use roomcast_types::ids::{Entropy, GroupId};
 use roomcast_types::limits;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use super::dispatcher::PeerDispatcher;
 use super::user_shares::UserShares;
@@ -153,7 +153,7 @@ impl Cluster {
             server_events,
             peers: Arc::clone(&peers),
             shares: UserShares::default(),
-            stream_slots: Arc::new(Semaphore::new(limits::FOLLOWERS_MAX)),
+            stream_slots: Pool::of_slots(limits::FOLLOWERS_MAX, limits::FOLLOWERS_PER_NODE_MAX),
             settings: Late::new(),
             leaders: Arc::default(),
             pinned: Arc::default(),

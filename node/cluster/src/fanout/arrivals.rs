@@ -107,7 +107,7 @@ impl<S: SocketHooks> Fanout<S> {
                 // Roomcast's own client reads CONNECT, and its releases would pass the event on.
                 let is_refused = *is_subscriber && start.is_none() || loss.is_some();
                 if socket.meta.is_some() || is_refused && !socket.session.client().takes_codes() {
-                    socket.announce_session(verdict(loss), epoch);
+                    socket.announce_session(verdict(loss), &rooms, epoch);
                 }
             }
             Opening::Moved {

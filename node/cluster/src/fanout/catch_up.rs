@@ -161,7 +161,9 @@ impl CatchUp {
         cursor: &mut Position,
     ) -> Result<(), Interrupted> {
         for event in events {
-            if session.is_excepted(&event.except, event.position) {
+            if session.is_excepted(&event.except, event.position)
+                || self.socket.would_mistake(&event)
+            {
                 continue;
             }
             let own = self
@@ -202,7 +204,8 @@ impl CatchUp {
         let mut rest = page.positions.as_slice();
         while !rest.is_empty() {
             for event in self.read(&mut rest).await? {
-                let Some(rooms) = session.replayed_rooms(join, &event) else {
+                let rooms = session.replayed_rooms(join, &event);
+                let Some(rooms) = rooms.filter(|_| !socket.would_mistake(&event)) else {
                     continue;
                 };
                 let at = replayed_offset(self.replica.epoch(), point(event.position));

@@ -3,10 +3,11 @@
 use roomcast_engine::CloseReason;
 use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
-use roomcast_state::Effect;
+use roomcast_state::{Effect, Fence};
 use roomcast_types::ids::SocketId;
 
 use super::{Fanout, SocketHooks};
+use crate::socket::{Kick, SERVER_DISCONNECT};
 
 impl<S: SocketHooks> Fanout<S> {
     /// Handles an effect that removes a socket, if this node has that socket.
@@ -26,20 +27,26 @@ impl<S: SocketHooks> Fanout<S> {
                 ..
             } if self.has(socket, owner) => {
                 if let Some(member) = self.remove(socket) {
-                    member.kick(close);
+                    member.kick(close, SERVER_DISCONNECT, self.replica.epoch());
                 }
             }
             Effect::Revoked { socket, owner, .. } if self.has(socket, owner) => {
-                self.end(socket, Some(CloseReason::TokenRevoked));
+                self.end(socket, Some(("token_revoked", CloseReason::TokenRevoked)));
             }
             Effect::CrowdedOut { socket, owner, .. } => {
                 roomcast_platform::metrics::sessions_crowded_out().increment(1);
                 if self.has(socket, owner)
                     && let Some(member) = self.remove(socket)
                 {
-                    member.kick(false);
+                    member.kick(false, "too_many_sessions", self.replica.epoch());
                 }
             }
+            Effect::Excluded {
+                socket,
+                owner,
+                fence,
+                ..
+            } if self.has(socket, owner) => self.exclude(socket, fence),
             Effect::WentAway { socket, owner, .. } if self.has(socket, owner) => {
                 self.end(socket, None);
             }
@@ -54,7 +61,10 @@ impl<S: SocketHooks> Fanout<S> {
                 }
                 if self.has(socket, owner) {
                     // A limit ends a subscriber that fell too far behind.
-                    self.end(socket, limit.map(|_| CloseReason::SlowConsumer));
+                    self.end(
+                        socket,
+                        limit.map(|_| ("subscriber_limit", CloseReason::SlowConsumer)),
+                    );
                 }
             }
             _ => {}
@@ -63,13 +73,22 @@ impl<S: SocketHooks> Fanout<S> {
 
     /// Stops a socket whose session is disconnected or has ended. With a `reason`, also closes the
     /// transport, because the client does not know yet.
-    fn end(&mut self, id: SocketId, reason: Option<CloseReason>) {
+    fn end(&mut self, id: SocketId, reason: Option<(&str, CloseReason)>) {
         let Some(socket) = self.remove(id) else {
             return;
         };
+        if let Some((reason, close)) = reason {
+            socket.close_with_reason(reason, close, self.replica.epoch());
+        }
         socket.stop();
-        if let Some(reason) = reason {
-            socket.session.close(reason);
+    }
+
+    /// Removes a socket of a fenced namespace. Its client reconnects if the namespace is moving.
+    fn exclude(&mut self, id: SocketId, fence: Fence) {
+        if !matches!(fence, Fence::Closed) {
+            self.end(id, Some((fence.code(), CloseReason::Fenced)));
+        } else if let Some(socket) = self.remove(id).filter(|socket| !socket.is_stopped()) {
+            socket.end_resumable(fence.code(), Kick::Socket, self.replica.epoch());
         }
     }
 
@@ -86,7 +105,7 @@ impl<S: SocketHooks> Fanout<S> {
         {
             probe!("socket fenced during its replay", !socket.is_live());
             if is_takeover && !socket.is_stopped() {
-                return socket.end_taken_over(self.replica.epoch());
+                return socket.end_resumable("taken_over", Kick::Takeover, self.replica.epoch());
             }
             socket.stop();
             socket.session.close(CloseReason::Fenced);

@@ -67,6 +67,16 @@ impl Index {
             .collect()
     }
 
+    /// The sockets of an identity. This scans one namespace.
+    pub(crate) fn of_user(&self, namespace: &str, identity: &str) -> Vec<Arc<LocalSocket>> {
+        let rooms = self.namespaces.get(namespace).into_iter();
+        rooms
+            .flat_map(|rooms| rooms.everyone.values())
+            .filter(|socket| socket.identity.as_deref() == Some(identity))
+            .cloned()
+            .collect()
+    }
+
     pub(crate) fn insert(&mut self, socket: Arc<LocalSocket>) {
         debug_assert!(
             !self.sockets.contains_key(&socket.id),

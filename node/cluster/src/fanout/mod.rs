@@ -39,6 +39,7 @@ use crate::propose::result::{OperationError, result_of};
 use crate::replica::offset;
 use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
+use crate::socket::library_events::imitates_library;
 use crate::socket::meta::MetaView;
 use crate::socket::unlogged::{QueueMemory, Stamped, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
@@ -67,6 +68,8 @@ pub(crate) enum FanoutRequest {
     OwnedSockets(oneshot::Sender<Option<OwnedSockets>>),
     /// Look up one socket of this node.
     Socket(SocketId, oneshot::Sender<Option<Arc<LocalSocket>>>),
+    /// List this node's sockets in a namespace that have an identity.
+    UserSockets(Arc<str>, Arc<str>, oneshot::Sender<Vec<Arc<LocalSocket>>>),
     /// Close every socket, because the lease is lost and nothing more may be delivered.
     CloseSockets,
 }
@@ -185,6 +188,14 @@ impl<S: SocketHooks> Fanout<S> {
                     tracing::trace!("the caller no longer waits for the socket lookup");
                 }
             }
+            FanoutRequest::UserSockets(namespace, identity, reply) => {
+                if reply
+                    .send(self.index.of_user(&namespace, &identity))
+                    .is_err()
+                {
+                    tracing::trace!("the caller no longer waits for the user's sockets");
+                }
+            }
             FanoutRequest::CloseSockets => self.close_all(CloseReason::NoQuorum),
         }
     }
@@ -259,13 +270,12 @@ impl<S: SocketHooks> Fanout<S> {
                 ..
             } => self.joined(position, socket, owner, rooms),
             Effect::Left {
+                position,
                 socket,
                 owner,
                 rooms,
                 ..
-            } if self.has(socket, owner) && !is_planted("delivery-after-leave") => {
-                self.index.leave(socket, &rooms)
-            }
+            } => self.left(position, socket, owner, &rooms),
             Effect::Expired {
                 runner, session, ..
             } if self.pending.incarnation() == runner => self.expiries.push(session),
@@ -290,7 +300,8 @@ impl<S: SocketHooks> Fanout<S> {
                 match completion {
                     Completion::Nothing => {}
                     Completion::Call(call) => {
-                        call(result_of(&self.replica, position, result), DecidedBy::Log)
+                        let by = DecidedBy::of(&result);
+                        call(result_of(&self.replica, position, result), by)
                     }
                     Completion::Attach(attach) => {
                         self.attach(*attach, incarnation, position, result)
@@ -355,6 +366,17 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
+    fn left(&mut self, at: Position, socket: SocketId, owner: Incarnation, rooms: &[Arc<str>]) {
+        if let Some(local) = self.index.get(socket).filter(|it| it.owner == owner)
+            && !is_planted("delivery-after-leave")
+        {
+            if local.meta.is_some() {
+                local.announce_removal(at, rooms, self.replica.epoch());
+            }
+            self.index.leave(socket, rooms);
+        }
+    }
+
     fn start_join_replays(&self, position: Position, join: &JoinOutcome) {
         for (id, owner) in &join.replaying {
             if let Some(socket) = self.index.get(*id).filter(|it| it.owner == *owner) {
@@ -379,17 +401,18 @@ impl<S: SocketHooks> Fanout<S> {
         let mut encoded = Encoded::new(event, epoch, self.parser);
         let mut delivered = 0_u64;
         let view_of = self.index.meta_views(event);
-        self.index
-            .each_target(event, |socket| match event.is_omitted() {
-                true => socket.miss(event.position),
-                false if socket.meta.is_none() => {
-                    delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
-                }
-                false => {
-                    let meta = view_of(socket);
-                    delivered += u64::from(deliver_to(socket, event, meta.as_ref(), &mut encoded));
-                }
-            });
+        let is_special = event.is_omitted() || imitates_library(event);
+        self.index.each_target(event, |socket| match is_special {
+            true if event.is_omitted() => socket.miss(event.position),
+            true if socket.session.sid().is_eio3() => {}
+            false if socket.meta.is_none() => {
+                delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
+            }
+            _ => {
+                let meta = view_of(socket);
+                delivered += u64::from(deliver_to(socket, event, meta.as_ref(), &mut encoded));
+            }
+        });
         self.deliveries.increment(delivered);
         self.latency
             .delivered(offset(epoch, event.position), event, delivered);
@@ -399,7 +422,11 @@ impl<S: SocketHooks> Fanout<S> {
         let mut stamped = Stamped::new(Arc::clone(&event), self.replica.epoch(), self.parser);
         let (mut delivered, mut dropped) = (0_u64, 0_u64);
         let view_of = self.index.meta_views(&event);
+        let is_imitation = imitates_library(&event);
         self.index.each_target(&event, |socket| {
+            if is_imitation && socket.session.sid().is_eio3() {
+                return;
+            }
             if let Some(view) = view_of(socket) {
                 stamped.view = view;
             }

@@ -1,22 +1,45 @@
-//! Tells a thin gateway which rooms' members have changed, with one query for all rooms.
+//! Finds out which rooms' members have changed, with one query for all rooms.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use roomcast_state::queries::{ChangedRooms, room_bucket};
 use roomcast_state::thin::LocalState;
 use roomcast_types::ids::Position;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use roomcast_types::limits;
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
 
 /// The shortest interval between two queries.
 const QUERY_EVERY: Duration = Duration::from_millis(25);
+/// After this time without a query, no room is watched, and the changes since then are skipped.
+const UNUSED_AFTER: Duration = Duration::from_secs(5);
+/// Several buckets share a signal, which only causes needless checks.
+const SIGNALS: usize = 4096;
 
 /// The recent changes of one group's rooms.
 #[derive(Debug, Default)]
-pub(crate) struct RecentChanges(Mutex<Known>);
+pub(crate) struct RecentChanges {
+    known: Mutex<Known>,
+    /// Wakes the tasks that wait for a change, by bucket.
+    signals: OnceLock<Vec<Notify>>,
+    /// Held by the one waiting task that queries for all of them.
+    polling: Mutex<()>,
+}
+
+impl RecentChanges {
+    fn signals(&self) -> &[Notify] {
+        self.signals
+            .get_or_init(|| (0..SIGNALS).map(|_| Notify::new()).collect())
+    }
+
+    fn signal(&self, bucket: u64) -> &Notify {
+        &self.signals()[bucket as usize % SIGNALS]
+    }
+}
 
 #[derive(Debug, Default)]
 struct Known {
@@ -44,18 +67,18 @@ impl Group {
     /// if they may have. The caller should continue from that position, because the cost of a later
     /// query grows with the changes of all rooms since then.
     ///
-    /// A thin gateway learns of a change with a delay. Other nodes always return `None`, because
-    /// their queries are cheap.
+    /// A change becomes known with a delay.
     pub async fn unchanged_through(&self, room: (&str, &str), after: Position) -> Option<Position> {
-        if self.with_state(|state| state.whole().is_some()) {
-            return None;
-        }
-        let known = &mut *self.recent_changes.0.lock().await;
+        let changes = &self.recent_changes;
+        let known = &mut *changes.known.lock().await;
         let restores = Some(self.replica.restores());
-        if known.restores != restores {
+        let is_unused = known.asked.is_some_and(|at| at.elapsed() >= UNUSED_AFTER)
+            && self.with_state(|state| state.whole().is_some());
+        if known.restores != restores || is_unused {
             let now = self.with_state(LocalState::position);
             *known = Known::default();
             (known.restores, known.since, known.through) = (restores, now, now);
+            changes.signals().iter().for_each(Notify::notify_waiters);
         }
         if known.asked.is_none_or(|at| at.elapsed() >= QUERY_EVERY)
             && self.with_state(|state| state.may_have_changes_after(known.through))
@@ -65,13 +88,42 @@ impl Group {
             if let Ok((now, buckets)) = self.query(ChangedRooms { after }).await {
                 known.through = now;
                 match buckets {
-                    Some(buckets) => known.buckets.extend(buckets.into_iter().map(|b| (b, now))),
-                    None => known.since = now,
+                    Some(buckets) => {
+                        for bucket in buckets {
+                            known.buckets.insert(bucket, now);
+                            changes.signal(bucket).notify_waiters();
+                        }
+                    }
+                    None => {
+                        known.since = now;
+                        changes.signals().iter().for_each(Notify::notify_waiters);
+                    }
                 }
             }
             known.asked = Some(Instant::now());
         }
         known.unchanged_through(room_bucket(room.0, room.1), after)
+    }
+
+    /// Waits until a room's members may have changed after `after`. Cancel safe.
+    #[doc(hidden)]
+    pub async fn room_changed(&self, room: (&str, &str), after: Position) {
+        let changes = &self.recent_changes;
+        let signal = changes.signal(room_bucket(room.0, room.1)).notified();
+        if self.unchanged_through(room, after).await.is_none() {
+            return;
+        }
+        let poll = async {
+            let _polling = changes.polling.lock().await;
+            while self.unchanged_through(room, after).await.is_some() {
+                sleep(limits::PRESENCE_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = signal => {}
+            () = poll => {}
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use roomcast_platform::edge;
 use roomcast_platform::opaque::Opaque;
-use roomcast_platform::shares::{Charge, Shares, User};
+use roomcast_platform::shares::{Charge, QueueShares, Shares, User};
 use roomcast_proto::command::{Settings, op::Kind};
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_proto::socketio::Parser;
@@ -74,8 +74,8 @@ pub struct GroupParts {
     progress: Arc<Progress>,
     submissions: Arc<Submissions>,
     inbox: mpsc::Sender<FanoutRequest>,
-    /// Each user's volatile events in the inbox.
-    volatile_shares: Arc<Shares>,
+    /// Divides the inbox between users and namespaces.
+    inbox_shares: QueueShares,
 }
 
 impl Deref for Group {
@@ -146,7 +146,7 @@ impl Group {
         let leadership = replica.whole().map(|whole| setup.leadership(whole));
         let (submissions, submitted) = Submissions::new(setup.writes.clone());
         let submissions = Arc::new(submissions);
-        let (inbox, inbox_receiver) = mpsc::channel(limits::FANOUT_ASKS_MAX);
+        let (inbox, inbox_receiver) = mpsc::channel(2 * limits::FANOUT_ASKS_MAX);
         let proposer = Proposer::new(
             setup.node,
             setup.entropy.clone(),
@@ -200,7 +200,7 @@ impl Group {
                 progress,
                 submissions,
                 inbox,
-                volatile_shares: Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX),
+                inbox_shares: QueueShares::default(),
             }),
         })
     }
@@ -247,6 +247,16 @@ impl Group {
         query: Q,
     ) -> Result<(Position, Q::Output), ReadFailure> {
         self.queries.run(query, Wait::Limited).await
+    }
+
+    /// Like [`Self::query`], within a namespace's share of a thin gateway's queries.
+    #[doc(hidden)]
+    pub async fn query_for<Q: Query<Output: 'static> + 'static>(
+        &self,
+        namespace: &str,
+        query: Q,
+    ) -> Result<(Position, Q::Output), ReadFailure> {
+        self.queries.run_for(namespace, query, Wait::Limited).await
     }
 
     /// The feature level that all nodes are known to support.
@@ -364,6 +374,19 @@ impl Group {
         socket.await.ok()?
     }
 
+    /// Lists the sockets of an identity on this node; `None` if the node is shutting down.
+    #[doc(hidden)]
+    pub async fn user_sockets(
+        &self,
+        namespace: &str,
+        identity: &str,
+    ) -> Option<Vec<Arc<LocalSocket>>> {
+        let (reply, sockets) = oneshot::channel();
+        let request = FanoutRequest::UserSockets(namespace.into(), identity.into(), reply);
+        self.inbox.send(request).await.ok()?;
+        sockets.await.ok()
+    }
+
     /// Whether this node may accept work for the group and act on its behalf.
     #[must_use]
     pub fn holds_lease(&self) -> bool {
@@ -404,14 +427,17 @@ impl Group {
     }
 
     /// Delivers an unlogged event to this node's sockets. Drops it if the fan-out's queue is full,
-    /// or `user`'s share of that queue, or the queue's share of `deliveries`.
+    /// or the sender's share of that queue, or the queue's share of `deliveries`.
     pub(crate) fn emit(&self, event: Arc<Event>, class: UnloggedClass, user: Option<User>) {
         let pool = &self.history.consensus.peers().memory.deliveries;
         let Some(memory) = QueueMemory::of_event(pool, &event) else {
             return class.count_dropped(1);
         };
-        let request = |charge| FanoutRequest::Emit(event, class, charge, memory);
-        if !self.volatile_shares.try_send(user, &self.inbox, request) {
+        let Some(charge) = self.inbox_shares.admit(&self.inbox, &event.namespace, user) else {
+            return class.count_dropped(1);
+        };
+        let request = FanoutRequest::Emit(event, class, charge, memory);
+        if self.inbox.try_send(request).is_err() {
             class.count_dropped(1);
         }
     }

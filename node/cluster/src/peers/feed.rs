@@ -17,7 +17,7 @@ use roomcast_proto::peer::follow_effects_response::Step;
 use roomcast_proto::peer::{FollowEffectsRequest, FollowEffectsResponse, Piece};
 use roomcast_raft::StatusReports;
 use roomcast_raft::peers::EffectsStream;
-use roomcast_state::thin::{Page, Update};
+use roomcast_state::thin::{Header, Page, Update};
 use roomcast_state::{LEVEL_OF_THIN_GATEWAYS, thin::LocalState};
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
@@ -51,8 +51,8 @@ struct Feed {
     urgent: watch::Receiver<u64>,
     /// The gateway has its updates through this entry.
     sent: u64,
-    /// The contents of the last header that was sent.
-    header: Bytes,
+    /// The last header that was sent.
+    header: Header,
     /// The rest of the current page.
     pieces: VecDeque<Piece>,
     /// When the gateway last got everything; `None` if more is due.
@@ -88,7 +88,7 @@ pub(crate) async fn begin(
         reports,
         urgent: group.replica.updates.subscribe(gateway),
         sent: has,
-        header: Bytes::new(),
+        header: Header::default(),
         pieces: VecDeque::new(),
         marked: None,
         hastened_until: Instant::now(),
@@ -171,12 +171,9 @@ impl Feed {
             let (view, origins) = replica.view_with_origins();
             view.header(origins)
         });
-        let header = Some(header).filter(|header| header.contents != self.header);
+        let header = header.changes_since(&mut self.header);
         if through == self.sent && header.is_none() {
             return Ok(());
-        }
-        if let Some(header) = &header {
-            self.header = header.contents.clone();
         }
         let mark = replica.read(|state| state.mark(through));
         let page = Page::encode(mark, header, &updates, |index| entries.remove(&index));

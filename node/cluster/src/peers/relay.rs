@@ -2,7 +2,7 @@
 //!
 //! Each peer has one stream and one bounded queue, which preserves order. A full queue drops
 //! events, which have no delivery guarantee, and acknowledgements, which then count as missing.
-//! One user's volatile events can take only a part of a queue.
+//! The events of one user or namespace can take only a part of a queue.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use roomcast_platform::edge;
 use roomcast_platform::memory::Pool;
-use roomcast_platform::shares::{Charge, Shares, User};
+use roomcast_platform::shares::{Charge, QueueShares, User};
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers;
@@ -38,7 +38,7 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 struct Link {
     queue: mpsc::Sender<(RelayRequest, Option<Charge>, QueueMemory)>,
-    shares: Arc<Shares>,
+    shares: QueueShares,
     pool: Arc<Pool>,
     /// The link is an owner in the pool, so that a slow peer leaves space for the others.
     owner: String,
@@ -47,8 +47,8 @@ struct Link {
 
 impl Link {
     fn new(to: NodeId, pool: Arc<Pool>) -> (Self, impl Stream<Item = RelayRequest>) {
-        let (queue, receiver) = mpsc::channel(limits::RELAY_QUEUE_MAX);
-        let shares = Shares::new("volatile_per_user", limits::VOLATILE_PER_USER_MAX);
+        let (queue, receiver) = mpsc::channel(2 * limits::RELAY_QUEUE_MAX);
+        let shares = QueueShares::default();
         let requests = ReceiverStream::new(receiver).map(|(request, _, _)| request);
         let owner = format!("relay to node {to}");
         (
@@ -75,10 +75,15 @@ impl Link {
             _ => QueueMemory::for_awaited,
         };
         let memory = reserve(&self.pool, &self.owner, request.encoded_len());
-        memory.is_some_and(|memory| {
-            self.shares
-                .try_send(user, &self.queue, |charge| (request, charge, memory))
-        })
+        let namespace = match &request.kind {
+            Some(Kind::Emit(emit)) => emit.namespace.as_str(),
+            Some(Kind::ServerEvent(event)) => event.namespace.as_str(),
+            _ => "acknowledgements",
+        };
+        match (self.shares.admit(&self.queue, namespace, user), memory) {
+            (Some(charge), Some(memory)) => self.queue.try_send((request, charge, memory)).is_ok(),
+            _ => false,
+        }
     }
 }
 

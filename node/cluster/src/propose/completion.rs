@@ -31,6 +31,8 @@ pub enum Completion {
 pub enum DecidedBy {
     /// Apply. The caller's later operations may be in the log already.
     Log,
+    /// Apply, which has rejected the operation because of its namespace's fence.
+    Fence(roomcast_state::Fence),
     /// This node, which has rejected the operation or has stopped waiting for it.
     Node,
 }

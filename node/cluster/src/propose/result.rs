@@ -2,9 +2,10 @@
 
 use roomcast_platform::edge::is_planted;
 use roomcast_proto::offset::Offset;
-use roomcast_state::{OpResult, Refusal};
+use roomcast_state::{Fence, OpResult, Refusal};
 use roomcast_types::ids::Position;
 
+use super::completion::DecidedBy;
 use crate::replica::remote::ReadFailure;
 use crate::replica::{Replica, offset};
 
@@ -50,10 +51,11 @@ pub enum OperationError {
     /// The application's arguments cannot be serialized as JSON.
     #[error("the arguments cannot be serialized as JSON")]
     Arguments,
-    /// The request is malformed or exceeds a limit of the namespace.
+    /// The request is malformed, exceeds a limit of the namespace, or is for a closed namespace.
     #[error("invalid request")]
     Invalid,
-    /// The cluster is unavailable. The operation was not applied.
+    /// The cluster is unavailable, or a split is moving the namespace. The
+    /// operation was not applied.
     #[error("the cluster is not available")]
     Unavailable,
     /// The event was logged, but the client did not acknowledge it in time.
@@ -72,6 +74,15 @@ impl From<ReadFailure> for OperationError {
         match failure {
             ReadFailure::Unavailable => Self::Unavailable,
             ReadFailure::Overloaded => Self::Overloaded,
+        }
+    }
+}
+
+impl DecidedBy {
+    pub(crate) fn of(result: &OpResult) -> Self {
+        match result {
+            OpResult::Refused(Refusal::Fenced(fence)) => Self::Fence(*fence),
+            _ => Self::Log,
         }
     }
 }
@@ -116,7 +127,9 @@ fn error_of(refusal: Refusal) -> OperationError {
         | Refusal::NamespacesFull
         | Refusal::SubscribersFull
         | Refusal::TokenRevoked
-        | Refusal::TooManySessions => OperationError::Invalid,
+        | Refusal::TooManySessions
+        | Refusal::Fenced(Fence::Closed) => OperationError::Invalid,
+        Refusal::Fenced(_) => OperationError::Unavailable,
         Refusal::RevocationsFull | Refusal::Overloaded => OperationError::Overloaded,
     }
 }

@@ -244,6 +244,7 @@ fn namespace_of(kind: &Kind) -> Option<&str> {
         Kind::SetData(it) => &it.namespace,
         Kind::DeleteEvent(it) => &it.namespace,
         Kind::Revoke(_) | Kind::LiftRevocation(_) | Kind::LoseEvent(_) => ADMIN,
+        Kind::ChangeFences(_) => ADMIN,
         Kind::Acknowledge(it) if it.socket.is_none() => ADMIN,
         Kind::SocketsJoin(it) => &it.sockets.as_ref()?.namespace,
         Kind::SocketsLeave(it) => &it.sockets.as_ref()?.namespace,

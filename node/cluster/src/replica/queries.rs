@@ -32,8 +32,8 @@ const SLOW_SILENCE_MAX: Duration = Duration::from_secs(20);
 pub(crate) struct Queries {
     replica: Arc<Replica>,
     history: Arc<History>,
-    /// The free slots of each kind of query, so that one kind cannot starve another.
-    slots: Mutex<BTreeMap<Option<u8>, Arc<Semaphore>>>,
+    /// The slots of each kind of query, so that no kind and no namespace can starve another.
+    slots: Mutex<BTreeMap<Option<u8>, Arc<Pool>>>,
     /// Lets the unpaged queries of all gateways occupy at most one thread of this replica.
     unpaged: Arc<Semaphore>,
     /// The latest entry that a result has reflected, and the replica's count of restores then.
@@ -51,10 +51,20 @@ impl Queries {
         }
     }
 
+    /// Like [`Self::run_for`], within the node's own share.
+    pub(crate) async fn run<Q: Query<Output: 'static> + 'static>(
+        self: &Arc<Self>,
+        query: Q,
+        wait: Wait,
+    ) -> Result<(Position, Q::Output), ReadFailure> {
+        self.run_for("", query, wait).await
+    }
+
     /// Returns a query's result, and the position of the state that it was read from. That state
     /// has everything that this node has applied, and everything that earlier results had.
-    pub(crate) async fn run<Q: Query + 'static>(
+    pub(crate) async fn run_for<Q: Query + 'static>(
         self: &Arc<Self>,
+        namespace: &str,
         query: Q,
         wait: Wait,
     ) -> Result<(Position, Q::Output), ReadFailure>
@@ -71,7 +81,9 @@ impl Queries {
             };
         }
         let restores = self.replica.restores();
-        let response = Arc::clone(self).send(query.encode(), wait).await;
+        let response = Arc::clone(self)
+            .send(namespace.to_owned(), query.encode(), wait)
+            .await;
         let response = response.or(Err(ReadFailure::Unavailable))??;
         let (position, output) = Q::decode(&response).map_err(|error| {
             tracing::warn!(%error, "a replica's response to a query cannot be decoded");
@@ -85,14 +97,15 @@ impl Queries {
     /// Asks one replica after the other.
     fn send(
         self: Arc<Self>,
+        namespace: String,
         query: Bytes,
         wait: Wait,
     ) -> AbortOnDropHandle<Result<Bytes, ReadFailure>> {
         in_task(async move {
             let (consensus, group) = (&self.history.consensus, self.history.group);
             let slots = self.slots_of(&query);
-            let turn = wait.for_turn(limits::GATEWAY_QUERY_DEADLINE, slots.acquire());
-            let Ok(Ok(_turn)) = turn.await else {
+            let turn = wait.for_turn(limits::GATEWAY_QUERY_DEADLINE, slots.reserve(&namespace, 1));
+            let Ok(_turn) = turn.await else {
                 metrics::gateway_queries("overloaded").increment(1);
                 return Err(ReadFailure::Overloaded);
             };
@@ -122,8 +135,8 @@ impl Queries {
         })
     }
 
-    fn slots_of(&self, query: &[u8]) -> Arc<Semaphore> {
-        let new = || Arc::new(Semaphore::new(limits::GATEWAY_QUERIES_MAX));
+    fn slots_of(&self, query: &[u8]) -> Arc<Pool> {
+        let new = || Pool::of_slots(limits::GATEWAY_QUERIES_MAX, 0);
         let (kind, mut slots) = (query.first().copied(), self.slots.lock());
         Arc::clone(slots.entry(kind).or_insert_with(new))
     }

@@ -114,12 +114,6 @@ impl Delivery {
         }
     }
 
-    /// Returns the position for the unlogged events of a live socket. It covers the events before
-    /// the last join, because a client that kept an older position would later ask for them.
-    pub(super) fn unlogged_position(&self) -> Position {
-        self.delivered.max(self.stamp_min)
-    }
-
     /// Returns the progress of a join replay that has begun and not ended.
     pub(super) fn within_replay(&self) -> Option<ReplayPoint> {
         Some(self.replayed).filter(|point| point.join == self.delivered.next())

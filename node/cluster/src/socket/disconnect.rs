@@ -35,6 +35,9 @@ pub trait DisconnectListener: fmt::Debug + Send + Sync + 'static {
     fn connection_sockets(&self) -> Vec<Arc<LocalSocket>> {
         Vec::new()
     }
+
+    /// Asks the client for a new token, if it has connected with one.
+    fn request_token(&self) {}
 }
 
 /// Whether the server has disconnected a socket, and which listener to notify.
@@ -64,30 +67,34 @@ impl LocalSocket {
         }
     }
 
-    /// Whether the connection has several namespaces, and one of them has work in progress.
-    pub(super) fn shares_busy_connection(&self) -> bool {
-        let listener = match &*self.disconnect.lock() {
+    /// Returns the listener of a connected socket.
+    pub fn listener(&self) -> Option<Arc<dyn DisconnectListener>> {
+        match &*self.disconnect.lock() {
             DisconnectState::Watched(listener) => listener.upgrade(),
             _ => None,
-        };
+        }
+    }
+
+    /// Whether the connection has several namespaces, and one of them has work in progress.
+    pub(super) fn shares_busy_connection(&self) -> bool {
+        let listener = self.listener();
         let mut sockets = listener.map_or_else(Vec::new, |it| it.connection_sockets());
         sockets.retain(|socket| !socket.is_stopped());
         sockets.len() > 1 && !sockets.iter().all(|socket| socket.is_quiet())
     }
 
     /// Disconnects the socket. DISCONNECT is the last packet that its client receives.
-    pub(crate) fn kick(self: &Arc<Self>, close: bool) {
+    pub(crate) fn kick(self: &Arc<Self>, close: bool, reason: &str, epoch: u64) {
         let kick = if close {
             Kick::Connection
         } else {
             Kick::Socket
         };
         self.open_gate();
-        let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
-        match self.stop_with_backlog(&disconnect) {
+        let mut last = self.last_frames(reason, epoch);
+        match self.stop_with_backlog(&mut last) {
             Some(backlog) => drop(edge::spawn(Arc::clone(self).flush(backlog, kick))),
             None => {
-                let last = (!self.is_stopped()).then_some(disconnect);
                 self.stop();
                 self.finish_with(last, kick);
             }
@@ -95,11 +102,7 @@ impl LocalSocket {
     }
 
     /// Sends the last frames of a stopped socket, even if its outbox is full at present.
-    pub(super) fn finish_with(
-        self: &Arc<Self>,
-        last: impl IntoIterator<Item = Arc<Frames>>,
-        kick: Kick,
-    ) {
+    pub fn finish_with(self: &Arc<Self>, last: impl IntoIterator<Item = Arc<Frames>>, kick: Kick) {
         let mut backlog = Backlog::default();
         let is_sent = |frames: &Arc<Frames>| self.session.try_push(frames) != Err(PushError::Full);
         backlog.acks.extend(last.into_iter().skip_while(is_sent));
@@ -110,11 +113,15 @@ impl LocalSocket {
     }
 
     /// Stops a socket with a channel whose client has yet to receive frames, and returns them. They
-    /// end with `last`.
-    fn stop_with_backlog(&self, last: &Arc<Frames>) -> Option<Box<Backlog>> {
+    /// end with `last`, which is emptied if the socket has a channel.
+    fn stop_with_backlog(&self, last: &mut Vec<Arc<Frames>>) -> Option<Box<Backlog>> {
         let delivery = &mut *self.delivery.lock();
         delivery.channel.as_ref()?;
-        if delivery.is_live() && self.session.try_push(last) == Err(PushError::Full) {
+        let is_live = delivery.is_live();
+        let is_sent =
+            |it: &Arc<Frames>| is_live && self.session.try_push(it) != Err(PushError::Full);
+        let unsent: Vec<_> = last.drain(..).skip_while(is_sent).collect();
+        if is_live && !unsent.is_empty() {
             delivery.mode = Mode::catching_up(delivery.delivered);
         }
         let mode = std::mem::replace(&mut delivery.mode, Mode::Closed);
@@ -123,7 +130,9 @@ impl LocalSocket {
         let Mode::CatchingUp(mut backlog) = mode else {
             return None;
         };
-        backlog.early.push(Position::MAX, Arc::clone(last));
+        for frames in unsent {
+            backlog.early.push(Position::MAX, frames);
+        }
         Some(backlog)
     }
 

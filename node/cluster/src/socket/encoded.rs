@@ -65,7 +65,10 @@ impl<'a> Encoded<'a> {
         let is_stamped = recoverable && ack_id.is_none();
         let frames = self.with_meta.entry((view, is_stamped, ack_id));
         let frames = frames.or_insert_with_key(|(view, ..)| {
-            let data = view.append(&event.event, at, &event.rooms, &event.source);
+            let data = match ack_id {
+                None => view.append(&event.event, at, &event.rooms, &event.source),
+                Some(_) => view.append_request(event, at),
+            };
             event_frames(event, &data, is_stamped.then_some(at), ack_id, self.parser)
         });
         Arc::clone(frames)
@@ -162,10 +165,11 @@ mod tests {
         let event = event(Position::new(36, 1), &["a"], &[]);
         let mut encoded = Encoded::new(&event, 35, Parser::Json);
         let meta = r#"{"offset":"z.10.1","rooms":["a"],"origin":"server"}"#;
+        let unstored = r#"{"offset":"z.10.1","stored":false,"rooms":["a"],"origin":"server"}"#;
         for (recoverable, ack_id, expected) in [
             (true, None, format!(r#"42["e",{meta},"z.10.1"]"#)),
             (false, None, format!(r#"42["e",{meta}]"#)),
-            (true, Some(7), format!(r#"427["e",{meta}]"#)),
+            (true, Some(7), format!(r#"427["e",{unstored}]"#)),
         ] {
             let mut frames = || encoded.with_meta(MetaView::default(), recoverable, ack_id);
             assert_eq!(text(&frames()), expected);

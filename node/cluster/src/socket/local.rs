@@ -225,15 +225,29 @@ impl LocalSocket {
         self.catch_ups.catch_up(Arc::clone(self), start);
     }
 
+    /// Returns the position for the unlogged events of a live socket. It covers the events before
+    /// the last join, because a client that kept an older position would later ask for them.
+    ///
+    /// It is the end of an entry, which names no event, unless the fan-out is still in that entry.
+    pub(super) fn unlogged_position(&self, delivery: &mut Delivery) -> Position {
+        let position = delivery.delivered.max(delivery.stamp_min);
+        let end = Position::new(position.index, u32::MAX);
+        if position == end || self.catch_ups.fanned_out() < end {
+            return position;
+        }
+        delivery.stamp_min = end;
+        end
+    }
+
     /// Delivers a volatile event, stamped with the socket's position. Drops it if the
     /// transport is not writable or the socket is catching up.
     /// (docs/internals/design.md, "Offsets on every event".)
     pub(crate) fn deliver_volatile(&self, event: &mut Stamped) -> bool {
-        let delivery = self.delivery.lock();
+        let delivery = &mut *self.delivery.lock();
         if !delivery.is_live() || !self.session.is_writable() {
             return false;
         }
-        let frames = event.frames_for(self, delivery.unlogged_position());
+        let frames = event.frames_for(self, self.unlogged_position(delivery));
         self.session.try_push(&frames).is_ok()
     }
 
@@ -244,7 +258,7 @@ impl LocalSocket {
         match &mut delivery.mode {
             Mode::Live => {
                 delivery.stamp_min = delivery.stamp_min.max(event.common);
-                self.push_transient(event, delivery.unlogged_position())
+                self.push_transient(event, self.unlogged_position(delivery))
             }
             Mode::CatchingUp(backlog) => {
                 backlog.transients.hold(event);

@@ -14,10 +14,11 @@ use roomcast_types::rights::Rights;
 use serde_json::Value;
 
 use super::LocalSocket;
+use super::removals::Removals;
 use crate::replica::Replica;
 
 /// `@roomcast/backend` addresses a socket through a room with this prefix before the socket's ID.
-const BACKEND_ROOM_PREFIX: &str = "roomcast:socket:";
+pub(super) const BACKEND_ROOM_PREFIX: &str = "roomcast:socket:";
 
 /// Decides in which rooms a socket with metadata sees senders.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub struct SenderAccess {
     /// Whether the session may have room tokens. Only then does a delivery read the state.
     has_room_grants: AtomicBool,
     replica: Arc<Replica>,
+    /// Stored here so that sockets without metadata do not pay for it.
+    pub(super) removals: Mutex<Removals>,
 }
 
 impl SenderAccess {
@@ -38,6 +41,7 @@ impl SenderAccess {
             by_policy: Mutex::new(by_policy),
             has_room_grants: AtomicBool::new(has_room_grants),
             replica: Arc::clone(replica),
+            removals: Mutex::default(),
         }
     }
 
@@ -144,6 +148,37 @@ impl MetaView {
         Self::close(event, &format!(r#",{{"offset":"{at}"{fields}}}]"#))
     }
 
+    /// Like [`Self::append`] for an ack request, which has its own position but is not retained.
+    pub(crate) fn append_request(&self, event: &Event, at: Offset) -> Vec<u8> {
+        let fields = self.fields(&event.rooms, &event.source);
+        let meta = format!(r#",{{"offset":"{at}","stored":false{fields}}}]"#);
+        Self::close(&event.event, &meta)
+    }
+
+    /// Like [`Self::append`] for an event without a position, which follows `after`.
+    ///
+    /// Clients join with `offset`, so it cannot be null. Within an entry, `after` can name another
+    /// event. `offset` is then the boundary after that event, which cannot resume a session.
+    pub(crate) fn append_unstored(
+        &self,
+        event: &[u8],
+        after: Offset,
+        targets: &[Arc<str>],
+        source: &Source,
+    ) -> Vec<u8> {
+        let fields = self.fields(targets, source);
+        let meta = if after.op == u32::MAX {
+            format!(r#",{{"offset":"{after}","stored":false{fields}}}]"#)
+        } else {
+            let boundary = ResumeOffset {
+                offset: after,
+                replayed: Some((after.index, after.op)),
+            };
+            format!(r#",{{"offset":"{boundary}","resume":"{after}","stored":false{fields}}}]"#)
+        };
+        Self::close(event, &meta)
+    }
+
     /// Like [`Self::append`] for an event of a join's replay, which continues at `resume`.
     pub(crate) fn append_replayed(
         &self,
@@ -159,5 +194,19 @@ impl MetaView {
     fn close(event: &[u8], meta: &str) -> Vec<u8> {
         let open = event.trim_ascii_end().strip_suffix(b"]").unwrap_or(event);
         [open, meta.as_bytes()].concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unstored_event_within_an_entry_has_a_boundary_as_its_offset() {
+        let after = "z.5.1".parse().unwrap();
+        let data = MetaView::default().append_unstored(br#"["e"]"#, after, &[], &Source::SERVER);
+        let event: Value = serde_json::from_slice(&data).unwrap();
+        assert_eq!(event[1]["offset"], "z.5.1.5.1");
+        assert_eq!(event[1]["resume"], "z.5.1");
     }
 }

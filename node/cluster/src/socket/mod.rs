@@ -10,10 +10,12 @@
 //! - `channel`: the state of a backend's channel to the socket.
 //! - `packets`: delivers the packets of that channel.
 //! - `notices`: CONNECT, and the node's own events.
+//! - `removals`: the notice of a removal from rooms.
 //! - `disconnect`: server-side disconnects.
 //! - `receipt`: which events have reached the client.
 //! - `encoded`: encodes an event once for all sockets.
 //! - `meta`: the metadata argument, and which sockets see senders.
+//! - `library_events`: the events that Socket.IO 2 clients must not receive.
 //! - `unlogged`: transient, volatile and local events.
 //!
 //! One lock protects all mutable state, so the switch from replay to live delivery neither skips
@@ -31,12 +33,14 @@ mod channel;
 mod delivery;
 mod disconnect;
 pub(crate) mod encoded;
+pub(crate) mod library_events;
 mod local;
 pub(crate) mod meta;
 mod notices;
 mod packets;
 mod quota;
 pub(crate) mod receipt;
+mod removals;
 mod reorder_buffer;
 mod replay;
 pub(crate) mod unlogged;
@@ -50,6 +54,7 @@ pub use delivery::Frozen;
 pub use disconnect::{DisconnectListener, Kick};
 pub use local::LocalSocket;
 pub(crate) use local::{CatchUps, SocketInfo};
-pub use notices::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};
+pub use notices::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX, SERVER_DISCONNECT};
 pub use packets::PACKET_REQUEST;
+pub use removals::SilentLeave;
 pub(crate) use replay::{Advanced, Interrupted};

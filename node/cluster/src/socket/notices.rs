@@ -2,15 +2,30 @@
 
 use std::sync::Arc;
 
-use roomcast_engine::Frames;
+use roomcast_engine::{CloseReason, Frames, SessionHandle};
+use roomcast_platform::edge;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::Outgoing;
 use roomcast_state::ResumeRefusal;
+use roomcast_types::limits;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
+use super::delivery::Delivery;
 use super::disconnect::Kick;
 use super::encoded::connect_response;
 use super::local::LocalSocket;
+use crate::replica::offset;
+
+/// Precedes DISCONNECT.
+const DISCONNECT: &str = "roomcast:disconnect";
+
+/// Precedes the close of a transport. It needs its own name, because released Python clients stop
+/// permanently at [`DISCONNECT`].
+const RECONNECT: &str = "roomcast:reconnect";
+
+/// The reason when the API, a backend or a handler disconnects a socket.
+pub const SERVER_DISCONNECT: &str = "server_disconnect";
 
 /// Begins every `pid` that a client without offsets receives. A client that presents such a `pid`
 /// gets no offsets, whatever its handshake looks like.
@@ -46,7 +61,13 @@ impl LocalSocket {
     }
 
     /// Repeats the content of CONNECT in an event, because most libraries hide that packet.
-    pub(crate) fn announce_session(self: &Arc<Self>, resume: Resume, epoch: u64) {
+    /// `rooms` shows a recovered client the removals that it has missed.
+    pub(crate) fn announce_session(
+        self: &Arc<Self>,
+        resume: Resume,
+        rooms: &[Arc<str>],
+        epoch: u64,
+    ) {
         let prefix = if self.recoverable {
             ""
         } else {
@@ -55,50 +76,92 @@ impl LocalSocket {
         let reason = resume.map_or(Some("new"), |verdict| {
             verdict.err().map(ResumeRefusal::word)
         });
-        let session = json!({
+        let mut session = json!({
             "id": &*self.id_text,
             "pid": self.resumable.then(|| format!("{prefix}{}", self.pid.reveal())),
             "recovered": reason.is_none(),
             "reason": reason,
         });
+        if reason.is_none() {
+            session["rooms"] = self.shown_rooms(rooms).collect();
+        }
         self.notify("roomcast:session", &session, epoch);
     }
 
-    /// Disconnects a durable subscriber whose name another client has taken.
-    pub(crate) fn end_taken_over(self: &Arc<Self>, epoch: u64) {
+    /// Disconnects a socket whose session continues, and tells any client the reason. Buffered
+    /// frames are dropped, because their offsets can follow events that the client lacks.
+    pub(crate) fn end_resumable(self: &Arc<Self>, reason: &str, kick: Kick, epoch: u64) {
         self.open_gate();
+        let stamp = self.notice_offset(&mut self.delivery.lock(), epoch);
         self.stop();
-        let stamp = self.delivery.lock().offset(epoch);
-        let notice = self.notice(
-            "roomcast:disconnect",
-            &json!({ "reason": "taken_over" }),
-            stamp,
-        );
-        self.finish_with(
-            [notice, Frames::of(self.parser.disconnect(&self.namespace))],
-            Kick::Takeover,
-        );
+        // A catch-up may have delivered more in the meantime.
+        let stamp = stamp.max(self.delivery.lock().offset(epoch));
+        let notice = self.notice(DISCONNECT, &json!({ "reason": reason }), stamp);
+        let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
+        self.finish_with([notice, disconnect], kick);
+    }
+
+    /// Returns the frames that end a session: the reason for a client with metadata, and then
+    /// DISCONNECT. A stopped socket gets none.
+    pub fn last_frames(&self, reason: &str, epoch: u64) -> Vec<Arc<Frames>> {
+        let delivery = &mut *self.delivery.lock();
+        if delivery.is_closed() {
+            return Vec::new();
+        }
+        let notice = self.meta.is_some().then(|| {
+            let stamp = self.notice_offset(delivery, epoch);
+            self.notice(DISCONNECT, &json!({ "reason": reason }), stamp)
+        });
+        let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
+        notice.into_iter().chain([disconnect]).collect()
+    }
+
+    /// Closes the transport, so that the client reconnects. A client with metadata gets the reason.
+    pub fn close_with_reason(self: &Arc<Self>, reason: &str, close: CloseReason, epoch: u64) {
+        if self.meta.is_none() || self.is_stopped() {
+            return self.session.close(close);
+        }
+        self.open_gate();
+        // The lock keeps later events from preceding the notice and its older offset.
+        let delivery = &mut *self.delivery.lock();
+        let stamp = self.notice_offset(delivery, epoch);
+        let notice = self.notice(RECONNECT, &json!({ "reason": reason }), stamp);
+        if close != CloseReason::SlowConsumer {
+            self.session.close_after(&notice, close);
+        } else if self.session.is_writable() && self.session.try_push(&notice).is_ok() {
+            // This reason discards the outbox.
+            edge::spawn(close_when_written(self.session.clone(), close));
+        } else {
+            self.session.close(close);
+        }
     }
 
     /// Sends a notice without waiting for a catch-up. It is never dropped.
     pub fn notify(self: &Arc<Self>, name: &str, value: &Value, epoch: u64) {
         let delivery = &mut *self.delivery.lock();
         if !delivery.is_closed() {
-            self.send(delivery, self.notice(name, value, delivery.offset(epoch)));
+            let stamp = self.notice_offset(delivery, epoch);
+            self.send(delivery, self.notice(name, value, stamp));
         }
     }
 
-    /// A notice has the arguments of any other event. Its metadata has no offset: a client that
-    /// stored one before its join would skip the events that it is about to request.
+    fn notice_offset(&self, delivery: &mut Delivery, epoch: u64) -> ResumeOffset {
+        match delivery.is_live() {
+            true => offset(epoch, self.unlogged_position(delivery)).into(),
+            false => delivery.offset(epoch),
+        }
+    }
+
+    /// A notice has the arguments of any other event.
     pub(crate) fn notice(&self, name: &str, value: &Value, stamp: ResumeOffset) -> Arc<Frames> {
         let data = match self.meta {
-            Some(_) => {
-                json!([name, value, {
-                    "offset": null, "rooms": [], "origin": "server", "resume": stamp.to_string(),
-                }])
-            }
+            Some(_) => json!([name, value, notice_meta(stamp)]),
             None => json!([name, value]),
         };
+        self.notice_frames(&data, stamp)
+    }
+
+    pub(super) fn notice_frames(&self, data: &Value, stamp: ResumeOffset) -> Arc<Frames> {
         Frames::of(self.parser.event(&Outgoing {
             namespace: &self.namespace,
             data: data.to_string().as_bytes(),
@@ -107,4 +170,21 @@ impl LocalSocket {
             attachments: &[],
         }))
     }
+}
+
+/// The metadata of a notice has no offset: a client that stored one before its join would skip the
+/// events that it is about to request.
+pub(super) fn notice_meta(stamp: ResumeOffset) -> Value {
+    json!({
+        "offset": null, "stored": false, "rooms": [], "origin": "server",
+        "resume": stamp.to_string(),
+    })
+}
+
+async fn close_when_written(session: SessionHandle, reason: CloseReason) {
+    let deadline = Instant::now() + limits::CLOSE_LINGER_DEADLINE;
+    while session.outbox_depth().0 > 0 && Instant::now() < deadline {
+        sleep(limits::PARTING_STEP).await;
+    }
+    session.close(reason);
 }

@@ -71,7 +71,7 @@ impl LocalSocket {
             .saturating_sub(usize::from(kind == Kind::Ack));
         // A buffered packet follows the events that the catch-up has yet to deliver.
         let stamp = match delivery.is_live() {
-            true => delivery.unlogged_position(),
+            true => self.unlogged_position(delivery),
             false => delivery.delivered.max(position.previous()),
         };
         match kind {
@@ -118,7 +118,7 @@ impl LocalSocket {
         if self.meta.is_some() {
             let rooms = std::slice::from_ref(&self.id_text);
             data = MetaView::default()
-                .append(&data, delivered, rooms, &Source::SERVER)
+                .append_unstored(&data, delivered, rooms, &Source::SERVER)
                 .into();
         }
         // A recovering client would take a string in the last argument for an offset.

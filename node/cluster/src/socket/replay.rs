@@ -141,7 +141,7 @@ impl LocalSocket {
         self.deliver_held(delivery, Position::MAX)?;
         if let Mode::CatchingUp(mut backlog) = std::mem::replace(&mut delivery.mode, Mode::Live) {
             for mut event in backlog.transients.take() {
-                self.push_transient(&mut event, delivery.unlogged_position());
+                self.push_transient(&mut event, self.unlogged_position(delivery));
             }
         }
         Ok(Advanced::Live)

@@ -318,15 +318,25 @@ fn a_kicked_socket_notifies_its_client_and_its_disconnect_listener_once() {
         let (socket, session) = live_from(at(5), 10);
         // A socket can be disconnected before it has a listener.
         if early {
-            socket.kick(true);
+            socket.kick(true, "test", 0);
             assert_eq!(*noted.0.lock(), [false; 0]);
         }
         socket.set_disconnect_listener(Arc::downgrade(&listener));
         if !early {
-            socket.kick(true);
+            socket.kick(true, "test", 0);
         }
         assert!(socket.is_stopped() && !socket.deliver(at(6), None, never));
         assert_eq!(texts(&session), ["41"]);
         assert_eq!(*noted.0.lock(), [true], "early: {early}");
     }
+}
+
+#[test]
+fn the_notice_of_a_closed_namespace_does_not_pass_undelivered_events() {
+    let (socket, session) = catching_up(3, 7);
+    socket.hold_live();
+    assert!(socket.deliver(at(9), None, |_| text("9")));
+    socket.end_resumable("namespace_closed", Kick::Socket, 0);
+    let notice = r#"42["roomcast:disconnect",{"reason":"namespace_closed"},"0.3.0"]"#;
+    assert_eq!(texts(&session), [notice, "41"]);
 }

@@ -147,7 +147,7 @@ impl Stamped {
         let frames = frames.or_insert_with(|| {
             let data = self
                 .view
-                .append(&event.event, at, &event.rooms, &event.source);
+                .append_unstored(&event.event, at, &event.rooms, &event.source);
             event_frames(
                 event,
                 &data,

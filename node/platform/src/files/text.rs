@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::read::read_limited;
+use super::read::{read_limited, read_up_to};
 
 /// Reads a file, removes its byte-order mark and normalizes its line endings to `\n`.
 ///
@@ -11,6 +11,14 @@ use super::read::read_limited;
 /// Returns the problem as the end of a sentence that starts with the file's name.
 pub fn read(path: &Path) -> Result<String, String> {
     decode(&read_limited(path)?)
+}
+
+/// Like [`read`], for a file with its own size limit.
+///
+/// # Errors
+/// As for [`read`].
+pub fn read_large(path: &Path, bytes_max: u64) -> Result<String, String> {
+    decode(&read_up_to(path, bytes_max)?)
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {

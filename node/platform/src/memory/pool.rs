@@ -24,6 +24,8 @@ const PEAK_LASTS: Duration = Duration::from_secs(300);
 pub struct Pool {
     name: &'static str,
     capacity: usize,
+    /// Set if the pool counts slots instead of bytes: the most slots of one owner.
+    slots_per_owner: Option<usize>,
     /// Changes only under the lock of `ledger`.
     used: AtomicUsize,
     ledger: Mutex<Ledger>,
@@ -61,9 +63,23 @@ impl Pool {
     /// `name` is the pool's label in metrics.
     #[must_use]
     pub fn new(name: &'static str, capacity: usize) -> Arc<Self> {
+        Self::create(name, capacity, None)
+    }
+
+    /// A pool that counts slots instead of bytes. A lone owner gets exactly `per_owner` of them.
+    /// The pool has `total` slots, or a quarter more than `per_owner` if that is more. It has no
+    /// metric, so the caller counts rejections.
+    #[must_use]
+    pub fn of_slots(per_owner: usize, total: usize) -> Arc<Self> {
+        let capacity = total.max(per_owner + per_owner.div_ceil(4));
+        Self::create("slots", capacity, Some(per_owner))
+    }
+
+    fn create(name: &'static str, capacity: usize, slots_per_owner: Option<usize>) -> Arc<Self> {
         Arc::new(Self {
             name,
             capacity,
+            slots_per_owner,
             used: AtomicUsize::new(0),
             ledger: Mutex::default(),
         })
@@ -150,7 +166,7 @@ impl Pool {
         }
         ledger.rejected_at = Some(Instant::now());
         drop(ledger);
-        metrics::overloads(self.name).increment(1);
+        self.count_overload();
         None
     }
 
@@ -165,16 +181,23 @@ impl Pool {
             }
             ledger.enqueue(owner, bytes)
         };
-        metrics::overloads(self.name).increment(1);
+        self.count_overload();
         // The requests before this one may have been cancelled.
         self.serve();
         granted.await.expect("only cancelled requests are dropped")
+    }
+
+    fn count_overload(&self) {
+        if self.slots_per_owner.is_none() {
+            metrics::overloads(self.name).increment(1);
+        }
     }
 
     fn admits(&self, ledger: &Ledger, owner: &str, bytes: usize) -> bool {
         let free = self.free();
         ledger.held.get(owner).map_or(free > 0, |held| {
             limits::is_within_share((held + bytes) as u64, free.saturating_sub(bytes) as u64)
+                && self.slots_per_owner.is_none_or(|max| held + bytes <= max)
         })
     }
 
@@ -335,5 +358,17 @@ mod tests {
         assert!(tasks.join_all().await[..3].contains(&"c"));
         let ledger = pool.ledger.lock();
         assert!(pool.used() == 0 && ledger.waiting.is_empty() && ledger.turns.is_empty());
+    }
+
+    #[test]
+    fn a_lone_owner_gets_all_of_its_slots_and_leaves_some_for_others() {
+        let presence = limits::presence_rooms_per_node(1 << 30);
+        for (per_owner, total, others) in [(1, 0, 1), (32, 0, 8), (4096, presence, 10_000)] {
+            let pool = Pool::of_slots(per_owner, total);
+            let mut held = Vec::from_iter((0..5000).map_while(|_| pool.try_reserve("/evil", 1)));
+            assert_eq!(held.len(), per_owner);
+            held.extend((0..others).map_while(|it| pool.try_reserve(&format!("/{it}"), 1)));
+            assert_eq!(held.len(), per_owner + others);
+        }
     }
 }

@@ -145,8 +145,9 @@ metrics_table! {
     Counter grpc_calls(method, code) "roomcast_grpc_calls_total"
         "gRPC API calls served, by method and status code; a stream is counted when it opens";
     Counter api_refusals(token, reason) "roomcast_api_refusals_total"
-        "API requests rejected, by token name (- if unknown) and reason: the missing scope, \
-         unauthenticated, or closed (this node has no API tokens)";
+        "API requests rejected, by token name (- if unknown; tokens that are limited to \
+         namespaces share one label) and reason: the missing scope, namespace, unauthenticated, \
+         or closed (this node has no API tokens)";
 
     // Reloadable files.
     Counter file_reloads(key, outcome) "roomcast_file_reloads_total"
@@ -413,6 +414,10 @@ metrics_table! {
         "Running grace periods of retention changes, in the group that has the most";
     Gauge grace_remaining_seconds() "roomcast_grace_remaining_seconds"
         "Time until the first grace period ends and its hidden events are deleted; 0 if none runs";
+    Gauge fence_bytes(group) "roomcast_fence_bytes"
+        "Memory of the fences, by group; a change that would grow it beyond 4 MiB is rejected";
+    Gauge split_unfinished() "roomcast_split_unfinished"
+        "1 while namespaces are paused because they are leaving this cell or arriving in it";
     Counter expiries_dropped() "roomcast_expiries_dropped_total"
         "Session expiries not reported to a handler because the queue was full or no handler was \
          registered yet";

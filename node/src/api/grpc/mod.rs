@@ -1,13 +1,19 @@
-//! The gRPC service `roomcast.v1.Api` on the API port.
+//! The gRPC services `roomcast.v1.Api` and `roomcast.v1.Namespaces` on the API port.
 //!
 //! - `service`: passes each call's message unchanged to `operations`.
+//! - `namespaces`: the same for the second service.
+//!
+//! The generated server traits are public, so a new method in a released service would break the
+//! programs that implement it.
 
+mod namespaces;
 mod service;
 
 use std::sync::Arc;
 
 use axum::Router;
 use roomcast_proto::api::api_server::ApiServer;
+use roomcast_proto::api::namespaces_server::NamespacesServer;
 use roomcast_types::limits;
 use service::Service;
 
@@ -16,7 +22,11 @@ use crate::api::operations::Operations;
 
 /// Returns the gRPC routes, for [`crate::api::http::Extra`].
 pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Router {
-    let service = ApiServer::new(Service { operations, status })
+    let service = Arc::new(Service { operations, status });
+    let namespaces = NamespacesServer::from_arc(Arc::clone(&service))
         .max_decoding_message_size(limits::API_REQUEST_BYTES_MAX);
-    Router::new().route_service("/roomcast.v1.Api/{*call}", service)
+    let api = ApiServer::from_arc(service).max_decoding_message_size(limits::API_REQUEST_BYTES_MAX);
+    Router::new()
+        .route_service("/roomcast.v1.Api/{*call}", api)
+        .route_service("/roomcast.v1.Namespaces/{*call}", namespaces)
 }

@@ -1,4 +1,4 @@
-//! Implements the gRPC service, with one function per method.
+//! Implements the gRPC service `Api`, with one function per method.
 
 use std::sync::Arc;
 
@@ -28,7 +28,10 @@ pub(super) struct Service {
 }
 
 /// Counts the outcome of a call, and converts it to a gRPC response.
-fn respond<T>(method: &'static str, outcome: Result<T, Refusal>) -> Result<Response<T>, Status> {
+pub(super) fn respond<T>(
+    method: &'static str,
+    outcome: Result<T, Refusal>,
+) -> Result<Response<T>, Status> {
     let outcome = outcome.map(Response::new).map_err(|refusal| {
         refusal.count();
         messages::refusal_status(&refusal)
@@ -39,14 +42,15 @@ fn respond<T>(method: &'static str, outcome: Result<T, Refusal>) -> Result<Respo
 }
 
 type FollowStream = BoxStream<'static, Result<Followed, Status>>;
-type GrpcResult<T> = Result<Response<T>, Status>;
+pub(super) type GrpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Api for Service {
     type FollowStream = FollowStream;
 
     async fn publish(&self, request: Request<PublishRequest>) -> GrpcResult<PublishResponse> {
-        let published = self.operations.publish(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let published = operations.publish(request.into_inner());
         respond("Publish", published.await)
     }
 
@@ -54,12 +58,17 @@ impl Api for Service {
         &self,
         request: Request<PublishBatchRequest>,
     ) -> GrpcResult<PublishBatchResponse> {
-        let (operations, publishes) = (&self.operations, request.into_inner().publishes);
+        let operations = self.operations.for_request(request.extensions());
+        let publishes = request.into_inner().publishes;
         let published = async {
             let namespace = publishes.first().map(|first| first.namespace.clone());
             let work = operations.admit_batch(namespace, publishes.len()).await?;
             operations
-                .publish_batch(publishes.into_iter().map(Ok).collect(), work)
+                .publish_batch(
+                    publishes.into_iter().map(Ok).collect(),
+                    work,
+                    messages::error_of,
+                )
                 .await
         };
         respond("PublishBatch", published.await)
@@ -69,7 +78,8 @@ impl Api for Service {
         &self,
         request: Request<EmitWithAckRequest>,
     ) -> GrpcResult<EmitWithAckResponse> {
-        let acks = self.operations.emit_with_ack(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let acks = operations.emit_with_ack(request.into_inner());
         respond("EmitWithAck", acks.await)
     }
 
@@ -77,7 +87,8 @@ impl Api for Service {
         &self,
         request: Request<SocketsJoinRequest>,
     ) -> GrpcResult<OperationResponse> {
-        let joined = self.operations.sockets_join(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let joined = operations.sockets_join(request.into_inner());
         respond("SocketsJoin", joined.await)
     }
 
@@ -85,7 +96,8 @@ impl Api for Service {
         &self,
         request: Request<SocketsLeaveRequest>,
     ) -> GrpcResult<OperationResponse> {
-        let left = self.operations.sockets_leave(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let left = operations.sockets_leave(request.into_inner());
         respond("SocketsLeave", left.await)
     }
 
@@ -93,17 +105,20 @@ impl Api for Service {
         &self,
         request: Request<DisconnectSocketsRequest>,
     ) -> GrpcResult<OperationResponse> {
-        let ended = self.operations.disconnect_sockets(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let ended = operations.disconnect_sockets(request.into_inner());
         respond("DisconnectSockets", ended.await)
     }
 
     async fn set_data(&self, request: Request<SetDataRequest>) -> GrpcResult<OperationResponse> {
-        let set = self.operations.set_data(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let set = operations.set_data(request.into_inner());
         respond("SetData", set.await)
     }
 
     async fn revoke(&self, request: Request<RevokeRequest>) -> GrpcResult<RevokeResponse> {
-        let revoked = self.operations.revoke(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let revoked = operations.revoke(request.into_inner());
         respond("Revoke", revoked.await)
     }
 
@@ -111,7 +126,8 @@ impl Api for Service {
         &self,
         request: Request<RevocationsRequest>,
     ) -> GrpcResult<RevocationsResponse> {
-        let page = self.operations.revocations(request.get_ref());
+        let operations = self.operations.for_request(request.extensions());
+        let page = operations.revocations(request.get_ref());
         respond("Revocations", page.await)
     }
 
@@ -119,7 +135,8 @@ impl Api for Service {
         &self,
         request: Request<LiftRevocationRequest>,
     ) -> GrpcResult<LiftRevocationResponse> {
-        let lifted = self.operations.lift_revocation(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let lifted = operations.lift_revocation(request.into_inner());
         respond("LiftRevocation", lifted.await)
     }
 
@@ -127,7 +144,8 @@ impl Api for Service {
         &self,
         request: Request<DeleteEventRequest>,
     ) -> GrpcResult<DeleteEventResponse> {
-        let deleted = self.operations.delete_event(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let deleted = operations.delete_event(request.into_inner());
         respond("DeleteEvent", deleted.await)
     }
 
@@ -135,22 +153,26 @@ impl Api for Service {
         &self,
         request: Request<FetchSocketsRequest>,
     ) -> GrpcResult<FetchSocketsResponse> {
-        let page = self.operations.fetch_sockets(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let page = operations.fetch_sockets(request.into_inner());
         respond("FetchSockets", page.await)
     }
 
     async fn members(&self, request: Request<MembersRequest>) -> GrpcResult<MembersResponse> {
-        let page = self.operations.members(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let page = operations.members(request.into_inner());
         respond("Members", page.await)
     }
 
     async fn rooms(&self, request: Request<RoomsRequest>) -> GrpcResult<RoomsResponse> {
-        let page = self.operations.rooms(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let page = operations.rooms(request.into_inner());
         respond("Rooms", page.await)
     }
 
     async fn history(&self, request: Request<HistoryRequest>) -> GrpcResult<HistoryResponse> {
-        let page = self.operations.history(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let page = operations.history(request.into_inner());
         respond("History", page.await)
     }
 
@@ -158,7 +180,8 @@ impl Api for Service {
         &self,
         request: Request<ServerSideEmitRequest>,
     ) -> GrpcResult<ServerSideEmitResponse> {
-        let emitted = self.operations.server_side_emit(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let emitted = operations.server_side_emit(request.into_inner());
         respond("ServerSideEmit", emitted.await)
     }
 
@@ -169,7 +192,8 @@ impl Api for Service {
     }
 
     async fn follow(&self, request: Request<FollowRequest>) -> GrpcResult<Self::FollowStream> {
-        let follow = self.operations.follow(request.into_inner());
+        let operations = self.operations.for_request(request.extensions());
+        let follow = operations.follow(request.into_inner());
         respond("Follow", follow.map(stream))
     }
 }

@@ -1,7 +1,8 @@
 //! Keeps application requests and their responses within the pool `requests`.
 //!
 //! A request's namespace is unknown until its body is parsed. The owner of a small request is
-//! therefore its connection, and larger bodies have one owner per size class.
+//! therefore its connection, and larger bodies have one owner per size class. A token that is
+//! limited to namespaces owns all its requests and responses.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -24,6 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::json::batch;
 use super::scopes::Rule;
+use crate::api::caller::Caller;
 use crate::config::Scope;
 use crate::socketio::{Code, OperationError, Refusal};
 use crate::spelling;
@@ -57,13 +59,17 @@ fn overloaded() -> Refusal {
     )
 }
 
+/// The owner of a request's memory, if its token is limited to namespaces.
+fn token_owner(request: &Request) -> Option<String> {
+    let name = request.extensions().get::<Caller>()?.limited_name()?;
+    Some(format!("API token {name}"))
+}
+
 /// Reserves the fixed cost of a request. Each connection can always run a few small ones.
 pub(super) fn admit(pool: &Arc<Pool>, request: &Request) -> Result<Reservation, Refusal> {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
-    let owner = format!(
-        "API caller at port {}",
-        peer.map_or(0, |peer| peer.0.port())
-    );
+    let port = peer.map_or(0, |peer| peer.0.port());
+    let owner = token_owner(request).unwrap_or_else(|| format!("API caller at port {port}"));
     let bytes = limits::API_CALL_BYTES;
     pool.try_reserve_above(4 * bytes, &owner, bytes)
         .ok_or_else(overloaded)
@@ -77,10 +83,12 @@ pub(super) async fn serve(
     next: Next,
 ) -> Result<Response, Refusal> {
     let Admission { batches, turns, .. } = &memory.admission;
+    let caller = Caller::of(request.extensions());
     let rejects = |start: &[u8]| {
         rule.path == batch::PATH
             && batch::first_namespace(start)
-                .is_some_and(|it| batches.rejects(&spelling::namespace(it)))
+                .map(spelling::namespace)
+                .is_some_and(|it| caller.may_use(&it) && batches.rejects(&it))
     };
     let response = run(&memory.requests, rule.scope, request, &rejects, |it| {
         next.run(it)
@@ -107,12 +115,13 @@ async fn run<F: Future<Output = Response>>(
         Some(Ok(bytes @ ..=limits::UPLOAD_ALLOWANCE_BYTES)) => memory.resize(cost(bytes)),
         _ => Box::pin(receive(pool, &mut memory, &mut request, rejects)).await?,
     }
+    let owner = token_owner(&request);
     let response = handler(request).await;
     drop(memory);
     let is_small = |bytes| bytes <= limits::BURST_BYTES as u64;
     // Only a read can still be rejected as not applied.
     match scope == Scope::Read && !response.body().size_hint().exact().is_some_and(is_small) {
-        true => Box::pin(hold(pool, response)).await,
+        true => Box::pin(hold(pool, owner.as_deref(), response)).await,
         false => Ok(response),
     }
 }
@@ -150,7 +159,9 @@ async fn receive(
             discard(&mut body).await;
             return Err(OperationError::Overloaded.into());
         }
-        *memory = reserve(pool, request.version(), expected, &mut body).await?;
+        let owner = token_owner(request);
+        let owner = owner.as_deref();
+        *memory = reserve(pool, owner, request.version(), expected, &mut body).await?;
         received.reserve_exact(expected.saturating_sub(received.len()));
         let mut pace = Pace::starting_at(received.len());
         while received.len() <= BODY_BYTES_MAX {
@@ -159,7 +170,7 @@ async fn receive(
                 expected = BODY_BYTES_MAX.min(2 * received.len());
                 memory.resize(0);
                 *memory = pool
-                    .try_reserve(LARGE_REQUESTS, cost(expected))
+                    .try_reserve(owner.unwrap_or(LARGE_REQUESTS), cost(expected))
                     .ok_or_else(overloaded)?;
             }
             let step = pace.step(pool, read(&mut body, &mut received)).await;
@@ -187,14 +198,15 @@ async fn read(body: &mut Body, received: &mut Vec<u8>) -> Result<bool, Refusal> 
 
 async fn reserve(
     pool: &Arc<Pool>,
+    owner: Option<&str>,
     version: Version,
     bytes: usize,
     body: &mut Body,
 ) -> Result<Reservation, Refusal> {
-    let owner = match bytes {
+    let owner = owner.unwrap_or(match bytes {
         ..=limits::BURST_BYTES => "medium API requests",
         _ => LARGE_REQUESTS,
-    };
+    });
     // An HTTP/2 stream would buffer its whole window while it waits.
     if version == Version::HTTP_2 {
         return pool.try_reserve(owner, cost(bytes)).ok_or_else(overloaded);
@@ -213,7 +225,11 @@ async fn discard(body: &mut Body) {
 }
 
 /// Counts a large response until the caller has read it.
-async fn hold(pool: &Arc<Pool>, response: Response) -> Result<Response, Refusal> {
+async fn hold(
+    pool: &Arc<Pool>,
+    owner: Option<&str>,
+    response: Response,
+) -> Result<Response, Refusal> {
     if response.body().is_end_stream() {
         return Ok(response);
     }
@@ -228,7 +244,7 @@ async fn hold(pool: &Arc<Pool>, response: Response) -> Result<Response, Refusal>
         ..=limits::BURST_BYTES => stream::iter([data]).left_stream(),
         bytes => {
             let memory = pool
-                .try_reserve("API responses", bytes)
+                .try_reserve(owner.unwrap_or("API responses"), bytes)
                 .ok_or_else(overloaded)?;
             ReceiverStream::new(download(pool, memory.attach(data))).right_stream()
         }

@@ -17,9 +17,12 @@ use tokio::sync::watch;
 
 use super::admission::{self, is_grpc};
 use super::error::HttpError;
+use super::forward::names_node;
 use super::json::follow;
 use super::scopes::{Rule, rule};
+use super::shares::Shares;
 use super::until::until;
+use crate::api::caller::Caller;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Principal, Scope};
 use crate::socketio::Refusal;
@@ -52,6 +55,7 @@ pub(crate) struct ApiAuth {
     mode: AccessMode,
     open: ApiOpen,
     memory: Arc<Memory>,
+    shares: Arc<Shares>,
 }
 
 /// Like [`Access`], but the tokens can be reloaded.
@@ -63,7 +67,7 @@ enum AccessMode {
 }
 
 /// The authenticated caller and its token. `None` if no tokens are configured.
-type Caller = Option<(Arc<Principal>, String)>;
+type Authenticated = Option<(Arc<Principal>, String)>;
 
 impl ApiAuth {
     /// Uses a fixed access mode, whose tokens never change.
@@ -86,6 +90,7 @@ impl ApiAuth {
             mode,
             open,
             memory: Memory::of_machine(),
+            shares: Arc::default(),
         }
     }
 
@@ -95,7 +100,7 @@ impl ApiAuth {
         Self { memory, ..self }
     }
 
-    /// Whether `token` currently grants `scope`.
+    /// Whether `token` currently grants `scope` in all namespaces.
     pub(crate) fn grants(&self, token: &str, scope: Scope) -> bool {
         match &self.mode {
             AccessMode::Open => true,
@@ -103,7 +108,7 @@ impl ApiAuth {
             AccessMode::Tokens(tokens) => {
                 let tokens = tokens.borrow();
                 let principal = tokens.principal(token);
-                principal.is_some_and(|principal| principal.scopes.has(scope))
+                principal.is_some_and(|it| it.scopes.has(scope) && !it.is_limited())
             }
         }
     }
@@ -121,11 +126,17 @@ impl ApiAuth {
     }
 
     /// Authorizes an admin command. Without configured tokens, every command passes.
-    fn authorize_admin(&self, headers: &HeaderMap, scope: Scope) -> Result<Caller, Refusal> {
-        match &self.mode {
-            AccessMode::Open | AccessMode::Closed => Ok(None),
-            AccessMode::Tokens(tokens) => authenticate(&tokens.borrow(), headers, scope).map(Some),
+    fn authorize_admin(&self, request: &Request, rule: Rule) -> Result<Authenticated, Refusal> {
+        let AccessMode::Tokens(tokens) = &self.mode else {
+            return Ok(None);
+        };
+        let (principal, token) = authenticate(&tokens.borrow(), request.headers(), rule.scope)?;
+        if !rule.is_namespaced {
+            Caller::new(&principal).check_unlimited("an operation on the whole cluster")?;
+        } else if principal.is_limited() && names_node(request) {
+            Caller::new(&principal).check_unlimited("the parameter node")?;
         }
+        Ok(Some((principal, token)))
     }
 
     /// Rejects a membership command from another machine if this production node has no tokens.
@@ -145,22 +156,29 @@ impl ApiAuth {
     }
 
     /// Authorizes an application request.
-    fn authorize(&self, headers: &HeaderMap, scope: Scope) -> Result<Caller, Refusal> {
+    fn authorize(&self, request: &Request, rule: Rule) -> Result<Authenticated, Refusal> {
         if let AccessMode::Closed = self.mode {
             metrics::api_refusals("-", "closed").increment(1);
             return Err(Refusal::forbidden(
                 "in production, the API rejects this request until --api-token-file is set",
             ));
         }
-        self.authorize_admin(headers, scope)
+        self.authorize_admin(request, rule)
     }
 
     /// Authorizes and runs an application request. When a stream's token loses its scope, the
     /// stream ends in both directions. Otherwise a backend could keep sending operations.
-    async fn run_request(&self, request: Request, next: Next) -> Result<Response, Refusal> {
+    async fn run_request(&self, mut request: Request, next: Next) -> Result<Response, Refusal> {
         let rule = rule(request.uri().path());
-        let known = self.authorize(request.headers(), rule.scope)?;
+        let known = self.authorize(&request, rule)?;
         log_request(known.as_ref(), &request, rule.scope);
+        let slot = match &known {
+            Some((principal, _)) if principal.is_limited() => {
+                request.extensions_mut().insert(Caller::new(principal));
+                Some(self.shares.take(&principal.name, rule)?)
+            }
+            _ => None,
+        };
         if !rule.is_stream {
             return admission::serve(&self.memory, rule, request, next).await;
         }
@@ -170,11 +188,13 @@ impl ApiAuth {
         };
         // Both directions share one future. Otherwise the request could end first, and the handler
         // would then end the response with a successful status.
-        let revoked = revoked(tokens.clone(), token, rule.scope).shared();
+        let revoked = revoked(tokens.clone(), token, rule.scope, Arc::clone(&principal)).shared();
         let trailers = is_grpc(&request).then(revoked_trailers);
         let path = request.uri().path().to_owned();
         let request = request.map(|body| until(body, revoked.clone(), None));
         let over = async move {
+            // The response body owns this future, so the slot lasts as long as the stream.
+            let _slot = slot;
             revoked.await;
             let by = &principal.name;
             tracing::info!(
@@ -228,7 +248,7 @@ fn authenticate(
     };
     if !principal.scopes.has(scope) {
         let (name, scope_name) = (&principal.name, scope.name());
-        metrics::api_refusals(name.clone(), scope_name).increment(1);
+        metrics::api_refusals(principal.label(), scope_name).increment(1);
         return Err(Refusal::forbidden(format!(
             "the token {name} lacks the scope {scope_name}"
         )));
@@ -236,12 +256,17 @@ fn authenticate(
     Ok((Arc::clone(principal), token.to_owned()))
 }
 
-/// Completes when `token` no longer grants `scope`.
-async fn revoked(mut tokens: watch::Receiver<ApiTokens>, token: String, scope: Scope) {
+/// Completes when `token` no longer grants `scope`, or has lost a namespace that it had `before`.
+async fn revoked(
+    mut tokens: watch::Receiver<ApiTokens>,
+    token: String,
+    scope: Scope,
+    before: Arc<Principal>,
+) {
     while tokens.changed().await.is_ok() {
         let tokens = tokens.borrow_and_update();
         let principal = tokens.principal(&token);
-        if !principal.is_some_and(|principal| principal.scopes.has(scope)) {
+        if !principal.is_some_and(|it| it.scopes.has(scope) && it.has_namespaces_of(&before)) {
             return;
         }
     }
@@ -278,10 +303,10 @@ fn log_request(known: Option<&(Arc<Principal>, String)>, request: &Request, scop
 
 /// Middleware for the routes that need no token unless the operator restricts them.
 pub(super) async fn open(State(auth): State<ApiAuth>, request: Request, next: Next) -> Response {
-    let Rule { scope, path, .. } = rule(request.uri().path());
-    let known = match auth.is_open(path) {
+    let rule = rule(request.uri().path());
+    let known = match auth.is_open(rule.path) {
         true => Ok(None),
-        false => auth.authorize(request.headers(), scope),
+        false => auth.authorize(&request, rule),
     };
     match known {
         Ok(_) => next.run(request).await,
@@ -295,11 +320,11 @@ pub(super) async fn admin_commands(
     request: Request,
     next: Next,
 ) -> Response {
-    let scope = rule(request.uri().path()).scope;
+    let rule = rule(request.uri().path());
     let allowed = auth.check_caller(&request);
-    match allowed.and_then(|()| auth.authorize_admin(request.headers(), scope)) {
+    match allowed.and_then(|()| auth.authorize_admin(&request, rule)) {
         Ok(known) => {
-            log_request(known.as_ref(), &request, scope);
+            log_request(known.as_ref(), &request, rule.scope);
             next.run(request).await
         }
         Err(refusal) => HttpError::from(refusal).into_response(),

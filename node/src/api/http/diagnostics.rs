@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use axum::http::Extensions;
 use axum::routing::{MethodRouter, get};
 use axum::{Json, Router};
 use roomcast_platform::denials::{self, Denial};
@@ -15,12 +16,15 @@ use serde::Serialize;
 use super::error::HttpError;
 use super::parameters::{Parameters, RawQuery};
 use super::route_list::all;
+use crate::api::caller::Caller;
 use crate::api::messages;
+use crate::config::TokenNamespaces;
 use crate::diagnostics::{
-    Diagnostics, ExplainQuery, Explanation, NamespaceStats, Problems, SeriesReport, SocketProgress,
-    Subject,
+    Diagnostics, ExplainQuery, Explanation, NamespaceList, NamespaceQuery, Problems, SeriesReport,
+    SocketProgress, Subject,
 };
 use crate::socketio::{Code, Refusal};
+use crate::spelling;
 
 type Shared = Arc<Diagnostics>;
 type JsonResult<T> = Result<Json<T>, HttpError>;
@@ -96,32 +100,31 @@ async fn slow(State(diagnostics): State<Shared>, raw_query: RawQuery) -> JsonRes
     Ok(Json(SlowList { slow }))
 }
 
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct NamespaceList {
-    namespaces: Vec<NamespaceStats>,
-    next: Option<String>,
-}
-
 async fn namespaces(
     State(diagnostics): State<Shared>,
+    extensions: Extensions,
     raw_query: RawQuery,
 ) -> JsonResult<NamespaceList> {
     let mut query = Parameters::of(raw_query)?;
-    let limit = messages::limit(query.limit()?, limits::SOCKETS_PAGE_MAX)?;
-    let (after, search) = (query.one("after")?, query.one("search")?);
+    let caller = Caller::of(&extensions);
+    let pattern = match (
+        query.one("namespace")?,
+        caller.namespaces().map(TokenNamespaces::patterns),
+    ) {
+        (Some(given), _) => spelling::namespace(given),
+        (None, Some([only])) => only.clone(),
+        (None, _) => "/*".to_owned(),
+    };
+    caller.check(&pattern)?;
+    let wanted = NamespaceQuery {
+        namespace: Some(pattern),
+        search: query.one("search")?,
+        sort: query.one("sort")?,
+        after: query.one("after")?,
+        limit: messages::limit(query.limit()?, limits::SOCKETS_PAGE_MAX)?,
+    };
     query.end()?;
-    let search = search.unwrap_or_default().to_lowercase();
-    let mut namespaces = diagnostics.namespaces().await.map_err(unavailable)?;
-    namespaces.retain(|of| {
-        let is_later = after.as_ref().is_none_or(|after| of.name > *after);
-        is_later && of.name.to_lowercase().contains(&search)
-    });
-    let has_more = namespaces.len() > limit;
-    namespaces.truncate(limit);
-    let last = namespaces.last().filter(|_| has_more);
-    let next = last.map(|of| of.name.clone());
-    Ok(Json(NamespaceList { namespaces, next }))
+    Ok(Json(diagnostics.namespaces(&wanted).await?))
 }
 
 async fn explain(

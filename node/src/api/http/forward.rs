@@ -1,5 +1,6 @@
 //! Forwards API requests to another node. Node 3 serves a request with `node=3` in its query,
 //! whichever node received it. The receiving node authorizes the request before it forwards it.
+//! The other node does not learn the token, so a token that is limited to namespaces is rejected.
 
 use std::sync::Arc;
 
@@ -119,6 +120,11 @@ async fn route_request(nodes: &dyn Forwarding, request: Request) -> Result<Desti
             Destination::Local(Request::from_parts(parts, Body::from(body)))
         }
     })
+}
+
+/// Whether a request has the `node` parameter.
+pub(super) fn names_node(request: &Request) -> bool {
+    !matches!(target_node(request), Ok(None))
 }
 
 /// Returns the node that a request names, and the request's path without the `node` parameter.

@@ -6,6 +6,7 @@
 //! - `auth`: authenticates and authorizes requests.
 //! - `admission`: keeps requests and responses within the node's memory.
 //! - `scopes`: the token scope that each route requires.
+//! - `shares`: a limited token's share of the concurrent requests and streams.
 //! - `until`: ends a stream when its token is revoked.
 //! - `forward`: forwards `?node=` requests to another node.
 //! - `node`: the handle to the running node.
@@ -39,6 +40,7 @@ mod routes;
 mod scopes;
 mod serve;
 pub(crate) mod settings;
+mod shares;
 mod status;
 mod status_hosts;
 mod until;

@@ -10,6 +10,16 @@ pub(super) struct Rule {
     pub(super) scope: Scope,
     /// The response is a stream, so it can outlive the token that opened it.
     pub(super) is_stream: bool,
+    /// A token that is limited to namespaces may use the path. Its handler must check every
+    /// namespace with [`crate::api::caller::Caller`].
+    pub(super) is_namespaced: bool,
+}
+
+impl Rule {
+    const fn namespaced(mut self) -> Self {
+        self.is_namespaced = true;
+        self
+    }
 }
 
 const fn unary(path: &'static str, scope: Scope) -> Rule {
@@ -17,6 +27,7 @@ const fn unary(path: &'static str, scope: Scope) -> Rule {
         path,
         scope,
         is_stream: false,
+        is_namespaced: false,
     }
 }
 
@@ -25,6 +36,7 @@ const fn stream(path: &'static str, scope: Scope) -> Rule {
         path,
         scope,
         is_stream: true,
+        is_namespaced: false,
     }
 }
 
@@ -33,8 +45,8 @@ pub(super) const RULES: &[Rule] = &[
     unary("/metrics", Read),
     unary("/v1/status", Read),
     unary("/v1/problems", Read),
-    unary("/v1/openapi.json", Read),
-    unary("/v1/namespaces", Read),
+    unary("/v1/openapi.json", Read).namespaced(),
+    unary("/v1/namespaces", Read).namespaced(),
     unary("/v1/series", Read),
     unary("/v1/refused", Operate),
     unary("/v1/slow", Operate),
@@ -47,42 +59,60 @@ pub(super) const RULES: &[Rule] = &[
     unary("/v1/preview-settings", Operate),
     unary("/v1/confirm-settings", Operate),
     stream("/v1/backup", Operate),
-    unary("/v1/publish", Publish),
-    unary("/v1/publish-batch", Publish),
-    unary("/v1/emit-with-ack", Publish),
-    unary("/v1/server-side-emit", Publish),
-    unary("/v1/sockets-join", Sockets),
-    unary("/v1/sockets-leave", Sockets),
-    unary("/v1/disconnect-sockets", Sockets),
-    unary("/v1/set-data", Sockets),
+    unary("/v1/publish", Publish).namespaced(),
+    unary("/v1/publish-batch", Publish).namespaced(),
+    unary("/v1/emit-with-ack", Publish).namespaced(),
+    unary("/v1/server-side-emit", Publish).namespaced(),
+    unary("/v1/sockets-join", Sockets).namespaced(),
+    unary("/v1/sockets-leave", Sockets).namespaced(),
+    unary("/v1/disconnect-sockets", Sockets).namespaced(),
+    unary("/v1/set-data", Sockets).namespaced(),
     unary("/v1/revoke", Sockets),
     unary("/v1/lift-revocation", Sockets),
-    unary("/v1/delete-event", Sockets),
+    unary("/v1/delete-event", Sockets).namespaced(),
     unary("/v1/revocations", Read),
-    unary("/v1/sockets", Read),
-    unary("/v1/members", Read),
-    unary("/v1/rooms", Read),
-    unary("/v1/history", Read),
-    stream("/v1/follow", Read),
-    unary("/roomcast.v1.Api/Publish", Publish),
-    unary("/roomcast.v1.Api/PublishBatch", Publish),
-    unary("/roomcast.v1.Api/EmitWithAck", Publish),
-    unary("/roomcast.v1.Api/ServerSideEmit", Publish),
-    unary("/roomcast.v1.Api/SocketsJoin", Sockets),
-    unary("/roomcast.v1.Api/SocketsLeave", Sockets),
-    unary("/roomcast.v1.Api/DisconnectSockets", Sockets),
-    unary("/roomcast.v1.Api/SetData", Sockets),
+    unary("/v1/sockets", Read).namespaced(),
+    unary("/v1/members", Read).namespaced(),
+    unary("/v1/rooms", Read).namespaced(),
+    unary("/v1/history", Read).namespaced(),
+    stream("/v1/follow", Read).namespaced(),
+    unary("/roomcast.v1.Api/Publish", Publish).namespaced(),
+    unary("/roomcast.v1.Api/PublishBatch", Publish).namespaced(),
+    unary("/roomcast.v1.Api/EmitWithAck", Publish).namespaced(),
+    unary("/roomcast.v1.Api/ServerSideEmit", Publish).namespaced(),
+    unary("/roomcast.v1.Api/SocketsJoin", Sockets).namespaced(),
+    unary("/roomcast.v1.Api/SocketsLeave", Sockets).namespaced(),
+    unary("/roomcast.v1.Api/DisconnectSockets", Sockets).namespaced(),
+    unary("/roomcast.v1.Api/SetData", Sockets).namespaced(),
     unary("/roomcast.v1.Api/Revoke", Sockets),
     unary("/roomcast.v1.Api/LiftRevocation", Sockets),
-    unary("/roomcast.v1.Api/DeleteEvent", Sockets),
+    unary("/roomcast.v1.Api/DeleteEvent", Sockets).namespaced(),
     unary("/roomcast.v1.Api/Revocations", Read),
-    unary("/roomcast.v1.Api/FetchSockets", Read),
-    unary("/roomcast.v1.Api/Members", Read),
-    unary("/roomcast.v1.Api/Rooms", Read),
-    unary("/roomcast.v1.Api/History", Read),
+    unary("/roomcast.v1.Api/FetchSockets", Read).namespaced(),
+    unary("/roomcast.v1.Api/Members", Read).namespaced(),
+    unary("/roomcast.v1.Api/Rooms", Read).namespaced(),
+    unary("/roomcast.v1.Api/History", Read).namespaced(),
     unary("/roomcast.v1.Api/Status", Read),
-    stream("/roomcast.v1.Api/Follow", Read),
-    stream("/roomcast.v1.Backend/Serve", Backend),
+    stream("/roomcast.v1.Api/Follow", Read).namespaced(),
+    stream("/roomcast.v1.Backend/Serve", Backend).namespaced(),
+    unary("/v1/close-namespaces", Operate),
+    unary("/v1/open-namespaces", Operate),
+    unary("/v1/purge-namespaces", Operate),
+    unary("/v1/begin-split", Operate),
+    unary("/v1/abandon-split", Operate),
+    unary("/v1/release-split", Operate),
+    unary("/v1/accept-split", Operate),
+    unary("/v1/fences", Read).namespaced(),
+    unary("/v1/renew-tokens", Sockets).namespaced(),
+    unary("/roomcast.v1.Namespaces/CloseNamespaces", Operate),
+    unary("/roomcast.v1.Namespaces/OpenNamespaces", Operate),
+    unary("/roomcast.v1.Namespaces/PurgeNamespaces", Operate),
+    unary("/roomcast.v1.Namespaces/BeginSplit", Operate),
+    unary("/roomcast.v1.Namespaces/AbandonSplit", Operate),
+    unary("/roomcast.v1.Namespaces/ReleaseSplit", Operate),
+    unary("/roomcast.v1.Namespaces/AcceptSplit", Operate),
+    unary("/roomcast.v1.Namespaces/Fences", Read).namespaced(),
+    unary("/roomcast.v1.Namespaces/RenewTokens", Sockets).namespaced(),
 ];
 
 /// Returns the scope that `path` requires.
@@ -91,7 +121,7 @@ pub(crate) fn scope_of(path: &str) -> Scope {
 }
 
 /// Returns the rule for `path`. An unlisted path is an application's own route or does not exist.
-/// It requires the `operate` scope.
+/// It requires the `operate` scope for all namespaces.
 pub(super) fn rule(path: &str) -> Rule {
     let known = RULES.iter().find(|rule| rule.path == path);
     known.copied().unwrap_or(stream("", Operate))

@@ -22,7 +22,9 @@ pub(crate) use answers::{answers, server_answers};
 pub(crate) use event::{Payload, event_of, handled_event_of, json, payload, text};
 pub(crate) use follow::followed;
 pub(crate) use lists::{member, remote_socket};
-pub(crate) use refusal::{error_of, http_status, not_found, refusal_status, unauthenticated};
+pub(crate) use refusal::{
+    error_of, grpc_code, http_error_of, http_status, not_found, refusal_status, unauthenticated,
+};
 pub use report::BackendReport;
 pub(crate) use target::{
     class, data, limit, names, namespace, offset, resume_offset, room, socket_id, target, timeout,

@@ -1,4 +1,5 @@
-//! Maps a [`Refusal`] to protobuf, gRPC and HTTP. The code and message are the same in all three.
+//! Maps a [`Refusal`] to protobuf, gRPC and HTTP. The code and message are the same in all three,
+//! except as [`grpc_code`] describes.
 
 use http::StatusCode;
 use roomcast_proto::api;
@@ -22,12 +23,32 @@ pub(crate) fn unauthenticated(message: &'static str) -> Refusal {
     Refusal::new(Code::Other("unauthenticated"), message)
 }
 
-/// Converts an error for use inside a response message.
+/// Returns the code that a gRPC client or a backend gets.
+///
+/// They connect to one cell, and the SDKs retry `unavailable` in a queue for all namespaces. A
+/// namespace that leaves the cell would block that queue forever. HTTP retries follow the route.
+pub(crate) fn grpc_code(refusal: &Refusal) -> Code {
+    match refusal.needs_other_cell() {
+        true => Code::Other("namespace_moving"),
+        false => refusal.code,
+    }
+}
+
+/// Converts an error for use inside a gRPC message.
 pub(crate) fn error_of(refusal: &Refusal) -> api::Error {
+    error_with(grpc_code(refusal), refusal)
+}
+
+/// Converts an error for use inside an HTTP response.
+pub(crate) fn http_error_of(refusal: &Refusal) -> api::Error {
+    error_with(refusal.code, refusal)
+}
+
+fn error_with(code: Code, refusal: &Refusal) -> api::Error {
     api::Error {
-        code: refusal.code.word().to_owned(),
+        code: code.word().to_owned(),
         message: refusal.message.to_string(),
-        retry_after_ms: retry_after_ms(refusal.code.word()),
+        retry_after_ms: retry_after_ms(code.word()),
     }
 }
 
@@ -37,7 +58,8 @@ pub(crate) fn error_of(refusal: &Refusal) -> api::Error {
 /// connection generates the same status locally, without [`CODE_METADATA`]. In that case the
 /// outcome is unknown.
 pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
-    let code = match refusal.code {
+    let code = grpc_code(refusal);
+    let status = match code {
         Code::Invalid | Code::TooLarge => Grpc::InvalidArgument,
         Code::UnknownEvent => Grpc::Unimplemented,
         Code::Forbidden => Grpc::PermissionDenied,
@@ -45,16 +67,18 @@ pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
         Code::Unavailable => Grpc::Unavailable,
         // gRPC defines this status as "may have completed".
         Code::UnknownOutcome | Code::Timeout => Grpc::DeadlineExceeded,
-        Code::KeyReused => Grpc::FailedPrecondition,
+        Code::KeyReused | Code::Other("namespace_closed" | "namespace_moving" | "conflict") => {
+            Grpc::FailedPrecondition
+        }
         Code::Internal => Grpc::Internal,
         Code::Other("unauthenticated") => Grpc::Unauthenticated,
         Code::Other("not_found") => Grpc::NotFound,
         Code::Other(_) => Grpc::Unknown,
     };
-    let mut status = Status::new(code, refusal.message.to_string());
-    let code_name = MetadataValue::from_static(refusal.code.word());
+    let mut status = Status::new(status, refusal.message.to_string());
+    let code_name = MetadataValue::from_static(code.word());
     status.metadata_mut().insert(CODE_METADATA, code_name);
-    if let Some(ms) = retry_after_ms(refusal.code.word()) {
+    if let Some(ms) = retry_after_ms(code.word()) {
         status.metadata_mut().insert(RETRY_METADATA, ms.into());
     }
     status
@@ -66,7 +90,7 @@ pub(crate) fn http_status(code: Code) -> StatusCode {
         Code::Invalid => StatusCode::BAD_REQUEST,
         Code::Forbidden => StatusCode::FORBIDDEN,
         Code::UnknownEvent | Code::Other("not_found") => StatusCode::NOT_FOUND,
-        Code::KeyReused => StatusCode::CONFLICT,
+        Code::KeyReused | Code::Other("namespace_closed" | "conflict") => StatusCode::CONFLICT,
         Code::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         Code::Overloaded | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::UnknownOutcome | Code::Timeout => StatusCode::GATEWAY_TIMEOUT,

@@ -277,3 +277,22 @@ fn check_refusal(refusal: &Refusal, word: &str, grpc: tonic::Code, http: u16) {
         retry
     );
 }
+
+#[test]
+fn only_grpc_reports_a_move_to_another_cell_as_permanent() {
+    use roomcast_state::Fence::{Arriving, Elsewhere, Leaving};
+    for (fence, word, status) in [
+        (Leaving, "namespace_moving", tonic::Code::FailedPrecondition),
+        (
+            Elsewhere,
+            "namespace_moving",
+            tonic::Code::FailedPrecondition,
+        ),
+        (Arriving, "unavailable", tonic::Code::Unavailable),
+    ] {
+        let refusal = Refusal::fenced(fence);
+        assert_eq!(refusal_status(&refusal).code(), status);
+        assert_eq!(error_of(&refusal).code, word);
+        assert_eq!(http_error_of(&refusal).code, "unavailable");
+    }
+}

@@ -6,6 +6,7 @@ use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
 use super::{Operations, check_level};
 use crate::api::messages;
 use crate::socketio::Refusal;
+use crate::socketio::rooms::boundary;
 
 impl Operations {
     /// Removes an event from history and replay. Fails with `not_found` if it is not retained.
@@ -14,9 +15,12 @@ impl Operations {
         request: DeleteEventRequest,
     ) -> Result<DeleteEventResponse, Refusal> {
         let io = self.io(request.namespace)?;
-        let offset = messages::offset("offset", &request.offset)?;
+        let offset = messages::resume_offset("offset", &request.offset)?;
         check_level(&io, LEVEL_OF_UNTRUSTED_USERS)?;
-        match io.delete_event(offset).await {
+        if boundary::preceding(offset).is_some() {
+            return Err(messages::not_found("this offset names no stored event"));
+        }
+        match io.delete_event(offset.event()).await {
             Ok(true) => Ok(DeleteEventResponse {}),
             Ok(false) => Err(messages::not_found(
                 "the namespace retains no event at this offset",

@@ -37,6 +37,7 @@ impl Operations {
         request: ServerSideEmitRequest,
     ) -> Result<ServerSideEmitResponse, Refusal> {
         let io = self.io(request.namespace)?;
+        io.check_writable()?;
         let timeout = messages::timeout(request.timeout_ms)?;
         let event = messages::payload(request.event)?;
         if !event.attachments.is_empty() {

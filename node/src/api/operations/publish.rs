@@ -7,7 +7,7 @@ use futures_util::{FutureExt, future};
 use roomcast_platform::admission::Work;
 use roomcast_platform::edge;
 use roomcast_proto::api::{
-    PublishBatchResponse, PublishRequest, PublishResponse,
+    self, PublishBatchResponse, PublishRequest, PublishResponse,
     publish_batch_response::{Outcome, outcome},
 };
 use roomcast_types::limits;
@@ -51,7 +51,12 @@ impl Operations {
             return Ok(None);
         };
         let namespace = namespace.and_then(|name| messages::namespace(name).ok());
-        let io = io.of(namespace.as_deref().unwrap_or("/"));
+        let namespace = namespace.as_deref().unwrap_or("/");
+        let io = io.of(match self.caller.namespaces() {
+            // The batch must not occupy the gate of a namespace that its token lacks.
+            Some(own) if !own.cover(namespace) => own.patterns()[0].as_str(),
+            _ => namespace,
+        });
         let units = count.clamp(1, limits::BATCH_OPS_MAX);
         let work = io.admission().batches.enter(io.namespace(), units).await;
         let work = work.ok_or(OperationError::Overloaded)?;
@@ -68,6 +73,7 @@ impl Operations {
         &self,
         requests: Vec<Result<PublishRequest, Refusal>>,
         work: Option<Work>,
+        error_of: fn(&Refusal) -> api::Error,
     ) -> Result<PublishBatchResponse, Refusal> {
         if requests.len() > limits::PUBLISH_BATCH_MAX {
             let max = limits::PUBLISH_BATCH_MAX;
@@ -93,7 +99,7 @@ impl Operations {
         let outcomes = outcomes.into_iter().map(|outcome| Outcome {
             outcome: Some(match outcome {
                 Ok(published) => outcome::Outcome::Published(published),
-                Err(refusal) => outcome::Outcome::Error(messages::error_of(&refusal)),
+                Err(refusal) => outcome::Outcome::Error(error_of(&refusal)),
             }),
         });
         Ok(PublishBatchResponse {
@@ -105,6 +111,9 @@ impl Operations {
         let target = messages::target(request.target)?;
         check_names(&io, &target)?;
         let class = messages::class(request.class)?;
+        if class != Class::Logged {
+            io.check_writable()?;
+        }
         check_key(class, request.key.as_deref())?;
         let event = messages::payload(request.event)?;
         let broadcast = io.publish(target).key(request.key);

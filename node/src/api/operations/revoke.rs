@@ -10,9 +10,9 @@ use roomcast_proto::api::{
 use roomcast_state::{LEVEL_OF_UNTRUSTED_USERS, Revoked};
 use roomcast_types::limits;
 
-use super::{Operations, check_level, to_refusal};
+use super::{Operations, check_level};
 use crate::api::messages;
-use crate::socketio::{Refusal, Revocation};
+use crate::socketio::{OperationError, Refusal, Revocation};
 
 /// The reason why the state machine rejects a revocation that passed validation here.
 const INVALID: &str = "more than 100,000 sessions would end";
@@ -33,10 +33,11 @@ impl Operations {
         if retention > limits::REVOCATION_KEPT_MAX {
             return Err(Refusal::invalid("for must be at most 366 days"));
         }
-        let io = self.io(String::new())?;
+        let io = self.cluster()?;
         match io.revoke(revocation.kept_for(retention)).await {
             Ok(()) => Ok(RevokeResponse {}),
-            Err(error) => Err(to_refusal(&io, error, INVALID)),
+            Err(OperationError::Invalid) => Err(Refusal::invalid(INVALID)),
+            Err(error) => Err(io.cluster_refusal(error)),
         }
     }
 
@@ -51,12 +52,12 @@ impl Operations {
             None => return Err(Refusal::invalid("identity or token is missing")),
         };
         revocation.target().map_err(Refusal::invalid)?;
-        let io = self.io(String::new())?;
+        let io = self.cluster()?;
         check_level(&io, LEVEL_OF_UNTRUSTED_USERS)?;
         match io.lift_revocation(revocation).await {
             Ok(true) => Ok(LiftRevocationResponse {}),
             Ok(false) => Err(messages::not_found("there is no such revocation")),
-            Err(error) => Err(io.refusal(error)),
+            Err(error) => Err(io.cluster_refusal(error)),
         }
     }
 
@@ -72,7 +73,7 @@ impl Operations {
             Some(("token", id)) => Some(Revoked::Token(id.into())),
             _ => return Err(Refusal::invalid("after must be the `next` of a page")),
         };
-        let io = self.io(String::new())?;
+        let io = self.cluster()?;
         let page = io.revocations_after(after, limit + 1).await?;
         let last = page.get(limit - 1).filter(|_| page.len() > limit);
         let next = match last.map(|last| (&last.identity, &last.token)) {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use roomcast_proto::api::{
-    DisconnectSocketsRequest, OperationResponse, SetDataRequest, SocketsJoinRequest,
-    SocketsLeaveRequest, Target,
+    DisconnectSocketsRequest, OperationResponse, RenewTokensRequest, RenewTokensResponse,
+    SetDataRequest, SocketsJoinRequest, SocketsLeaveRequest, Target,
 };
 
 use super::{Operations, check_lengths, check_names, to_refusal};
@@ -54,7 +54,8 @@ impl Operations {
         request: DisconnectSocketsRequest,
     ) -> Result<OperationResponse, Refusal> {
         let (io, sockets) = self.selected(request.namespace, request.target)?;
-        let operation = sockets.disconnect_sockets(request.close);
+        let close = request.close && self.caller.may_close_connections();
+        let operation = sockets.disconnect_sockets(close);
         done(&io, operation, DISCONNECT_INVALID).await
     }
 
@@ -75,6 +76,17 @@ impl Operations {
             Err(OperationError::Gone) => Err(messages::not_found("there is no such socket")),
             Err(error) => Err(to_refusal(&io, error, "data is too long")),
         }
+    }
+
+    /// Asks the connected clients of one identity to renew their tokens.
+    pub(crate) async fn renew_tokens(
+        &self,
+        request: RenewTokensRequest,
+    ) -> Result<RenewTokensResponse, Refusal> {
+        let io = self.io(request.namespace)?;
+        io.check_writable()?;
+        io.request_token_renewal(&request.identity).await?;
+        Ok(RenewTokensResponse {})
     }
 
     fn selected(

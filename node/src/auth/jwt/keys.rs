@@ -89,6 +89,10 @@ impl Keys {
     pub(crate) fn set(text: &str) -> Result<Self, String> {
         let (mut all, mut warnings) = (Vec::new(), Vec::new());
         for (entry, number) in jwks::entries(text)?.iter().zip(1..) {
+            if entry["d"].is_string() {
+                let warning = format!("key {number} is a private key; expected: its public key");
+                warnings.insert(0, warning);
+            }
             match jwks::key(entry) {
                 Ok(key) => all.push(key),
                 Err(why) => warnings.push(format!("key {number} is skipped because it {why}")),

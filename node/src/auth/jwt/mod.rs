@@ -40,6 +40,9 @@ const TOKEN_BYTES_MAX: usize = 16 * 1024;
 
 const NOT_A_JWT: &str = "the token is not a JWT; request it with an audience, because providers \
     otherwise issue opaque tokens that only they can read";
+/// Such a text is not repaired, because two identities or organizations could become one.
+const CUT_TEXT: &str = "it has a text with an unpaired surrogate, such as a name that was cut \
+    inside an emoji; in JavaScript, call toWellFormed() on the text before signing";
 const UNSUPPORTED_ALGORITHM: &str = "its `alg` is not supported; expected: HS, RS, PS or ES with \
     256, 384 or 512, EdDSA or Ed25519";
 
@@ -85,11 +88,17 @@ impl Header {
 }
 
 /// Decodes the header or the payload of a token.
-fn decode_part<T: DeserializeOwned>(part: &str) -> Option<T> {
-    let json = BASE64_URL_SAFE_NO_PAD.decode(part).ok()?;
+fn decode_part<T: DeserializeOwned>(part: &str) -> Result<T, InvalidToken> {
+    let json = BASE64_URL_SAFE_NO_PAD.decode(part).unwrap_or_default();
     // serde would also fill a struct from an array.
     let is_object = json.trim_ascii_start().starts_with(b"{");
-    serde_json::from_slice(&json).ok().filter(|_| is_object)
+    match serde_json::from_slice(&json) {
+        Ok(decoded) if is_object => Ok(decoded),
+        Err(error) if error.to_string().contains("hex escape") => {
+            Err(InvalidToken::invalid(CUT_TEXT))
+        }
+        _ => Err(InvalidToken::with_message(NOT_A_JWT)),
+    }
 }
 
 /// A parsed token whose signature has not been verified.
@@ -143,8 +152,8 @@ impl<'a> UnverifiedToken<'a> {
             .filter(|_| text.bytes().all(is_token_byte));
         let (message, signature) = parts.ok_or_else(not_a_jwt)?;
         let (header, payload) = message.split_once('.').ok_or_else(not_a_jwt)?;
-        let header: Header = decode_part(header).ok_or_else(not_a_jwt)?;
-        let claims = Claims::new(decode_part(payload).ok_or_else(not_a_jwt)?);
+        let header: Header = decode_part(header)?;
+        let claims = Claims::new(decode_part(payload)?);
         let algorithm = Algorithm::named(&header.alg);
         let algorithm = algorithm.ok_or_else(|| InvalidToken::invalid(UNSUPPORTED_ALGORITHM))?;
         header.check_purpose(&claims)?;

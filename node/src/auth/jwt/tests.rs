@@ -383,3 +383,13 @@ fn fuzz_key_files_and_key_sets() {
         keys.is_ok()
     });
 }
+
+#[test]
+fn the_error_for_a_name_that_was_cut_inside_an_emoji_names_the_cause() {
+    for payload in [r#"{"name":"Ada \ud83d"}"#, r#"{"name":"\ude00"}"#] {
+        let parts = [r#"{"alg":"HS256"}"#, payload, ""];
+        let text = parts.map(|it| BASE64_URL_SAFE_NO_PAD.encode(it)).join(".");
+        let error = UnverifiedToken::read(&text).err().unwrap();
+        assert!(error.message.contains("unpaired surrogate"), "{error:?}");
+    }
+}

@@ -8,20 +8,24 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::rule::{Conditions, EventLimits, Rule};
-use super::{NamespaceRules, Permissions};
+use super::{Permissions, Rights, Section};
 
 impl Permissions {
     /// Returns the statements, each as a JSON array.
     pub(crate) fn statements(&self) -> BTreeSet<String> {
         let mut all = BTreeSet::new();
-        for (pattern, rules) in &self.namespaces {
-            let NamespaceRules {
+        for section in &self.sections {
+            let Section {
+                line: _,
+                header,
+                binding,
+                connect,
                 authenticated,
                 guests,
                 subscribers,
-            } = rules;
+            } = section;
             let mut add = |subject: &str, fact: Value| {
-                all.insert(json!([pattern.as_str(), subject, fact]).to_string());
+                all.insert(json!([header.as_str(), subject, fact]).to_string());
             };
             for (subject, rules) in [("users", Some(authenticated)), ("guests", guests.as_ref())] {
                 let Some(rules) = rules else { continue };
@@ -29,6 +33,13 @@ impl Permissions {
                 for fact in rules.iter().flat_map(facts) {
                     add(subject, fact);
                 }
+            }
+            // An earlier version reads the same header as literal text.
+            if binding.is_some() {
+                add("header", json!("bound"));
+            }
+            if let Some(rule) = connect {
+                add("connect", json!([rule.is_allowed, sorted(&rule.when)]));
             }
             if let Some(rule) = subscribers {
                 add("subscribers", json!([rule.is_allowed, sorted(&rule.when)]));
@@ -45,12 +56,17 @@ fn facts(rule: &Rule) -> Vec<Value> {
             names,
             bytes_max,
             forbids_except,
+            forbids_volatile,
         } = limits;
         let names: Option<BTreeSet<_>> = names.as_ref().map(|names| names.iter().collect());
-        json!([names, bytes_max, forbids_except])
+        match forbids_volatile {
+            true => json!([names, bytes_max, forbids_except, "stored"]),
+            false => json!([names, bytes_max, forbids_except]),
+        }
     });
+    let publishes = rule.rights.contains(Rights::PUBLISH);
     let fact = |right: &str| {
-        let limits = limits.as_ref().filter(|_| right == "publish");
+        let limits = limits.as_ref().filter(|_| right == "publish" || !publishes);
         json!([rule.key, right, sorted(&rule.when), limits])
     };
     let rights = rule.rights.to_string();
@@ -97,6 +113,11 @@ mod tests {
             "a = { allow = 'publish', events = ['e'] }",
             "a = { allow = 'publish', bytes_max = 1 }",
             "a = { allow = 'publish', except = false }",
+            "a = { allow = 'publish', volatile = false }",
+            "a = { allow = 'join', volatile = false }",
+            "connect = false",
+            "connect.when.n = 1",
+            "connect.when.n = 2",
         ];
         assert_eq!(
             BTreeSet::from(policies.map(statements)).len(),

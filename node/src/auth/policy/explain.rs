@@ -6,7 +6,7 @@ use super::grants::{Grants, TooMany};
 use super::parse::SUBSCRIBERS;
 use super::pattern::Room;
 use super::rule::{EventFacts, Rule, check_event_name};
-use super::{NamespaceRules, Permissions};
+use super::{Permissions, Section};
 use crate::auth::jwt::Claims;
 
 /// Something that a client tries to do.
@@ -18,6 +18,8 @@ pub(crate) enum Action<'a> {
     Publish(Room<'a>, EventFacts<'a>),
     /// Connect as a durable subscriber.
     Subscribe,
+    /// Connect to the namespace.
+    Connect,
 }
 
 /// The verdict on an action.
@@ -52,9 +54,10 @@ impl Permissions {
             ));
         };
         let Some(grants) = self.grants(namespace, claims)? else {
-            return Ok(Explanation::new(false, "the namespace allows no guests"));
+            return Ok(all.explain_connect(namespace, claims, false));
         };
         let (wanted, room, event) = match action {
+            Action::Connect => return Ok(all.explain_connect(namespace, claims, true)),
             Action::Subscribe => return Ok(all.explain_subscriber(claims)),
             Action::Use(wanted, room) => (wanted, room, None),
             Action::Publish(room, event) => match check_event_name(event.name, true) {
@@ -89,7 +92,10 @@ impl Permissions {
         }
         reasons.dedup();
         if check(&Grants::of(&[], &[], claims)?).is_ok() {
-            reasons.push("the token's `rooms` claim allows it".to_owned());
+            reasons.push(match check(&grants) {
+                Ok(()) => "the token's `rooms` claim allows it".to_owned(),
+                Err(problem) => format!("the token's `rooms` claim does not allow it: {problem}"),
+            });
         }
         if reasons.is_empty() {
             reasons.push("no line matches the room".to_owned());
@@ -100,6 +106,18 @@ impl Permissions {
         })
     }
 
+    /// Returns the file's headers, with a token's values in place of the claims that it has.
+    pub(crate) fn namespaces_of(&self, claims: Option<&Claims>) -> Vec<String> {
+        let names = |section: &Section| {
+            let bound = section.binding.as_ref().zip(claims);
+            let names = bound.map(|(binding, claims)| binding.names(claims));
+            names
+                .filter(|names| !names.is_empty())
+                .unwrap_or_else(|| vec![section.header.as_str().to_owned()])
+        };
+        self.sections.iter().flat_map(names).collect()
+    }
+
     /// Describes the rules that ignore a value of a claim because it is ambiguous.
     pub(crate) fn ignored_values(&self, namespace: &str, claims: Option<&Claims>) -> Vec<String> {
         let grants = self.grants(namespace, claims).ok().flatten();
@@ -107,7 +125,32 @@ impl Permissions {
     }
 }
 
-impl NamespaceRules {
+impl Section {
+    fn explain_connect(
+        &self,
+        namespace: &str,
+        claims: Option<&Claims>,
+        is_allowed: bool,
+    ) -> Explanation {
+        let mut checks = match claims {
+            Some(claims) => self.checks(namespace, claims),
+            None if is_allowed => Vec::new(),
+            None => return Explanation::new(false, "the namespace allows no guests"),
+        };
+        checks.retain(|(_, _, problem)| is_allowed || problem.is_some());
+        if checks.is_empty() {
+            checks.push((self.line, self.header.as_str(), None));
+        }
+        let reasons = checks
+            .into_iter()
+            .map(|(line, key, problem)| verdict(line, key, problem))
+            .collect();
+        Explanation {
+            is_allowed,
+            reasons,
+        }
+    }
+
     fn explain_subscriber(&self, claims: Option<&Claims>) -> Explanation {
         let Some(claims) = claims else {
             return Explanation::new(false, "a durable subscriber needs a token");
@@ -115,10 +158,7 @@ impl NamespaceRules {
         let Some(rule) = &self.subscribers else {
             return Explanation::new(true, format!("the namespace has no `{SUBSCRIBERS}` line"));
         };
-        let problem = match rule.is_allowed {
-            true => rule.when.unmet(claims).map(ToString::to_string),
-            false => Some("it is false".to_owned()),
-        };
+        let problem = rule.problem(claims);
         Explanation::new(problem.is_none(), verdict(rule.line, SUBSCRIBERS, problem))
     }
 }

@@ -37,6 +37,8 @@ pub struct Grants {
     sockets: Grant,
     /// Describes the values that yield no room.
     ignored: Vec<String>,
+    /// Whether the client may no longer be in the namespace, so that its room tokens are void.
+    pub(crate) is_void: bool,
 }
 
 /// The sum of the rules for one room or prefix.
@@ -49,17 +51,30 @@ struct Grant {
     publishes_anything: bool,
     /// The limits of the other rules that grant `publish`.
     limits: Vec<Arc<EventLimits>>,
+    /// Whether a rule has `volatile = false`.
+    forbids_volatile: bool,
 }
 
 impl Grant {
     fn add(&mut self, rights: Rights, limits: Option<&Arc<EventLimits>>) {
         self.rights = self.rights.and(rights);
-        self.publishes_anything |= rights.contains(Rights::PUBLISH) && limits.is_none();
-        self.limits.extend(limits.cloned());
+        self.forbids_volatile |= limits.is_some_and(|it| it.forbids_volatile);
+        if rights.contains(Rights::PUBLISH) {
+            self.publishes_anything |= limits.is_none();
+            self.limits.extend(limits.cloned());
+        }
     }
 }
 
 impl Grants {
+    /// Returns the grants of a connected client that the policy no longer admits.
+    pub(crate) fn void() -> Self {
+        Self {
+            is_void: true,
+            ..Self::default()
+        }
+    }
+
     /// Applies `rules` to a client. `all` has every rule of the namespace.
     pub(super) fn of(rules: &[Rule], all: &[&Rule], claims: &Claims) -> Result<Self, TooMany> {
         let mut grants = Self::default();
@@ -78,11 +93,13 @@ impl Grants {
                 return Err(TooMany);
             }
             let rights = Rights::parse_known(words.as_str().unwrap_or_default());
+            let is_limited = rights.contains(Rights::PUBLISH) && grants.forbids_volatile(name);
+            let limits = is_limited.then(|| Arc::new(EventLimits::only_stored()));
             grants
                 .rooms
                 .entry(name.clone())
                 .or_default()
-                .add(rights, None);
+                .add(rights, limits.as_ref());
         }
         Ok(grants)
     }
@@ -152,6 +169,13 @@ impl Grants {
     pub(crate) fn rights_in(&self, room: Room<'_>) -> Rights {
         self.matching(room)
             .fold(Rights::default(), |rights, grant| rights.and(grant.rights))
+    }
+
+    /// Whether a rule for the room has `volatile = false`. Room tokens and the `rooms` claim
+    /// cannot state limits, so they inherit this one.
+    pub(crate) fn forbids_volatile(&self, room: &str) -> bool {
+        self.matching(Room::Named(room))
+            .any(|grant| grant.forbids_volatile)
     }
 
     /// Checks that one rule allows all properties of an event.

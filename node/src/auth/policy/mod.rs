@@ -1,6 +1,6 @@
 //! The policy file, which says what clients of the built-in handler may do in which rooms.
 //!
-//! Everything that is not listed is forbidden.
+//! Everything that is not listed is forbidden. Restrictions on connecting hold for every handler.
 //!
 //! ```toml
 //! ["/"]
@@ -13,6 +13,8 @@
 //! ```
 //!
 //! - `parse`: reads the file into [`Permissions`].
+//! - `section`: which section applies to a namespace, and whom it admits.
+//! - `binding`: a header that binds its namespaces to claims.
 //! - `rule`: one rule, with its conditions and its limits on events.
 //! - `pattern`: the rooms that a rule applies to.
 //! - `ownership`: which value owns a room that several values could name.
@@ -21,6 +23,7 @@
 //! - `warnings`: finds probable mistakes in a valid policy.
 //! - `canonical`: the form in which nodes compare their policies.
 
+mod binding;
 mod canonical;
 mod explain;
 mod grants;
@@ -28,6 +31,7 @@ mod ownership;
 mod parse;
 mod pattern;
 mod rule;
+mod section;
 mod warnings;
 
 use std::path::Path;
@@ -36,37 +40,20 @@ pub(crate) use explain::Action;
 pub use grants::{Grants, TooMany};
 pub(crate) use pattern::Room;
 use roomcast_platform::files::text;
-use roomcast_types::namespace_pattern::NamespacePattern;
 pub use roomcast_types::rights::Rights;
 pub(crate) use rule::{EventFacts, Violation, check_event_name};
-use rule::{Rule, SubscriberRule};
+use section::Section;
 pub(crate) use warnings::has_placeholder;
 
 use crate::auth::jwt::Claims;
 
+/// The error message for an excluded client. It does not reveal the policy's conditions.
+pub(crate) const EXCLUDED: &str = "the policy file does not admit this client to this namespace";
+
 /// A parsed policy file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Permissions {
-    namespaces: Vec<(NamespacePattern, NamespaceRules)>,
-}
-
-/// The rules for the namespaces that match one name or pattern.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-struct NamespaceRules {
-    /// The rules for clients with a token.
-    authenticated: Vec<Rule>,
-    /// The rules for clients without a token. `None` rejects such clients.
-    guests: Option<Vec<Rule>>,
-    /// Restricts durable subscribers. With `None`, every client with a token may be one.
-    subscribers: Option<SubscriberRule>,
-}
-
-impl NamespaceRules {
-    /// Returns the rules for all clients. A value must stay out of the rooms of each.
-    fn all(&self) -> Vec<&Rule> {
-        let guests = self.guests.iter().flatten();
-        self.authenticated.iter().chain(guests).collect()
-    }
+    sections: Vec<Section>,
 }
 
 impl Permissions {
@@ -89,14 +76,31 @@ impl Permissions {
     /// Whether a namespace is listed, by name or by pattern.
     #[must_use]
     pub fn lists(&self, namespace: &str) -> bool {
-        self.rules(namespace).is_some()
+        self.sections.iter().any(|it| it.matches(namespace))
     }
 
     /// Whether a namespace admits clients without a token.
     #[must_use]
     pub fn takes_guests(&self, namespace: &str) -> bool {
         let rules = self.rules(namespace);
-        rules.is_some_and(|rules| rules.guests.is_some())
+        rules.is_some_and(|rules| rules.guests.is_some() && !rules.is_restricted())
+    }
+
+    /// Whether a header's claims or a `connect` line keep a client out of a namespace.
+    pub(crate) fn excludes(&self, namespace: &str, claims: Option<&Claims>) -> bool {
+        self.rules(namespace)
+            .is_some_and(|rules| rules.excludes(namespace, claims))
+    }
+
+    /// Identifies the customer that owns a namespace: by the header's first claim and its value, or
+    /// by the name of a restricted namespace that has a section of its own.
+    pub(crate) fn customer<'a>(&'a self, namespace: &'a str) -> Option<(&'a str, &'a str)> {
+        let rules = self.rules(namespace).filter(|it| it.is_restricted())?;
+        let is_named = namespace != "/" && rules.header.as_str() == namespace;
+        match &rules.binding {
+            Some(binding) => binding.first_value(namespace),
+            None => is_named.then_some(("", namespace)),
+        }
     }
 
     /// Returns what a client may do in a namespace, or `None` if it may not connect. A client
@@ -113,6 +117,7 @@ impl Permissions {
             return Ok(None);
         };
         match (claims, &rules.guests) {
+            _ if rules.excludes(namespace, claims) => Ok(None),
             (Some(claims), _) => Grants::of(&rules.authenticated, &rules.all(), claims).map(Some),
             (None, Some(guests)) => Grants::of(guests, &[], &Claims::default()).map(Some),
             (None, None) => Ok(None),
@@ -124,9 +129,7 @@ impl Permissions {
         let rule = self
             .rules(namespace)
             .and_then(|rules| rules.subscribers.as_ref());
-        rule.is_none_or(|rule| {
-            rule.is_allowed && claims.is_some_and(|claims| rule.when.unmet(claims).is_none())
-        })
+        rule.is_none_or(|rule| claims.is_some_and(|claims| rule.problem(claims).is_none()))
     }
 
     /// Returns the claims that a namespace's rules refer to and that `claims` lacks.
@@ -144,17 +147,12 @@ impl Permissions {
 
     /// Returns the namespace names and patterns as written in the file.
     pub fn namespaces(&self) -> impl Iterator<Item = &str> {
-        self.namespaces.iter().map(|(pattern, _)| pattern.as_str())
+        self.sections.iter().map(|it| it.header.as_str())
     }
 
     /// Returns the rules of the most specific name or pattern that matches.
-    fn rules(&self, namespace: &str) -> Option<&NamespaceRules> {
-        let matching = self.namespaces.iter().filter_map(|(pattern, rules)| {
-            let fit = pattern.fit(namespace)?;
-            Some((fit, rules))
-        });
-        let (_, rules) = matching.max_by_key(|(fit, _)| *fit)?;
-        Some(rules)
+    fn rules(&self, namespace: &str) -> Option<&Section> {
+        section::select(&self.sections, namespace)
     }
 }
 

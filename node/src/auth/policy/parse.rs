@@ -7,14 +7,18 @@ use roomcast_types::rights::Rights;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::Permissions;
+use super::binding::Binding;
 use super::pattern::Pattern;
-use super::rule::{Condition, Conditions, EventLimits, Rule, SubscriberRule};
-use super::{NamespaceRules, Permissions};
+use super::rule::{ClientRule, Condition, Conditions, EventLimits, Rule};
+use super::section::Section;
 
 /// The key of the table that holds a namespace's rules for clients without a token.
 const GUESTS: &str = "guests";
 /// The key that restricts durable subscribers. With a string as its value, it names a room.
 pub(super) const SUBSCRIBERS: &str = "durable_subscribers";
+/// The key that restricts connects. With rights as its value, it names a room.
+pub(super) const CONNECT: &str = "connect";
 
 const RULE_FORM: &str = "needs a quoted list of rights, for example \"join publish history\", or a \
     table such as { allow = \"publish\", when = { role = \"moderator\" } }";
@@ -40,10 +44,10 @@ pub(super) fn file(text: &str) -> Result<Permissions, String> {
         let line = lines.at(error.span().map_or(0, |span| span.start));
         format!("is not valid TOML: {} (line {line})", error.message())
     })?;
-    let mut namespaces = Vec::new();
+    let mut sections = Vec::new();
     for (name, rules) in table.get_ref() {
         let (line, name) = (lines.of(name), name.get_ref());
-        let pattern = NamespacePattern::parse(name).map_err(|problem| {
+        let mut section = empty_section(name, line, &sections).map_err(|problem| {
             format!("has the namespace `{name}`, which {problem} (line {line})")
         })?;
         let DeValue::Table(rules) = rules.get_ref() else {
@@ -52,17 +56,39 @@ pub(super) fn file(text: &str) -> Result<Permissions, String> {
                  (line {line})"
             ));
         };
-        let rules = namespace(rules, &lines).map_err(|problem| format!("{name}: {problem}"))?;
-        namespaces.push((pattern, rules));
+        fill(&mut section, rules, &lines).map_err(|problem| format!("{name}: {problem}"))?;
+        sections.push(section);
     }
-    if namespaces.is_empty() {
+    if sections.is_empty() {
         return Err("has no namespace, so it would reject every client".to_owned());
     }
-    Ok(Permissions { namespaces })
+    Ok(Permissions { sections })
 }
 
-fn namespace(table: &DeTable<'_>, lines: &Lines) -> Result<NamespaceRules, String> {
-    let mut all = NamespaceRules::default();
+fn empty_section(name: &str, line: usize, others: &[Section]) -> Result<Section, String> {
+    let (header, binding) = (NamespacePattern::parse(name)?, Binding::parse(name)?);
+    for other in others {
+        if let (Some(own), Some(theirs)) = (&binding, &other.binding)
+            && own.has_shape_of(theirs)
+        {
+            return Err(format!(
+                "matches the same names as `{}`",
+                other.header.as_str()
+            ));
+        }
+    }
+    Ok(Section {
+        line,
+        header,
+        binding,
+        connect: None,
+        authenticated: Vec::new(),
+        guests: None,
+        subscribers: None,
+    })
+}
+
+fn fill(all: &mut Section, table: &DeTable<'_>, lines: &Lines) -> Result<(), String> {
     for (key, item) in table {
         match (&**key.get_ref(), item.get_ref()) {
             (GUESTS, DeValue::Table(table)) => {
@@ -71,9 +97,16 @@ fn namespace(table: &DeTable<'_>, lines: &Lines) -> Result<NamespaceRules, Strin
             }
             (SUBSCRIBERS, value) if !value.is_str() => {
                 let line = lines.of(item);
-                let rule = subscribers(value, line);
+                let rule = client_rule(value, line);
                 all.subscribers =
                     Some(rule.map_err(|problem| located(SUBSCRIBERS, &problem, line))?);
+            }
+            (CONNECT, value @ (DeValue::Boolean(_) | DeValue::Table(_)))
+                if value.get("allow").is_none() =>
+            {
+                let line = lines.of(item);
+                let rule = client_rule(value, line);
+                all.connect = Some(rule.map_err(|problem| located(CONNECT, &problem, line))?);
             }
             (key, _) => all.authenticated.extend(rules(key, item, lines)?),
         }
@@ -87,7 +120,7 @@ fn namespace(table: &DeTable<'_>, lines: &Lines) -> Result<NamespaceRules, Strin
         }));
     }
     all.authenticated.extend(implied);
-    Ok(all)
+    Ok(())
 }
 
 fn located(key: &str, problem: &str, line: usize) -> String {
@@ -109,7 +142,7 @@ fn guests(table: &DeTable<'_>, lines: &Lines) -> Result<Vec<Rule>, String> {
     Ok(all)
 }
 
-fn subscribers(value: &DeValue<'_>, line: usize) -> Result<SubscriberRule, String> {
+fn client_rule(value: &DeValue<'_>, line: usize) -> Result<ClientRule, String> {
     let (is_allowed, when) = match (value, value.get("when")) {
         (DeValue::Boolean(is_allowed), _) => (*is_allowed, Conditions::default()),
         (DeValue::Table(table), Some(when)) if table.len() == 1 => {
@@ -121,7 +154,7 @@ fn subscribers(value: &DeValue<'_>, line: usize) -> Result<SubscriberRule, Strin
             );
         }
     };
-    Ok(SubscriberRule {
+    Ok(ClientRule {
         line,
         is_allowed,
         when,
@@ -164,15 +197,22 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
                 let is_allowed = item.get_ref().as_bool();
                 limits.forbids_except = !is_allowed.ok_or("needs true or false in `except`")?;
             }
+            "volatile" => {
+                let is_allowed = item.get_ref().as_bool();
+                limits.forbids_volatile = !is_allowed.ok_or("needs true or false in `volatile`")?;
+            }
             name => {
                 return Err(format!(
-                    "has the unknown key `{name}`; expected: allow, when, events, bytes_max, except"
+                    "has the unknown key `{name}`; expected: allow, when, events, bytes_max, \
+                     except, volatile"
                 ));
             }
         }
     }
+    // Without `publish`, this limit still applies to the rights that tokens grant.
+    let is_for_tokens = limits == EventLimits::only_stored();
     let limits = (limits != EventLimits::default()).then(|| Arc::new(limits));
-    if limits.is_some() && !rights.contains(Rights::PUBLISH) {
+    if limits.is_some() && !is_for_tokens && !rights.contains(Rights::PUBLISH) {
         return Err(
             "has `events`, `bytes_max` or `except`, but does not allow `publish`".to_owned(),
         );

@@ -13,6 +13,8 @@ use crate::auth::jwt::Claims;
 const RESERVED_PREFIX: &str = "roomcast:";
 /// The events that the built-in handler emits. They are reserved where a policy applies.
 const HANDLER_EVENTS: [&str; 2] = ["left", "presence"];
+/// The claims whose text is a list with spaces (RFC 8693, 4.2). Microsoft Entra ID uses `scp`.
+const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 
 /// Grants rights in rooms. Rules only add rights, so their order does not matter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,12 +30,22 @@ pub(super) struct Rule {
     pub(super) limits: Option<Arc<EventLimits>>,
 }
 
-/// Says which clients may be durable subscribers.
+/// Says which clients may connect, or may be durable subscribers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct SubscriberRule {
+pub(super) struct ClientRule {
     pub(super) line: usize,
     pub(super) is_allowed: bool,
     pub(super) when: Conditions,
+}
+
+impl ClientRule {
+    /// Says why the rule rejects a token.
+    pub(super) fn problem(&self, claims: &Claims) -> Option<String> {
+        match self.is_allowed {
+            true => self.when.unmet(claims).map(ToString::to_string),
+            false => Some("it is false".to_owned()),
+        }
+    }
 }
 
 /// The conditions of a rule. All of them must hold.
@@ -55,6 +67,11 @@ impl Conditions {
             let mut texts = claims.texts(claim);
             let flags = claims.items(claim).iter().filter_map(Value::as_bool);
             texts.extend(flags.map(|flag| flag.to_string()));
+            if SCOPE_CLAIMS.contains(&claim.as_str())
+                && let Some(Value::String(scopes)) = claims.get(claim)
+            {
+                texts.extend(scopes.split(' ').map(str::to_owned));
+            }
             !texts.iter().any(|text| values.contains(text))
         })
     }
@@ -80,6 +97,8 @@ pub(super) struct EventLimits {
     pub(super) bytes_max: Option<usize>,
     /// Whether `except` may name only the publisher's own socket.
     pub(super) forbids_except: bool,
+    /// Whether every event must be stored.
+    pub(super) forbids_volatile: bool,
 }
 
 /// The properties of a publish that a rule can restrict.
@@ -89,6 +108,7 @@ pub(crate) struct EventFacts<'a> {
     pub(crate) bytes: usize,
     /// Whether `except` names anything but the publisher's own socket.
     pub(crate) excludes_others: bool,
+    pub(crate) is_volatile: bool,
 }
 
 /// Why a client may not publish an event. A later variant is closer to being allowed.
@@ -103,12 +123,23 @@ pub(crate) enum Violation {
     /// The event would be hidden from other members of the room.
     #[error("`except` may name only the publisher's own socket")]
     Except,
+    /// The event would leave no history.
+    #[error("the event must not be volatile")]
+    Volatile,
     /// The event is larger than this.
     #[error("the event must have at most {0} bytes")]
     Size(usize),
 }
 
 impl EventLimits {
+    /// `volatile = false`, and no other limit.
+    pub(super) fn only_stored() -> Self {
+        Self {
+            forbids_volatile: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn check(&self, event: EventFacts<'_>) -> Result<(), Violation> {
         let EventFacts { name, bytes, .. } = event;
         let fits = |pattern: &String| match pattern.strip_suffix('*') {
@@ -118,6 +149,7 @@ impl EventLimits {
         match (&self.names, self.bytes_max) {
             (Some(names), _) if !names.iter().any(fits) => Err(Violation::Name(names.clone())),
             _ if self.forbids_except && event.excludes_others => Err(Violation::Except),
+            _ if self.forbids_volatile && event.is_volatile => Err(Violation::Volatile),
             (_, Some(max)) if bytes > max => Err(Violation::Size(max)),
             _ => Ok(()),
         }

@@ -1,3 +1,4 @@
+mod namespaces;
 mod overlaps;
 
 use roomcast_types::limits;
@@ -18,6 +19,8 @@ const FILE: &str = r#"
 ["/game-*"]
 "*"               = "join presence"
 ["/game-1"]
+["/o-{org}-{teams}/*"]
+connect = { when = { sub = "ada" } }
 ["/roles"]
 durable_subscribers = { when = { org = 7 } }
 "news" = ["join", { allow = "publish", when = { teams = ["red"] }, events = ["a*"], bytes_max = 9 }]
@@ -255,7 +258,7 @@ fn fuzz_policy_files() {
         let Ok(permissions) = Permissions::parse(&mutator.text(FILE)) else {
             return false;
         };
-        for namespace in ["/", "/roles", "/game-1", "/game-é"] {
+        for namespace in ["/", "/roles", "/game-1", "/game-é", "/o-7-red/é"] {
             drop(permissions.missing(namespace, &ada));
             for claims in [Some(&ada), None] {
                 if let Ok(Some(grants)) = permissions.grants(namespace, claims) {

@@ -1,14 +1,17 @@
 //! Finds the parts of a valid policy that almost certainly do not mean what their author intended.
 
-use super::Permissions;
 use super::pattern::Part;
 use super::rule::{Conditions, Rule};
+use super::{Permissions, Rights, Section};
 
 /// The problem, worded to follow the file's name, and the expected form.
 type Mistake = (String, &'static str);
 
+const DOUBLED: &str = "doubled braces are literal text";
 const CLAIM_FORM: &str = "a claim's name in single braces, such as {org}";
-const LITERAL_FORM: &str = "literal text, because only room names take claims";
+const LITERAL_FORM: &str = "literal text, because only rooms and namespaces take claims";
+const CONNECT_FORM: &str = "a condition such as connect = { when = { org = \"acme\" } }, or \
+    connect = true to admit every token";
 
 /// Whether a text contains something like `{sub}`.
 pub(crate) fn has_placeholder(text: &str) -> bool {
@@ -20,11 +23,18 @@ impl Permissions {
     /// Returns each probable mistake once, with the expected form.
     pub(crate) fn warnings(&self) -> Vec<Mistake> {
         let mut all = Vec::new();
-        for (pattern, rules) in &self.namespaces {
-            let name = pattern.as_str();
-            if has_placeholder(name) {
-                let problem = format!("has the namespace `{name}`, whose braces are literal text");
-                all.push((problem, "a name, or a pattern with *"));
+        for rules in &self.sections {
+            let (name, line) = (rules.header.as_str(), rules.line);
+            let found = [
+                of_header(rules),
+                of_admission(rules),
+                self.of_overlap(rules),
+            ];
+            for (why, expected) in found.into_iter().flatten() {
+                all.push((
+                    format!("has the namespace `{name}`, {why} (line {line})"),
+                    expected,
+                ));
             }
             for rule in rules.all() {
                 all.extend(of_room(rule));
@@ -32,7 +42,7 @@ impl Permissions {
                 let texts = values(&rule.when).chain(events);
                 all.extend(texts.filter_map(|text| of_literal(text, rule.line)));
             }
-            if let Some(rule) = &rules.subscribers {
+            for rule in rules.subscribers.iter().chain(&rules.connect) {
                 all.extend(values(&rule.when).filter_map(|text| of_literal(text, rule.line)));
             }
         }
@@ -40,6 +50,56 @@ impl Permissions {
         all.dedup();
         all
     }
+
+    /// Finds a section that a restricted one hides, or that opens a part of a restricted one.
+    fn of_overlap(&self, section: &Section) -> Option<Mistake> {
+        if section.binding.is_some() {
+            return None;
+        }
+        // A pattern's own text serves as a typical name that it matches.
+        let name = section.header.as_str();
+        let chosen = self.rules(name)?;
+        if chosen.header != section.header && chosen.is_restricted() {
+            let why = format!("whose names belong to `{}`", chosen.header.as_str());
+            return Some((why, "a header with a claim, or with a beginning of its own"));
+        }
+        let mut all = self.sections.iter();
+        let broader = all.find(|it| it.is_restricted() && it.matches(name))?;
+        let why = format!(
+            "which admits the tokens that `{}` rejects",
+            broader.header.as_str()
+        );
+        section.connect.is_none().then_some((why, CONNECT_FORM))
+    }
+}
+
+fn of_header(section: &Section) -> Option<Mistake> {
+    let why = match &section.binding {
+        Some(binding) => mistyped(&binding.parts),
+        None => has_placeholder(section.header.as_str()).then_some(DOUBLED),
+    }?;
+    Some((format!("whose {why}"), CLAIM_FORM))
+}
+
+/// Finds guests that cannot connect, and a condition on every room that was meant for connecting.
+fn of_admission(section: &Section) -> Option<Mistake> {
+    if section.guests.is_some() {
+        let why = "whose guests cannot connect, because it admits only some tokens";
+        return section
+            .is_restricted()
+            .then(|| (why.to_owned(), "a separate namespace for guests"));
+    }
+    if section.binding.is_some() || section.connect.is_some() {
+        return None;
+    }
+    let mut rules = section.all();
+    rules.retain(|rule| rule.rights != Rights::default());
+    let mut conditions = rules.first()?.when.0.iter();
+    let shared = conditions.find(|it| rules.iter().all(|rule| rule.when.0.contains(it)))?;
+    let why = format!(
+        "where every token may connect and receive broadcasts, although all rules say that {shared}"
+    );
+    Some((why, CONNECT_FORM))
 }
 
 fn values(when: &Conditions) -> impl Iterator<Item = &String> {
@@ -53,17 +113,20 @@ fn of_literal(text: &str, line: usize) -> Option<Mistake> {
     })
 }
 
-fn of_room(rule: &Rule) -> Option<Mistake> {
-    let parts = rule.rooms.parts();
-    let why = parts.iter().enumerate().find_map(|(i, part)| match part {
-        Part::Text(text) if has_placeholder(text) => Some("doubled braces are literal text"),
+fn mistyped(parts: &[Part]) -> Option<&'static str> {
+    parts.iter().enumerate().find_map(|(i, part)| match part {
+        Part::Text(text) if has_placeholder(text) => Some(DOUBLED),
         // Only a claim can follow a text.
         Part::Text(text) if text.ends_with('$') && i + 1 < parts.len() => {
-            Some("$ is part of the room's name")
+            Some("$ is part of the name")
         }
         Part::Claim(name) if name.trim() != name => Some("spaces are part of the claim's name"),
         _ => None,
-    })?;
+    })
+}
+
+fn of_room(rule: &Rule) -> Option<Mistake> {
+    let why = mistyped(rule.rooms.parts())?;
     let problem = format!("has `{}`, whose {why} (line {})", rule.key, rule.line);
     Some((problem, CLAIM_FORM))
 }
@@ -84,14 +147,41 @@ mod tests {
             ("'a:{{org}}' = 'join'", "doubled braces"),
             ("'a:{ org }' = 'join'", "spaces"),
             ("guests.'{{org}}' = 'join'", "(line 2)"),
-            ("['/org-{org}']", "the namespace `/org-{org}`"),
-            ("a = { allow = 'join', when.org = '{org}' }", "`{org}`"),
+            ("['/org-{{org}}']", "doubled braces"),
+            ("['/org-${org}']", "whose $"),
+            ("connect.when.org = '{org}'", "`{org}`"),
+            (
+                "a = ['join', { allow = 'join', when.org = '{org}' }]",
+                "`{org}`",
+            ),
             ("a = { allow = 'publish', events = ['{sub}'] }", "`{sub}`"),
             ("durable_subscribers.when.org = '{org}'", "`{org}`"),
         ] {
             let found = warnings(rules);
             assert_eq!(found.len(), 1, "{rules}: {found:?}");
             assert!(found[0].0.contains(named), "{rules}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_section_that_admits_other_clients_than_it_seems_to_gets_one_warning() {
+        let acme = "['/acme']\n'*' = { allow = 'join', when.org = 'acme' }";
+        for (rules, named) in [
+            (acme, "every token may connect"),
+            ("['/o-{org}']\n['/o-acme']", "that `/o-{org}` rejects"),
+            ("['/o-{org}']\n['/o-*-admin']", "belong to `/o-{org}`"),
+            ("['/o-{org}'.guests]", "guests cannot connect"),
+        ] {
+            let found = warnings(rules);
+            assert_eq!(found.len(), 1, "{rules}: {found:?}");
+            assert!(found[0].0.contains(named), "{rules}: {found:?}");
+        }
+        for more in [
+            "connect.when.org = 'acme'",
+            "connect = true\n['/{org}']",
+            "lobby = 'join'\n['/*']\n['/o-{org}']\n['/o-{org}/*']",
+        ] {
+            assert!(warnings(&format!("{acme}\n{more}")).is_empty(), "{more}");
         }
     }
 

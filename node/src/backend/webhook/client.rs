@@ -15,9 +15,10 @@ use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
 use roomcast_types::limits;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use super::message::Message;
 use super::signature::Signer;
 use crate::config::{WebhookSecret, WebhooksSection};
 
@@ -56,8 +57,8 @@ pub(super) struct Client {
     /// The current signing secrets.
     secrets: watch::Receiver<Vec<WebhookSecret>>,
     timeout: Duration,
-    /// One permit per request in flight. The semaphore is never closed.
-    running: Arc<Semaphore>,
+    /// One slot per request in flight, by namespace.
+    running: Arc<Pool>,
     /// Large responses. They cannot wait for the node's pool, because their events hold it.
     bodies: Arc<Pool>,
 }
@@ -77,7 +78,7 @@ impl Client {
             http,
             secrets,
             timeout: config.timeout,
-            running: Arc::new(Semaphore::new(limits::WEBHOOKS_RUNNING_MAX)),
+            running: Pool::of_slots(limits::WEBHOOKS_RUNNING_MAX, 0),
             bodies: memory.requests.sibling(2),
         })
     }
@@ -86,11 +87,13 @@ impl Client {
     pub(super) async fn deliver(
         &self,
         url: &Uri,
-        kind: &'static str,
-        body: Bytes,
+        message: &Message<'_>,
         deadline: Instant,
     ) -> Result<Bytes, DeliveryError> {
-        let delivered = self.attempts(url, &body, deadline).await;
+        let (kind, body) = (message.kind(), message.to_body());
+        let delivered = self
+            .attempts(url, message.namespace(), &body, deadline)
+            .await;
         let outcome = match &delivered {
             Ok(_) => "answered",
             Err(DeliveryError::Refused(..)) => "refused",
@@ -104,6 +107,7 @@ impl Client {
     async fn attempts(
         &self,
         url: &Uri,
+        namespace: &str,
         body: &Bytes,
         deadline: Instant,
     ) -> Result<Bytes, DeliveryError> {
@@ -112,7 +116,7 @@ impl Client {
         loop {
             // Hold the permit for one attempt only, so that a failing application cannot starve the
             // others.
-            let permit = timeout_at(deadline, self.running.acquire()).await;
+            let permit = timeout_at(deadline, self.running.reserve(namespace, 1)).await;
             let permit = permit.map_err(|_| DeliveryError::Overloaded)?;
             let attempt = timeout_at(deadline, self.attempt(url, &id, body)).await;
             drop(permit);

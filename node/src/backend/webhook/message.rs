@@ -64,6 +64,15 @@ impl Message<'_> {
         }
     }
 
+    pub(super) fn namespace(&self) -> &str {
+        match self {
+            Self::Connect { namespace, .. }
+            | Self::Connected { namespace, .. }
+            | Self::Event { namespace, .. }
+            | Self::Disconnect { namespace, .. } => namespace,
+        }
+    }
+
     pub(super) fn to_body(&self) -> Bytes {
         let body = serde_json::to_vec(self).expect("strings and JSON values serialize to JSON");
         body.into()

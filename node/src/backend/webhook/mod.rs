@@ -18,7 +18,6 @@ mod operations;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -28,7 +27,7 @@ use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, So
 use response::{Contents, ResponseBody};
 use roomcast_platform::https::redacted;
 use roomcast_platform::logging::LogThrottle;
-use roomcast_platform::memory::Memory;
+use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
 use roomcast_platform::shares::Shares;
 use roomcast_types::limits;
@@ -60,7 +59,7 @@ pub(crate) fn open_signed(
     }
     let notice_shares = Shares::new("notices_per_user", limits::WEBHOOK_NOTICES_PER_USER_MAX);
     let client = Arc::new(Client::new(config, secrets, ca_file, memory)?);
-    let notices = Arc::new(AtomicUsize::new(0));
+    let notices = Pool::of_slots(limits::WEBHOOK_NOTICES_MAX, 0);
     for Hook {
         namespaces: pattern,
         url,
@@ -85,8 +84,8 @@ struct Webhook {
     url: Uri,
     /// The longest time that a client waits for the application's response.
     deadline: Duration,
-    /// The number of undelivered disconnect notifications on this node.
-    notices: Arc<AtomicUsize>,
+    /// The undelivered disconnect notifications on this node, by namespace.
+    notices: Arc<Pool>,
     /// Each user's part of these notifications.
     notice_shares: Arc<Shares>,
 }
@@ -95,8 +94,8 @@ impl Webhook {
     /// Sends a message to the application and parses the response, within the deadline.
     async fn call<T: Contents>(&self, message: &Message<'_>) -> Result<T, DeliveryError> {
         let deadline = Instant::now() + self.deadline;
-        let (kind, body) = (message.kind(), message.to_body());
-        let response_body = self.client.deliver(&self.url, kind, body, deadline).await?;
+        let kind = message.kind();
+        let response_body = self.client.deliver(&self.url, message, deadline).await?;
         match response::read(&response_body) {
             Ok(ResponseBody::Contents(contents)) => Ok(contents),
             Ok(ResponseBody::Receipt) => {
@@ -212,18 +211,20 @@ impl Handler for Webhook {
         if socket.continues_elsewhere(reason).await {
             return;
         }
-        let Some(_share) = self.notice_shares.try_take(socket.user()) else {
+        let Some(_share) = self
+            .notice_shares
+            .try_take_in(socket.namespace(), socket.user())
+        else {
             return metrics::webhooks("disconnect", "dropped").increment(1);
         };
-        if self.notices.fetch_add(1, Ordering::Relaxed) < limits::WEBHOOK_NOTICES_MAX {
+        if let Some(_slot) = self.notices.try_reserve(socket.namespace(), 1) {
             let message = Message::Disconnect {
                 namespace: socket.namespace(),
                 socket: SocketInfo::of(socket),
                 reason,
             };
-            let (kind, body) = (message.kind(), message.to_body());
             let deadline = Instant::now() + limits::WEBHOOK_NOTICE_DEADLINE;
-            let delivered = self.client.deliver(&self.url, kind, body, deadline).await;
+            let delivered = self.client.deliver(&self.url, &message, deadline).await;
             if let Err(error) = delivered {
                 let url = redacted(&self.url);
                 tracing::debug!(url, ?error, "a disconnect webhook was not delivered");
@@ -234,7 +235,6 @@ impl Handler for Webhook {
         } else {
             metrics::webhooks("disconnect", "dropped").increment(1);
         }
-        self.notices.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

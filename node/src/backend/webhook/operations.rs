@@ -62,7 +62,9 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
     if let Some(close) = end {
         socket.disconnect(close);
     }
-    outcome.map_err(Refusal::from).and(validity)
+    outcome
+        .map_err(|error| socket.io().refusal(error))
+        .and(validity)
 }
 
 /// Starts an emit. Returns `None` for an unlogged event, which has already been sent.
@@ -80,6 +82,9 @@ fn emitted(socket: &Socket, emit: Emit) -> Result<Option<Operation>, Refusal> {
         args: array(&emit.args),
         attachments: emit.attachments,
     }))?;
+    if emit.volatile {
+        socket.io().check_writable()?;
+    }
     let class = match emit.volatile {
         true => Class::Unlogged(UnloggedClass::Volatile),
         false => Class::Logged,

@@ -21,11 +21,14 @@ use super::text::escape_strings;
 use crate::api::http::BACKUP_PATH;
 use crate::api::http::scope_of;
 use crate::config::{ApiTokens, Scope, host_port};
+use crate::diagnostics::percent_encode;
 
 /// Slightly longer than the API port's own response timeout.
 const API_TIMEOUT: Duration = Duration::from_secs(65);
 /// The maximum size of an error response to a download.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
+/// The largest page that every list allows.
+const PAGE_ITEMS: usize = 1000;
 const HTTPS: &str = "https://";
 
 /// The client for a node's API port, and the flags that configure it. The CA and token files are
@@ -60,6 +63,12 @@ impl ApiClient {
             ca_file,
             token_file,
         }
+    }
+
+    /// A client for another cluster, with the same CAs and by default the same tokens.
+    pub(super) fn for_other(&self, api: &str, token_file: Option<&str>) -> Self {
+        let token_file = token_file.or(self.token_file.as_deref()).map(str::to_owned);
+        Self::new(api.to_owned(), self.ca_file.clone(), token_file)
     }
 
     pub(super) async fn add_node(
@@ -122,6 +131,23 @@ impl ApiClient {
         self.call(path, None).await
     }
 
+    /// Reads all pages of a list. Their strings are not escaped.
+    pub(super) async fn pages<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Vec<T>, OperatorError> {
+        let (mut pages, mut cursor) = (Vec::new(), Some(String::new()));
+        while let Some(after) = cursor {
+            let page = self
+                .get(&format!("{path}?limit={PAGE_ITEMS}{after}"))
+                .await?;
+            let next = page["next"].as_str();
+            cursor = next.map(|next| format!("&after={}", encode(next)));
+            pages.push(self.parse(page)?);
+        }
+        Ok(pages)
+    }
+
     pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Value, OperatorError> {
         self.call(path, Some(body)).await
     }
@@ -132,6 +158,10 @@ impl ApiClient {
         mut response: Value,
     ) -> Result<T, OperatorError> {
         escape_strings(&mut response);
+        self.parse(response)
+    }
+
+    fn parse<T: DeserializeOwned>(&self, response: Value) -> Result<T, OperatorError> {
         serde_json::from_value(response).map_err(|source| OperatorError::Foreign {
             address: self.address(),
             source,
@@ -191,6 +221,11 @@ impl ApiClient {
         let tokens = tokens.map_err(|(wrong, right)| OperatorError::Token { wrong, right })?;
         Ok(Some(tokens.token_for(scope).to_owned()))
     }
+}
+
+/// Percent-encodes the value of a query parameter.
+pub(super) fn encode(value: &str) -> String {
+    value.bytes().map(percent_encode).collect()
 }
 
 fn response_error(status: StatusCode, response: &Value) -> OperatorError {

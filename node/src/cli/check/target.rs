@@ -14,6 +14,7 @@ use super::tally::Tally;
 
 /// The time allowed for one connect. A namespace without its backend delays a connect by 10 s.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+const NO_RESPONSE: &str = "no response to the CONNECT packet";
 
 /// The cluster, namespace and room to check, and the client's credentials.
 #[derive(Debug, Clone)]
@@ -154,6 +155,16 @@ impl Target {
         }
     }
 
+    /// Explains a connect that failed although the transport had opened.
+    fn not_served(&self, why: &str) -> String {
+        format!(
+            "{why}; the node is reachable, but did not serve the namespace {}: run `roomcast \
+             status`, and after a split use a --namespace that belongs to this cell, or open one \
+             for checks with `roomcast namespace open --force`",
+            self.namespace
+        )
+    }
+
     /// Connects a client. A WebSocket client retries, but a long-polling client fails with its
     /// first attempt, so that the default check reports an unreachable cluster immediately.
     pub(super) async fn connect(&self, transports: Transports) -> Result<CheckClient, CheckError> {
@@ -190,11 +201,12 @@ impl Target {
         tokio::select! {
             outcome = connected => outcome?,
             Some(why) = failed, if transports == Transports::Polling => {
+                let why = client.last_error().unwrap_or_else(|| self.not_served(&why));
                 return Err(CheckError::broken(transports, why));
             }
             () = tokio::time::sleep(CONNECT_TIMEOUT) => {
                 let why = client.last_error();
-                let why = why.unwrap_or_else(|| "no response to the CONNECT packet".to_owned());
+                let why = why.unwrap_or_else(|| self.not_served(NO_RESPONSE));
                 return Err(CheckError::broken(transports, why));
             }
         }

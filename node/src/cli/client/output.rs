@@ -100,6 +100,8 @@ struct ExactMeta {
     origin: String,
     rooms: Vec<String>,
     sender: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stored: Option<bool>,
 }
 
 /// Returns the arguments and the metadata, with every digit of their numbers.

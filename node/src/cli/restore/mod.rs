@@ -54,6 +54,10 @@ pub(super) struct Args {
     /// restored together, and never reuse it [default: generated and printed]
     #[arg(id = NEW_CLUSTER, long = NEW_CLUSTER, value_name = "WORD")]
     new_cluster: Option<String>,
+    /// Create the new cell of a split: keep only the namespaces of `roomcast split begin`. Use it
+    /// on all nodes that are restored together
+    #[arg(long, conflicts_with = WAIT)]
+    split: bool,
 }
 
 /// The error for an invalid flag value.
@@ -79,6 +83,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         node_id,
         members,
         token: token.cloned().unwrap_or_else(random_cluster_token),
+        is_split: args.split,
     };
     let from = args.from.as_ref().expect("clap requires this flag");
     let file: Box<dyn Read> = match from.as_str() {
@@ -100,8 +105,9 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
     let others: Vec<String> = others.map(|id| format!("node {id}")).collect();
     if token.is_none() && !others.is_empty() {
         output.push_str(&format!(
-            "\nnext, restore {} from the same file with --{NEW_CLUSTER} {}, then start all nodes",
+            "\nnext, restore {} from the same file with {}--{NEW_CLUSTER} {}, then start all nodes",
             others.join(" and "),
+            if args.split { "--split " } else { "" },
             new_cluster.token
         ));
     }
@@ -165,7 +171,21 @@ pub(super) fn describe_cluster(restored: &Restored, new_cluster: &NewCluster) ->
         );
     }
     output.push('\n');
-    output.push_str(&backup::describe_undone(&restored.header));
+    if new_cluster.is_split {
+        output.push_str(
+            "these counts are of the whole backup, but only the namespaces of the split were kept\n\
+             after all nodes have started, run `roomcast split finish`",
+        );
+    } else {
+        output.push_str(&backup::describe_undone(&restored.header));
+    }
+    if restored.is_splitting && !new_cluster.is_split {
+        output.push_str(
+            "\nthe backup was taken during a split: to create the new cell, restore with --split\n\
+             if that split was finished, abandoning it opens its namespaces in two cells: see \
+             \"Restoring a cell\" in docs/guides/customers.md",
+        );
+    }
     if restored.lacking > 0 {
         let lacking = restored.lacking;
         output.push_str(&format!(

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::messages;
-use crate::diagnostics::{Diagnostics, Totals};
+use crate::diagnostics::{Diagnostics, NamespaceQuery, Totals};
 use crate::socketio::Socket;
 
 /// How often sessions are checked for changes.
@@ -128,7 +128,14 @@ impl Updates {
 
     async fn nodes(&self, before: &mut BTreeMap<NodeId, Totals>) {
         let nodes = self.diagnostics.totals().await;
-        let namespaces = self.diagnostics.namespaces().await.unwrap_or_default();
+        let query = NamespaceQuery {
+            sort: Some("connected".to_owned()),
+            limit: limits::ADMIN_UI_NAMESPACES_MAX,
+            ..NamespaceQuery::default()
+        };
+        let page = self.diagnostics.namespaces(&query).await;
+        let mut namespaces = page.map(|it| it.namespaces).unwrap_or_default();
+        namespaces.sort_by(|a, b| a.name.cmp(&b.name));
         // The counts are cluster-wide. Report them for one node, and zero for the others.
         let first = nodes.iter().map(|(node, _)| *node).min();
         for (node, totals) in nodes {

@@ -11,7 +11,8 @@
 //! ends with the socket's connection.
 //!
 //! Each node runs one task per subscribed room. The task reads the room's replicated lifecycle
-//! records, so a burst of changes costs one diff per interval, whatever its size.
+//! records, so a burst of changes costs one diff per interval, whatever its size. The task sleeps
+//! while its room does not change.
 
 mod room;
 
@@ -30,6 +31,7 @@ use quota::Quota;
 use responses::{Responses, Start};
 use room::{Audience, Request, Room, Subscribe};
 use roomcast_platform::edge;
+use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_platform::shares::{Charge, Shares};
 use roomcast_types::ids::SocketId;
@@ -57,13 +59,14 @@ pub struct Presence {
     authorizer: Option<Authorizer>,
 }
 
-/// A request, with its part of the user's share of requests.
-type Queued = (Request, Charge);
+/// A request, with its part of the user's share of requests. It is boxed, because each room's
+/// channel allocates space for 32 items.
+type Queued = Box<(Request, [Charge; 2])>;
 
 #[derive(Debug)]
 struct Subscriptions {
-    /// The request channel of each room's task.
-    rooms: BTreeMap<Key, mpsc::Sender<Queued>>,
+    /// The request channel of each room's task, and the room's slot.
+    rooms: BTreeMap<Key, (mpsc::Sender<Queued>, Reservation)>,
     quota: Quota,
     /// Each user's requests in these channels.
     requests: Arc<Shares>,
@@ -154,28 +157,32 @@ impl Presence {
         let socket = &subscribe.socket.clone();
         let key = (socket.namespace().to_owned(), room.to_owned());
         let mut subscriptions = self.subscriptions.lock();
-        let rooms = &subscriptions.rooms;
-        let tracked = (!rooms.contains_key(&key)).then_some(rooms.len());
-        if let Err(refusal) = subscriptions.quota.check(socket, &key, tracked) {
+        if let Err(refusal) = subscriptions.quota.check(socket, &key) {
             return reply(Some(subscribe.ack), Err(refusal));
         }
-        let request = Request::Subscribe(subscribe);
-        let Some(charge) = subscriptions.requests.try_take(socket.user()) else {
-            return Room::reject(request, OperationError::Overloaded);
+        let Some(charge) = subscriptions.requests.try_take_in(&key.0, socket.user()) else {
+            return Room::reject(Request::Subscribe(subscribe), OperationError::Overloaded);
         };
-        let sender = subscriptions.rooms.entry(key.clone()).or_insert_with(|| {
+        if !subscriptions.rooms.contains_key(&key) {
+            let slot = match subscriptions.quota.reserve_room(socket) {
+                Ok(slot) => slot,
+                Err(refusal) => return reply(Some(subscribe.ack), Err(refusal)),
+            };
             metrics::presence_rooms().increment(1.0);
-            self.spawn(key.clone(), socket.io())
-        });
-        match sender.try_send((request, charge)) {
+            let sender = self.spawn(key.clone(), socket.io());
+            subscriptions.rooms.insert(key.clone(), (sender, slot));
+        }
+        let queued = Box::new((Request::Subscribe(subscribe), charge));
+        let sent = subscriptions.rooms[&key].0.try_send(queued);
+        match sent {
             Ok(()) => subscriptions.quota.add(socket, key),
-            Err(TrySendError::Full((request, _))) => {
-                Room::reject(request, OperationError::Overloaded);
+            Err(TrySendError::Full(queued)) => {
+                Room::reject(queued.0, OperationError::Overloaded);
             }
-            Err(TrySendError::Closed((request, _))) => {
+            Err(TrySendError::Closed(queued)) => {
                 // The room's task has panicked. The next request starts a new task.
                 subscriptions.close(&key);
-                Room::reject(request, OperationError::Unavailable);
+                Room::reject(queued.0, OperationError::Unavailable);
             }
         }
     }
@@ -194,10 +201,16 @@ impl Presence {
         let mut ticks = tokio::time::interval(limits::PRESENCE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            let first = tokio::select! {
+                biased;
+                first = requests.recv() => first,
+                _ = timeout(limits::PRESENCE_QUIET_INTERVAL, room.changed()) => None,
+            };
             ticks.tick().await;
             // Take the requests before reading the state, so that a response includes everything
             // that its client has already seen.
-            let pending: Vec<Queued> = std::iter::from_fn(|| requests.try_recv().ok()).collect();
+            let rest = std::iter::from_fn(|| requests.try_recv().ok());
+            let pending: Vec<_> = first.into_iter().chain(rest).map(|it| *it).collect();
             let is_current = room.catch_up(!pending.is_empty()).await;
             let mut responses = Responses::default();
             for (request, _share) in pending {
@@ -229,20 +242,20 @@ impl Presence {
         let connection_id = socket.connection_id();
         let mut subscriptions = self.subscriptions.lock();
         let request = Request::End { connection_id, ack };
-        let Some(charge) = subscriptions.requests.try_take(socket.user()) else {
+        let Some(charge) = subscriptions.requests.try_take_in(&key.0, socket.user()) else {
             return Room::reject(request, OperationError::Overloaded);
         };
-        let request = (request, charge);
+        let request = Box::new((request, charge));
         let unsent = match subscriptions.rooms.get(&key) {
-            Some(sender) => sender.try_send(request).err(),
+            Some((sender, _)) => sender.try_send(request).err(),
             None => Some(TrySendError::Closed(request)),
         };
         match unsent {
-            Some(TrySendError::Full((request, _))) => {
-                return Room::reject(request, OperationError::Overloaded);
+            Some(TrySendError::Full(queued)) => {
+                return Room::reject(queued.0, OperationError::Overloaded);
             }
             // The room has no subscribers.
-            Some(TrySendError::Closed((request, _))) => request.ended(),
+            Some(TrySendError::Closed(queued)) => queued.0.ended(),
             None => {}
         }
         subscriptions.quota.remove(&connection_id, &key);

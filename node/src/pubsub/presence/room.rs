@@ -119,10 +119,21 @@ impl Room {
         std::mem::take(&mut self.ended)
     }
 
+    /// Waits until [`Self::catch_up`] may have something to send.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> + use<'_> {
+        let has_lagging = self.subscribers.values().any(|it| it.behind);
+        let (io, name, read) = (&self.io, &self.name, self.read.filter(|_| !has_lagging));
+        async move {
+            if let Some(read) = read {
+                io.room_changed(name, read).await;
+            }
+        }
+    }
+
     /// Sends a diff if the membership has changed, and drops subscribers that are gone. Returns
     /// whether the members are current.
     ///
-    /// A thin gateway learns of other nodes' changes with a delay. `has_requests` makes it ask.
+    /// The node learns of changes with a delay. `has_requests` makes it ask.
     pub(super) async fn catch_up(&mut self, has_requests: bool) -> bool {
         let unchanged = match self.read {
             Some(read) if !has_requests => self.io.unchanged_through(&self.name, read).await,
@@ -164,6 +175,7 @@ impl Room {
 
     /// Reads the changes of the members, and sends their diff.
     async fn update(&mut self) -> Result<(), OperationError> {
+        self.io.take_turn(1 + self.subscribers.len() / 16).await;
         let query = RoomChanges {
             namespace: self.io.namespace().into(),
             room: self.name.clone(),

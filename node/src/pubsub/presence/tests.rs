@@ -429,3 +429,32 @@ async fn a_status_is_listed_separately_from_the_data_and_has_a_size_limit() {
     }
     node.end().await;
 }
+
+#[tokio::test]
+async fn a_change_wakes_only_its_room_whichever_room_runs_the_query() {
+    let node = node().await;
+    let mut ann = client(&node, "ann", None).await;
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
+    let query = RoomChanges {
+        namespace: "/".into(),
+        room: "a".to_owned(),
+        after: None,
+    };
+    // Changes are known only from the first call on.
+    let (before, _) = io.query(query.clone()).await.unwrap();
+    io.unchanged_through("a", before).await;
+    let (read, _) = io.query(query).await.unwrap();
+    let tasks = ["a", "b", "c", "d", "quiet"].map(|room| {
+        let io = io.clone();
+        tokio::spawn(async move { io.room_changed(room, read).await })
+    });
+    // `a` runs the query until it is cancelled, and `b` until it changes.
+    for (room, index) in [("c", 2), ("b", 1), ("d", 3)] {
+        ann.ask(&format!(r#"["join","{room}"]"#)).await;
+        node.until(room, |_| tasks[index].is_finished()).await;
+        tasks[0].abort();
+    }
+    assert!(!tasks[4].is_finished());
+    tasks[4].abort();
+    node.end().await;
+}

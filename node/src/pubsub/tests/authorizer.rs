@@ -91,10 +91,12 @@ impl Guarded {
         let pubsub = Pubsub::without_claims().with_authorizer(Some(authorizer.clone()));
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
+            .open_matching(|name| name.starts_with("/o-"), pubsub.clone())
+            .open("/app-a", Pubsub::without_claims())
             .open("/unlisted", pubsub)
             .with_authenticator(Some(authenticator));
         Self {
-            node: Node::start(namespaces).await,
+            node: Node::start(authorizer.restrict(namespaces, None)).await,
             file,
             tasks,
             permissions,
@@ -110,7 +112,11 @@ impl Guarded {
     }
 
     pub(super) fn io(&self) -> Io {
-        Io::new(Arc::clone(&self.node.cluster), "/".into())
+        self.io_of("/")
+    }
+
+    pub(super) fn io_of(&self, namespace: &str) -> Io {
+        Io::new(Arc::clone(&self.node.cluster), namespace.into())
     }
 
     pub(super) async fn connect(&self, auth: &Value) -> (Wire, Value) {
@@ -118,7 +124,7 @@ impl Guarded {
     }
 
     /// Returns the client and the response to its CONNECT.
-    async fn connect_to(&self, namespace: &str, auth: &Value) -> (Wire, Value) {
+    pub(super) async fn connect_to(&self, namespace: &str, auth: &Value) -> (Wire, Value) {
         let mut wire = self.node.client().await;
         wire.send(&format!("40{namespace}{auth}")).await;
         let answer = wire.next().await;

@@ -10,6 +10,8 @@ pub(super) struct Client {
     pub(super) resume: Value,
     received: Vec<Value>,
     io: Io,
+    /// The namespace as it appears in packets.
+    prefix: String,
 }
 
 /// Adds the fields of `more` to an object.
@@ -32,8 +34,20 @@ pub(super) fn room_token(sub: &str, ends_in_s: i64, id: &str, room: &str, allow:
 impl Client {
     /// Returns a client whose connect handler has run, or the code of the rejection.
     pub(super) async fn connect(guarded: &Guarded, auth: &Value) -> Result<Self, String> {
+        Self::connect_to(guarded, "/", auth).await
+    }
+
+    pub(super) async fn connect_to(
+        guarded: &Guarded,
+        namespace: &str,
+        auth: &Value,
+    ) -> Result<Self, String> {
+        let prefix = match namespace {
+            "/" => String::new(),
+            _ => format!("{namespace},"),
+        };
         let (wire, reply) = guarded
-            .connect(&merged(json!({ "meta": true }), auth))
+            .connect_to(&prefix, &merged(json!({ "meta": true }), auth))
             .await;
         let Some(id) = reply["sid"].as_str() else {
             return Err(reply["data"]["code"].as_str().unwrap().to_owned());
@@ -43,7 +57,8 @@ impl Client {
             id: id.to_owned(),
             resume: json!({ "pid": reply["pid"] }),
             received: Vec::new(),
-            io: guarded.io(),
+            io: guarded.io_of(namespace),
+            prefix,
         };
         client.ask(json!(["leave", "none"])).await;
         client
@@ -74,7 +89,16 @@ impl Client {
     }
 
     pub(super) async fn ask(&mut self, request: Value) -> Value {
-        self.wire.send(&format!("421{request}")).await;
+        self.send("1", &request).await;
+        self.ack().await
+    }
+
+    pub(super) async fn send(&mut self, ack_id: &str, request: &Value) {
+        let packet = format!("42{}{ack_id}{request}", self.prefix);
+        self.wire.send(&packet).await;
+    }
+
+    pub(super) async fn ack(&mut self) -> Value {
         loop {
             if let Some(ack) = self.read().await {
                 return ack;

@@ -236,7 +236,17 @@ impl Reader {
         (reader, session)
     }
 
+    /// Skips the notices of removals, but resumes with their offsets.
     async fn next(&mut self) -> Value {
+        loop {
+            let event = self.next_with_notices().await;
+            if event[0] != "roomcast:left" {
+                return event;
+            }
+        }
+    }
+
+    async fn next_with_notices(&mut self) -> Value {
         let event = next_json(&mut self.wire).await;
         if let Some(offset) = self
             .fields

@@ -34,7 +34,10 @@ async fn volatile_events_private_messages_and_ack_requests_carry_metadata() {
         for volatile in [true, false] {
             ada.ask(json!(["publish", { "rooms": [room, "other"], "volatile": volatile }, "e"]))
                 .await;
-            let meta = merged(json!({ "rooms": [room], "origin": "client" }), more);
+            let mut meta = merged(json!({ "rooms": [room], "origin": "client" }), more);
+            if volatile {
+                meta["stored"] = false.into();
+            }
             assert_eq!(bob.event("e").await, json!(["e", meta]));
         }
     }

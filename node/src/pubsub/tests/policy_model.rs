@@ -6,6 +6,7 @@ use roomcast_types::fuzz::Mutator;
 
 use super::*;
 
+pub(super) const NAMESPACES: [&str; 4] = ["/", "/o-a", "/o-a-x", "/o-b"];
 pub(super) const ROOMS: [&str; 5] = ["lobby", "news", "t:red", "t:blue", "t:red:x"];
 pub(super) const EVENTS: [&str; 3] = ["chat", "chatter", "note"];
 const RIGHTS: [&str; 5] = ["join", "publish", "history", "members", "sender"];
@@ -33,6 +34,7 @@ pub(super) fn rights(random: &mut Mutator) -> Vec<&'static str> {
 pub(super) struct Claims {
     pub(super) team: &'static str,
     pub(super) role: &'static str,
+    pub(super) orgs: Vec<&'static str>,
 }
 
 impl Claims {
@@ -40,6 +42,10 @@ impl Claims {
         Self {
             team: one(random, &["red", "blue", "*", "", "t", "red:x"]),
             role: one(random, &ROLES),
+            orgs: ["a", "a-x", "b", "*"]
+                .into_iter()
+                .filter(|_| !random.one_in(3))
+                .collect(),
         }
     }
 }
@@ -51,6 +57,7 @@ struct Rule {
     events: Option<&'static str>,
     is_small: bool,
     forbids_except: bool,
+    forbids_volatile: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -58,6 +65,7 @@ pub(super) struct Attempt {
     pub(super) name: &'static str,
     pub(super) is_large: bool,
     pub(super) has_except: bool,
+    pub(super) is_volatile: bool,
 }
 
 fn matches(pattern: &str, team: &str, name: &str) -> bool {
@@ -80,6 +88,7 @@ impl Rule {
                 .then(|| one(random, &["chat", "chat*", "note"])),
             is_small: publishes && random.one_in(3),
             forbids_except: publishes && random.one_in(2),
+            forbids_volatile: publishes && random.one_in(2),
         }
     }
 
@@ -92,29 +101,87 @@ impl Rule {
         keys.extend(self.events.map(|name| format!("events = ['{name}']")));
         keys.extend(self.is_small.then(|| "bytes_max = 50".to_owned()));
         keys.extend(self.forbids_except.then(|| "except = false".to_owned()));
+        keys.extend(self.forbids_volatile.then(|| "volatile = false".to_owned()));
         format!("{{ {} }}", keys.join(", "))
     }
 }
 
-pub(super) struct Policy {
+/// The sections by header.
+pub(super) struct Policy(BTreeMap<&'static str, Section>);
+
+impl Policy {
+    pub(super) fn random(random: &mut Mutator) -> Self {
+        let mut all = BTreeMap::new();
+        for header in ["/*", "/o-{org}", "/o-{org}-x", "/o-b"] {
+            if header == "/*" || !random.one_in(3) {
+                all.insert(header, Section::random(random));
+            }
+        }
+        Self(all)
+    }
+
+    pub(super) fn text(&self) -> String {
+        Vec::from_iter(self.0.iter().map(|(header, it)| it.text(header))).join("\n")
+    }
+
+    /// Returns a namespace's section, and the organization that owns the namespace.
+    fn find(&self, namespace: &str) -> (&Section, Option<&'static str>) {
+        let by_precedence = [
+            ("/o-a", "/o-{org}", Some("a")),
+            ("/o-a-x", "/o-{org}-x", Some("a")),
+            ("/o-a-x", "/o-{org}", Some("a-x")),
+            ("/o-b", "/o-b", None),
+            ("/o-b", "/o-{org}", Some("b")),
+            (namespace, "/*", None),
+        ];
+        let (_, header, owner) = by_precedence
+            .into_iter()
+            .find(|(name, header, _)| *name == namespace && self.0.contains_key(header))
+            .unwrap();
+        (&self.0[header], owner)
+    }
+
+    pub(super) fn of(&self, namespace: &str) -> &Section {
+        self.find(namespace).0
+    }
+
+    pub(super) fn admits(&self, namespace: &str, claims: Option<&Claims>) -> bool {
+        let (section, owner) = self.find(namespace);
+        let Some(claims) = claims else {
+            return section.guests.is_some() && owner.or(section.role).is_none();
+        };
+        owner.is_none_or(|org| claims.orgs.contains(&org))
+            && section.role.is_none_or(|role| role == claims.role)
+    }
+}
+
+pub(super) struct Section {
+    /// The role that is needed to connect.
+    role: Option<&'static str>,
     users: Vec<Rule>,
     guests: Option<Vec<Rule>>,
 }
 
-impl Policy {
-    pub(super) fn random(random: &mut Mutator) -> Self {
+impl Section {
+    fn random(random: &mut Mutator) -> Self {
         Self {
+            role: random.one_in(4).then(|| one(random, &ROLES)),
             users: (0..7).map(|_| Rule::random(random, false)).collect(),
             guests: (!random.one_in(4))
                 .then(|| (0..3).map(|_| Rule::random(random, true)).collect()),
         }
     }
 
-    pub(super) fn text(&self) -> String {
+    fn text(&self, name: &str) -> String {
         let mut lines = Vec::new();
+        let mut users = format!("['{name}']");
+        users.extend(
+            self.role
+                .map(|role| format!("\nconnect.when.role = '{role}'")),
+        );
         for (header, rules) in [
-            ("['/']", Some(&self.users)),
-            ("['/'.guests]", self.guests.as_ref()),
+            (users, Some(&self.users)),
+            (format!("['{name}'.guests]"), self.guests.as_ref()),
         ] {
             let mut by_pattern: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for rule in rules.into_iter().flatten() {
@@ -123,7 +190,7 @@ impl Policy {
                     .or_default()
                     .push(rule.text());
             }
-            lines.extend(rules.map(|_| header.to_owned()));
+            lines.extend(rules.map(|_| header));
             lines.extend(
                 by_pattern
                     .iter()
@@ -131,10 +198,6 @@ impl Policy {
             );
         }
         lines.join("\n")
-    }
-
-    pub(super) fn takes_guests(&self) -> bool {
-        self.guests.is_some()
     }
 
     /// Whether a hostile team would reach the rooms of another line through this rule.
@@ -170,6 +233,7 @@ impl Policy {
                         .is_none_or(|events| matches(events, "", event.name))
                         && !(event.is_large && rule.is_small)
                         && !(event.has_except && rule.forbids_except)
+                        && !(event.is_volatile && rule.forbids_volatile)
                 })
         })
     }

@@ -3,10 +3,12 @@
 use roomcast_platform::denials::{self, DenialKind};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::socketio::Parser;
+use roomcast_state::Fence;
 use roomcast_types::limits;
 use serde_json::json;
 
 use crate::auth::tokens::VerifyError;
+use crate::socketio::Refusal;
 use crate::socketio::handler::{Rejection, Unadmitted};
 
 /// The connection has reached its limit of namespaces.
@@ -37,6 +39,14 @@ pub(crate) fn too_many_sessions(limit: u32) -> Rejection {
     Rejection {
         message: format!("this identity already has {limit} sessions, which is the limit"),
         data: Some(json!({ "code": "too_many_sessions", "sessions_per_identity_max": limit })),
+    }
+}
+
+/// An operator must open the namespace, or the client must connect to another cell.
+pub(crate) fn fenced(fence: Fence) -> Rejection {
+    Rejection {
+        message: Refusal::fenced(fence).message.into_owned(),
+        data: Some(json!({ "code": fence.code() })),
     }
 }
 

@@ -22,7 +22,9 @@ use std::time::Duration;
 
 use admission::{data_claim, too_many_rooms};
 use bytes::Bytes;
-use errors::{full, invalid_subscriber, subscriber_error, token_revoked, too_many_sessions};
+use errors::{
+    fenced, full, invalid_subscriber, subscriber_error, token_revoked, too_many_sessions,
+};
 use payload::{ConnectPayload, PreviousSession, Subscriber};
 use queue::ConnectQueue;
 use roomcast_cluster::{
@@ -32,17 +34,19 @@ use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::edge::{self, is_planted};
 use roomcast_platform::metrics;
+use roomcast_platform::shares::User;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::peer::SenderRooms;
 use roomcast_state::queries::FindSession;
-use roomcast_state::{LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
+use roomcast_state::{Fence, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
 use roomcast_types::ids::{Pid, SocketId};
 use roomcast_types::limits;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::connection::capacity::CountedConnection;
 use super::connection::slot::Slot;
 use super::connection::token_renewal::enforce_expiry;
 use super::handler::callbacks::{ConnectAttempt, SharedCallbacks};
@@ -65,6 +69,8 @@ pub(crate) struct Connecting {
     /// Checks the client's token, if tokens are configured.
     pub(crate) authenticator: Option<Authenticator>,
     pub(crate) namespace: Arc<str>,
+    /// Set if the namespace belongs to a customer, for whom the connection will count.
+    pub(super) customer: Option<(User, Arc<CountedConnection>)>,
     pub(crate) handler: SharedCallbacks,
     pub(crate) slot: Arc<Slot>,
     pub(super) connect_queue: Arc<ConnectQueue>,
@@ -177,6 +183,8 @@ enum AttachError {
     /// long.
     TooManyRooms(u32),
     TokenRevoked,
+    /// The namespace accepts no operations.
+    Fenced(Fence),
 }
 
 impl From<OperationError> for AttachError {
@@ -207,6 +215,7 @@ fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
         Err(AttachError::TooManySessions(_)) => "too_many_sessions",
         Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
         Err(AttachError::TokenRevoked) => "token_revoked",
+        Err(AttachError::Fenced(fence)) => fence.code(),
         Err(AttachError::Failed(OperationError::Overloaded)) => "overloaded",
         Err(AttachError::Failed(_)) => "unavailable",
     }
@@ -215,6 +224,13 @@ fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
 impl Connecting {
     /// Runs until the socket is attached and its queue is drained, or until the connect has failed.
     pub(crate) async fn run(self, auth: Option<Bytes>) {
+        // Clients retry throughout a split, which must cost neither a handler call nor a log entry.
+        // A rejection is final, so only the log decides that a namespace is closed.
+        let fence = self.group().with_state(|it| it.fence(&self.namespace));
+        if let Some(fence) = fence.filter(|fence| *fence != Fence::Closed) {
+            metrics::connects(fence.code()).increment(1);
+            return self.fail(&AttachError::Fenced(fence), None);
+        }
         let payload = ConnectPayload::read(auth, &self.handshake);
         let subscriber = match payload.subscriber.clone() {
             Ok(subscriber) => subscriber,
@@ -286,6 +302,11 @@ impl Connecting {
         seen: Option<Arc<Session>>,
         new_id: SocketId,
     ) -> (Result<AttachedSocket, AttachError>, Vec<Arc<str>>) {
+        let customer = self.customer.as_ref();
+        let pending = customer.map(|(customer, counted)| counted.reserve(*customer));
+        if matches!(pending, Some(None)) {
+            return (Err(OperationError::Overloaded.into()), Vec::new());
+        }
         let _share = self.connect_permit(params.identity.as_deref()).await;
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
         let before = match previous.is_some() && params.allowed.is_some() {
@@ -343,11 +364,14 @@ impl Connecting {
         params: &ConnectParams,
         name: String,
     ) -> Result<Option<Arc<Session>>, OperationError> {
-        let found = self.group().query(FindSession::Subscriber {
-            namespace: Arc::clone(&self.namespace),
-            identity: params.identity.clone(),
-            name,
-        });
+        let found = self.group().query_for(
+            &self.namespace,
+            FindSession::Subscriber {
+                namespace: Arc::clone(&self.namespace),
+                identity: params.identity.clone(),
+                name,
+            },
+        );
         Ok(found.await.or(Err(OperationError::Unavailable))?.1)
     }
 
@@ -427,6 +451,9 @@ impl Connecting {
         connection: ConnectionState,
     ) {
         self.session.mark_in_namespace();
+        if let Some((customer, counted)) = self.customer {
+            counted.assign(customer);
+        }
         let slot = Arc::downgrade(&self.slot);
         if let Some(session_token) = connection.session_token.clone() {
             edge::spawn(enforce_expiry(
@@ -460,7 +487,7 @@ impl Connecting {
         let query = previous
             .pid
             .map_or(FindSession::Id(new_id), FindSession::Pid);
-        let (position, session) = self.group().query(query).await?;
+        let (position, session) = self.group().query_for(&self.namespace, query).await?;
         Ok((Some(position.index), session))
     }
 
@@ -514,7 +541,7 @@ impl Connecting {
         previous: &PreviousSession,
         seen_generation: u64,
         deadline: Instant,
-    ) -> Result<Result<AttachedSocket, ResumeRefusal>, OperationError> {
+    ) -> Result<Result<AttachedSocket, ResumeRefusal>, AttachError> {
         let subscriber = params.subscriber_name();
         if previous.pid.is_none() && subscriber.is_none() {
             return Ok(Err(ResumeRefusal::Unknown));
@@ -563,10 +590,11 @@ impl Connecting {
             (Attached::NotRecovered(reason), _) => Ok(Err(reason)),
             (Attached::Refused(Refusal::Stale), _) => {
                 tracing::debug!("a late resume would change the rooms or the token of a session");
-                Err(OperationError::Unavailable)
+                Err(OperationError::Unavailable.into())
             }
+            (Attached::Refused(Refusal::Fenced(fence)), _) => Err(AttachError::Fenced(fence)),
             (Attached::Refused(_), _) => Ok(Err(ResumeRefusal::Invalid)),
-            (Attached::Failed(failure), _) => Err(failure),
+            (Attached::Failed(failure), _) => Err(failure.into()),
         }
     }
 
@@ -619,6 +647,7 @@ impl Connecting {
                 let limit = group.with_state(|state| state.settings().rooms_per_socket_max);
                 Err(AttachError::TooManyRooms(limit))
             }
+            (Attached::Refused(Refusal::Fenced(fence)), _) => Err(AttachError::Fenced(fence)),
             (Attached::Refused(Refusal::TokenRevoked), _) => Err(AttachError::TokenRevoked),
             (Attached::Refused(Refusal::Stale), _) => {
                 tracing::debug!(
@@ -716,6 +745,12 @@ impl Connecting {
             }
             AttachError::TooManySessions(limit) => self.reject(&too_many_sessions(limit), identity),
             AttachError::TooManyRooms(limit) => self.reject(&too_many_rooms(limit), identity),
+            AttachError::Fenced(Fence::Closed) => self.reject(&fenced(Fence::Closed), identity),
+            AttachError::Fenced(fence) => {
+                fenced(fence).note(&self.namespace, identity);
+                self.slot.fail();
+                self.session.close(CloseReason::Draining);
+            }
             AttachError::TokenRevoked => self.reject(&token_revoked(), identity),
             AttachError::Failed(OperationError::Overloaded) => {
                 self.session.close(CloseReason::Overloaded)

@@ -65,6 +65,7 @@ async fn connect(
         session: session(100),
         handshake: Arc::new(handshake()),
         authenticator: None,
+        customer: None,
         namespace: "/".into(),
         slot: Slot::connecting(
             Arc::clone(&handler),

@@ -27,6 +27,7 @@ use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
+use super::capacity::{Capacity, CountedConnection};
 use super::cursor::AckAllowance;
 use super::slot::{Incoming, Slot, Slots};
 use crate::auth::namespace_query;
@@ -58,23 +59,27 @@ pub struct Clients {
     connects: Option<Rate>,
     /// Prioritizes resumes when many clients connect at once.
     connect_queue: Arc<ConnectQueue>,
+    capacity: Arc<Capacity>,
 }
 
 impl Clients {
     /// Serves `namespaces` through `cluster`.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, namespaces: Namespaces, event_bytes_max: usize) -> Arc<Self> {
-        Self::limited(cluster, namespaces, event_bytes_max, None)
+        Self::limited(cluster, namespaces, event_bytes_max, None, usize::MAX)
     }
 
-    /// Like [`Clients::new`], with a rate limit for the CONNECT packets of each connection.
+    /// Like [`Clients::new`], with a rate limit for the CONNECT packets of each connection, and
+    /// the number of connections that customers share.
     pub(crate) fn limited(
         cluster: Arc<Cluster>,
         namespaces: Namespaces,
         event_bytes_max: usize,
         connects: Option<Rate>,
+        sessions_max: usize,
     ) -> Arc<Self> {
         let clients = Arc::new(Self {
+            capacity: Capacity::new(sessions_max, &cluster.memory().connections),
             cluster,
             namespaces,
             event_bytes_max,
@@ -191,6 +196,7 @@ pub(crate) struct Client {
     pub(crate) handshake: Arc<Handshake>,
     pub(crate) decoder: Decoder,
     pub(crate) slots: Arc<Slots>,
+    counted: Arc<CountedConnection>,
     /// One permit per CONNECT in progress.
     connects_in_progress: Arc<Semaphore>,
     /// This connection's token bucket for [`Clients::connects`].
@@ -305,6 +311,7 @@ impl Client {
                 clients.packet_bytes_max(),
             ),
             slots: Arc::default(),
+            counted: clients.capacity.open(),
             connects_in_progress: Arc::new(Semaphore::new(limits::NAMESPACES_PER_SESSION_MAX)),
             connects: Bucket::default(),
             acks: AckAllowance::default(),
@@ -522,6 +529,9 @@ impl Client {
             session: self.session.clone(),
             handshake: Arc::clone(&self.handshake),
             authenticator: self.clients.namespaces.authenticator().cloned(),
+            customer: handler
+                .customer(&namespace)
+                .map(|it| (it, Arc::clone(&self.counted))),
             namespace,
             handler,
             slot,

@@ -1,12 +1,14 @@
 //! Passes the packets of one Engine.IO connection to its sockets' handlers.
 //!
 //! - `client`: reassembles a connection's packets and routes them to sockets.
+//! - `capacity`: divides the connections of a node between customers.
 //! - `implicit_connect`: connects a Socket.IO 2 client to the main namespace.
 //! - `slot`: passes one socket's events to its handler, in order.
 //! - `cursor`: the built-in `ack` event.
 //! - `token_renewal`: token expiry, and the built-in `token` event.
 //! - `moving`: moves a connection's sockets to another node.
 
+pub(super) mod capacity;
 pub(super) mod client;
 pub(super) mod cursor;
 pub(super) mod implicit_connect;

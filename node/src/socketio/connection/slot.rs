@@ -12,9 +12,9 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use roomcast_cluster::{DisconnectListener, Disconnection, Kick, LocalSocket};
+use roomcast_cluster::{DisconnectListener, Disconnection, Kick, LocalSocket, SERVER_DISCONNECT};
+use roomcast_engine::CloseReason;
 use roomcast_engine::account::Account;
-use roomcast_engine::{CloseReason, Frames};
 use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_types::limits;
@@ -295,12 +295,13 @@ impl Slot {
     /// Ends the session permanently and notifies the client. Does nothing if the socket is not
     /// attached.
     pub(crate) fn disconnect(self: &Arc<Self>) {
-        let reason = KICKED;
         if let Some(socket) = self.socket() {
             socket.local.open_gate();
-            let messages = socket.local.parser.disconnect(socket.namespace());
-            socket.local.send_now(&Frames::of(messages));
-            self.end(Disconnection::ByServer { reason }, reason);
+            let last = socket
+                .local
+                .last_frames(SERVER_DISCONNECT, socket.group.epoch());
+            self.end(Disconnection::ByServer { reason: KICKED }, KICKED);
+            socket.local.finish_with(last, Kick::Socket);
         }
     }
 
@@ -381,6 +382,12 @@ impl DisconnectListener for Slot {
         if let (Kick::Connection, Some(socket)) = (kick, self.socket()) {
             self.disconnect_all();
             socket.local.session.close(CloseReason::ServerClosed);
+        }
+    }
+
+    fn request_token(&self) {
+        if let Some(socket) = self.socket() {
+            socket.request_token();
         }
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use roomcast_cluster::socket_ref;
 use roomcast_engine::{CloseReason, SessionHandle};
+use roomcast_platform::files::Watched;
 use roomcast_platform::metrics;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Renew, Token};
@@ -18,6 +19,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::slot::Slot;
+use crate::auth::policy::{EXCLUDED, Permissions};
 use crate::auth::tokens::VerifyError;
 use crate::auth::{SessionToken, revocation_key};
 use crate::socketio::connect::admission::data_claim;
@@ -53,7 +55,12 @@ pub(crate) async fn enforce_expiry(
         let now = Instant::now();
         if end <= now {
             metrics::tokens_expired().increment(1);
-            return session.close(CloseReason::TokenExpired);
+            return match slot.upgrade().and_then(|slot| slot.socket()) {
+                Some(socket) => {
+                    socket.close_with_reason("token_expired", CloseReason::TokenExpired)
+                }
+                None => session.close(CloseReason::TokenExpired),
+            };
         }
         // A short-lived token gets half of its time, so that renewals do not follow without pause.
         let warning = end - WARNING_LEAD.min((end - now + token.age()) / 2);
@@ -83,7 +90,7 @@ pub(crate) async fn enforce_expiry(
             && socket.with_session(|session| session.has_token(&key)) != Some(true)
             && socket.is_revoked(&key).await == Ok(true)
         {
-            return session.close(CloseReason::TokenRevoked);
+            return socket.close_with_reason("token_revoked", CloseReason::TokenRevoked);
         }
     }
 }
@@ -96,6 +103,11 @@ impl Socket {
             let warning = json!({ "expires_in_ms": left.as_millis() });
             local.notify("roomcast:token_expiring", &warning, self.group.epoch());
         }
+    }
+
+    /// Makes the socket reject fresh tokens that a policy excludes from its namespace.
+    pub(crate) fn restrict_renewals(&self, policy: Watched<Permissions>) {
+        self.extensions().insert(policy);
     }
 
     /// Whether an event carries a fresh token. The name `token` is reserved on sockets that have
@@ -132,6 +144,11 @@ impl Socket {
         let token = current.verify_fresh(token).await.map_err(refusal)?;
         let key = revocation_key(&token);
         self.check_not_revoked(&key).await?;
+        if let Some(policy) = self.extensions().get::<Watched<Permissions>>()
+            && policy.get().excludes(self.namespace(), Some(&token.claims))
+        {
+            return Err(Refusal::forbidden(EXCLUDED));
+        }
         self.check_admission(Some(&token.claims))
             .map_err(|rejection| {
                 match rejection

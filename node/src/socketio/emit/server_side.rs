@@ -12,6 +12,7 @@ use roomcast_proto::socketio::{args, plain};
 use roomcast_types::limits;
 use serde::Serialize;
 
+use super::token_requests;
 use crate::socketio::arguments;
 use crate::socketio::connection::client::Clients;
 use crate::socketio::handler::catch_panic::catch_panic;
@@ -128,6 +129,9 @@ impl Clients {
     /// acknowledgement.
     async fn handle(&self, event: ServerEvent) -> Bytes {
         let ServerEvent { namespace, event } = event;
+        if let Some(identity) = token_requests::requested_identity(&event) {
+            return token_requests::notify_own_clients(&self.cluster(), &namespace, identity).await;
+        }
         let unknown = || Refusal::new(Code::UnknownEvent, "this node has no handler for the event");
         let parts = args::event_name(&event).and_then(|name| Ok((name, args::split(&event)?)));
         let (Some(handler), Ok((name, mut args))) = (self.namespaces.find(&namespace), parts)

@@ -13,6 +13,9 @@ use crate::auth::Authenticator;
 /// A predicate on namespace names.
 type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
+/// Wraps the handler of the namespace with this name.
+type Wrapper = Arc<dyn Fn(&str, SharedCallbacks) -> SharedCallbacks + Send + Sync>;
+
 /// Provides the callbacks of namespaces that are opened while the node runs.
 pub(crate) trait Resolver: Send + Sync + 'static {
     /// Resolves a namespace that is being served, or will be again shortly.
@@ -34,6 +37,7 @@ pub struct Namespaces {
     /// Patterns in the order of registration, which is the order in which they are tried.
     matching: Vec<(Pattern, SharedCallbacks)>,
     every_other: Option<SharedCallbacks>,
+    wrapper: Option<Wrapper>,
     /// The application state that all handlers share.
     state: http::Extensions,
     /// Checks clients' tokens, if tokens are configured.
@@ -100,6 +104,15 @@ impl Namespaces {
         self
     }
 
+    /// Wraps every handler, however its namespace was opened.
+    pub(crate) fn with_wrapper(
+        mut self,
+        wrap: impl Fn(&str, SharedCallbacks) -> SharedCallbacks + Send + Sync + 'static,
+    ) -> Self {
+        self.wrapper = Some(Arc::new(wrap));
+        self
+    }
+
     /// Whether a namespace was opened by its exact name.
     pub(crate) fn serves_by_name(&self, name: &str) -> bool {
         self.exact.contains_key(name)
@@ -138,6 +151,14 @@ impl Namespaces {
 
     /// Returns the handler of a namespace, if it is open.
     pub(crate) fn find(&self, name: &str) -> Option<SharedCallbacks> {
+        let handler = self.find_unwrapped(name)?;
+        Some(match &self.wrapper {
+            Some(wrap) => wrap(name, handler),
+            None => handler,
+        })
+    }
+
+    fn find_unwrapped(&self, name: &str) -> Option<SharedCallbacks> {
         if name.len() > limits::NAMESPACE_NAME_BYTES_MAX {
             return None;
         }

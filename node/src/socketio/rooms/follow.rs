@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_cluster::{Group, Wait};
+use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::public::Event;
 use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
-use roomcast_state::{FollowCursor, FollowItem, FollowPage, LifecycleRecord, Source};
+use roomcast_state::{Fence, FollowCursor, FollowItem, FollowPage, LifecycleRecord, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::socketio::io::Io;
@@ -89,7 +90,7 @@ pub enum What {
 /// A stream of a namespace's events and lifecycle records, created by [`Io::follow`].
 ///
 /// It buffers at most one page. Until it is dropped, it counts towards the node's limit of
-/// [`limits::FOLLOWERS_MAX`] streams.
+/// [`limits::FOLLOWERS_MAX`] streams per namespace.
 #[derive(Debug)]
 pub struct Follow {
     group: Arc<Group>,
@@ -110,12 +111,10 @@ pub struct Follow {
 
 /// Counts one stream towards the node's limit.
 #[derive(Debug)]
-struct FollowPermit(
-    #[expect(dead_code, reason = "dropping it releases the permit")] OwnedSemaphorePermit,
-);
+struct FollowPermit(#[expect(dead_code, reason = "dropping it releases the permit")] Reservation);
 
 impl FollowPermit {
-    fn new(permit: OwnedSemaphorePermit) -> Self {
+    fn new(permit: Reservation) -> Self {
         metrics::followers().increment(1.0);
         Self(permit)
     }
@@ -154,7 +153,7 @@ impl Io {
         if options.rooms.len() > limits::FOLLOW_ROOMS_MAX {
             return Err(OperationError::Invalid);
         }
-        let Some(permit) = self.cluster.reserve_stream_slot() else {
+        let Some(permit) = self.cluster.reserve_stream_slot(&self.namespace) else {
             metrics::followers_refused().increment(1);
             return Err(OperationError::Overloaded);
         };
@@ -225,9 +224,14 @@ impl Follow {
             lifecycle: self.options.lifecycle,
             from,
         };
-        let (_, found) = self.group.query(query).await?;
+        let (_, found) = self.group.query_for(&self.namespace, query).await?;
         if self.group.epoch() != self.epoch {
             // The log was rolled back, so the cursor may name a discarded position.
+            return Err(OperationError::Unavailable);
+        }
+        let fence = self.group.with_state(|it| it.fence(&self.namespace));
+        if fence.is_some_and(|fence| fence != Fence::Closed) {
+            // The namespace's new cell would not know the offsets of later markers.
             return Err(OperationError::Unavailable);
         }
         Ok(found)

@@ -122,6 +122,10 @@ impl HistoryQuery {
             })
             .await?
         };
+        if io.check_readable().is_err() {
+            // Another cell may have newer events, and would not know this page's offset.
+            return Err(OperationError::Unavailable);
+        }
         page.complete &= !is_discarded;
         Ok(page)
     }
@@ -170,8 +174,9 @@ impl Io {
     /// call waits for it, so the page never ends before what the caller has already seen.
     ///
     /// # Errors
-    /// `Unavailable` if this node lags behind the start offset for too long, or if neither it nor a
-    /// peer can read the events. `Overloaded` if the read would wait too long.
+    /// `Unavailable` if this node lags behind the start offset for too long, if neither it nor a
+    /// peer can read the events, or if the namespace is moving or belongs to another cell.
+    /// `Overloaded` if the read would wait too long.
     pub async fn history(
         &self,
         room: &str,
@@ -275,7 +280,7 @@ impl Socket {
     ) -> Result<HistoryEntries, OperationError> {
         // One offset stands for the starting points of all rooms of a join.
         if let Some(at) = query.before.and_then(boundary::preceding)
-            && let (_, Some(session)) = self.group.query(FindSession::Id(self.local.id)).await?
+            && let (_, Some(session)) = self.io().query(FindSession::Id(self.local.id)).await?
             && let Some(start) = session.replay_start(room, Position::new(at.index, at.op))
         {
             query.before = Some(boundary::after(offset(at.epoch, start)));
@@ -296,7 +301,7 @@ impl Socket {
             return Ok(());
         }
         // A thin gateway's copy of the session lacks its past memberships.
-        let (_, session) = self.group.query(FindSession::Id(self.local.id)).await?;
+        let (_, session) = self.io().query(FindSession::Id(self.local.id)).await?;
         let session = session.as_deref();
         page.entries.retain(|(_, event)| {
             let excludes = |room: &str| {

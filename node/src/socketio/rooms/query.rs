@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use roomcast_cluster::DecidedBy;
 use roomcast_cluster::offset;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::plain;
+use roomcast_state::Fence;
 use roomcast_state::Session;
 use roomcast_state::queries::{Query, RoomMembers, Sockets};
 use roomcast_types::ids::SocketId;
@@ -69,7 +71,7 @@ impl Io {
         query: Q,
     ) -> Result<(Offset, Q::Output), OperationError> {
         let group = self.group();
-        let (position, output) = group.query(query).await?;
+        let (position, output) = group.query_for(&self.namespace, query).await?;
         Ok((offset(group.epoch(), position), output))
     }
 
@@ -104,7 +106,18 @@ impl Io {
 
     /// Converts an operation's error for a client.
     pub(crate) fn refusal(&self, error: OperationError) -> Refusal {
-        operation::refusal(self.group(), error)
+        match (error, self.fence()) {
+            (OperationError::Invalid, Some(fence @ Fence::Closed)) => Refusal::fenced(fence),
+            (OperationError::Unavailable, Some(fence)) if fence != Fence::Closed => {
+                Refusal::fenced(fence)
+            }
+            _ => self.cluster_refusal(error),
+        }
+    }
+
+    /// Like [`Self::refusal`], for an operation that no namespace's fence affects.
+    pub(crate) fn cluster_refusal(&self, error: OperationError) -> Refusal {
+        operation::refusal(self.group(), error, DecidedBy::Node)
     }
 
     /// Returns the maximum size of an event with its attachments.

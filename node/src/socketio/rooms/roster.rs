@@ -35,6 +35,20 @@ impl Io {
         Some(offset(read.epoch, through))
     }
 
+    /// Waits until a room's members may have changed after `read`.
+    pub(crate) async fn room_changed(&self, room: &str, read: Offset) {
+        if let Some(after) = self.position_of(read) {
+            self.group()
+                .room_changed((self.namespace(), room), after)
+                .await;
+        }
+    }
+
+    /// Returns this node's `memory_limit` in bytes.
+    pub(crate) fn memory_limit(&self) -> usize {
+        self.cluster.memory().limit()
+    }
+
     /// Returns the position of an offset of this log.
     pub(crate) fn position_of(&self, offset: Offset) -> Option<Position> {
         (offset.epoch == self.group().epoch()).then_some(Position::new(offset.index, offset.op))

@@ -262,7 +262,14 @@ impl Socket {
         self.operation(Kind::Join(join))
     }
 
-    /// Leaves rooms.
+    /// Leaves rooms without a notice, because the caller informs the client.
+    pub(crate) fn leave_silently(&self, rooms: impl Rooms) -> Operation {
+        let rooms = rooms.into_names();
+        let silent = self.local.expect_leave(&rooms);
+        self.leave(rooms).silenced_by(silent)
+    }
+
+    /// Leaves rooms. A client that has asked for metadata is notified.
     pub fn leave(&self, rooms: impl Rooms) -> Operation {
         let leave = Leave {
             socket: Some(socket_ref(&self.local)),
@@ -417,6 +424,12 @@ impl Socket {
         if close {
             self.local.session.close(CloseReason::ServerClosed);
         }
+    }
+
+    /// Closes the transport, so that the client reconnects. A client with metadata gets the reason.
+    pub(crate) fn close_with_reason(&self, reason: &'static str, close: CloseReason) {
+        self.local
+            .close_with_reason(reason, close, self.group.epoch());
     }
 
     /// Returns the number of rooms in the namespace as this node knows it, without the private

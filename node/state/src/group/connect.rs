@@ -508,8 +508,7 @@ impl GroupState {
     ///
     /// A session from a backup may have received events and changed rooms after the backup. Its
     /// client must therefore bring an offset that this log has. Only a durable subscriber may come
-    /// without one: it asks for everything that it has not acknowledged, at least once. After
-    /// copies of disks any client may, because the disks may only have been moved.
+    /// without one: it asks for everything that it has not acknowledged, at least once.
     fn replay_start(
         &self,
         session: &Session,
@@ -521,7 +520,9 @@ impl GroupState {
         match &resume.offset {
             // `unreadable: false` means that the client sent no offset.
             None | Some(Offset::Unreadable(false)) => {
-                if is_from_backup && self.lineage.copies == 0 && session.subscription.is_none() {
+                if session.connected_at.index < self.uncertain_before()
+                    && session.subscription.is_none()
+                {
                     return Err(ResumeRefusal::Dropped);
                 }
                 Ok(self.default_start(session, resume))
@@ -530,7 +531,9 @@ impl GroupState {
             Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
                 // An unmodified client keeps its old offset after it is given a new session and
                 // pid. A client without that pid has not learned that its old session is gone.
-                if is_from_backup || (is_by_name && self.is_restored()) {
+                let split_at = self.last_split_step(&session.namespace);
+                let is_copied = is_from_backup || session.connected_at.index < split_at;
+                if is_copied || (is_by_name && (self.is_restored() || split_at > 0)) {
                     return Err(ResumeRefusal::Dropped);
                 }
                 Ok(self.default_start(session, resume))

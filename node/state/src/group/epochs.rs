@@ -56,6 +56,16 @@ impl GroupState {
             .then(|| Position::new(self.lineage.restored_at, 0))
     }
 
+    /// A session from before this entry may have been sent events that a restore has discarded.
+    /// A split discards none. Copies of disks count as complete, because they may have been moved.
+    pub(super) fn uncertain_before(&self) -> u64 {
+        match self.fences.origin {
+            _ if self.lineage.copies > 0 => 0,
+            Some(split) if split.restored_at == self.lineage.restored_at => split.uncertain_before,
+            _ => self.lineage.restored_at,
+        }
+    }
+
     /// Whether a position came from the backup or the copies that this log continues.
     pub(super) fn is_from_backup(&self, position: Position) -> bool {
         position.index < self.lineage.restored_at

@@ -134,7 +134,8 @@ impl GroupState {
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         let (records, revocations) = (self.records.footprint(), self.revocation_bytes());
-        self.ledger.counted.total() + self.tombstones.footprint() + records + revocations
+        let names = self.tombstones.footprint() + self.fences.bytes();
+        self.ledger.counted.total() + names + records + revocations
     }
 
     /// Returns the part of [`Self::memory_bytes`] that revocations take.

@@ -15,6 +15,7 @@
 //! - `shares`: each identity's share of the durable subscribers and namespaces.
 //! - `memory`: the memory limit, and the growth that it rejects.
 //! - `moderation`: deleting events, and listing and lifting revocations.
+//! - `fences`, `purge`: namespaces that accept no operations, and the removal of their data.
 //! - `losses`: dropping events whose payloads are lost.
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
 //! - `queries`: all other reads, and the form in which a thin gateway sends reads to a replica.
@@ -30,11 +31,13 @@ mod configure;
 mod connect;
 mod detach;
 mod epochs;
+mod fences;
 mod grace;
 mod join_replay;
 mod losses;
 mod memory;
 mod moderation;
+mod purge;
 pub mod queries;
 mod replay;
 mod retention;
@@ -69,7 +72,8 @@ pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 use crate::backlog::Backlog;
 use crate::bucket::{BUCKET_COUNT, default_table};
 use crate::budget::Budget;
-use crate::effect::{Effect, OpResult, WindowCuts};
+use crate::effect::{Effect, OpResult, Refusal, WindowCuts};
+use crate::fences::Fences;
 use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
 use crate::namespace::Namespace;
@@ -178,6 +182,8 @@ pub struct GroupState {
     session_index: SessionIndex,
     /// Revoked tokens.
     revocations: Revocations,
+    /// The namespaces that accept no operations.
+    fences: Fences,
     /// Durable subscribers that exceeded a limit and have not reconnected.
     ended_by_limit: EndedByLimit,
     /// Durable subscribers that have pinned events.
@@ -222,7 +228,7 @@ pub struct AppliedEntry {
     pub effects: Vec<Effect>,
     /// Whether the entry has no command.
     pub is_tick: bool,
-    /// Whether the entry may change the settings, the feature level or the registered nodes.
+    /// Whether the entry may change the settings, the feature level, the fences or the nodes.
     pub changes_header: bool,
     /// What the size limits have evicted too early.
     pub cuts: WindowCuts,
@@ -281,6 +287,7 @@ impl GroupState {
             expired_set: OrdSet::new(),
             session_index: SessionIndex::default(),
             revocations: Revocations::default(),
+            fences: Fences::default(),
             ended_by_limit: EndedByLimit::default(),
             pinning: OrdSet::new(),
             backlog: Backlog::default(),
@@ -377,7 +384,7 @@ impl GroupState {
         Ok(AppliedEntry {
             effects,
             is_tick: command.body.is_none(),
-            changes_header,
+            changes_header: changes_header || self.fences.changed_at == index,
             cuts: std::mem::take(&mut self.cuts),
             journal: std::mem::take(&mut self.journal),
         })
@@ -419,6 +426,9 @@ impl GroupState {
             self.fit_oversized();
             self.budget.reserve();
             self.drop_unpinned();
+            self.budget.reserve();
+            self.exclude_sessions(OpContext { position, ..ctx }, effects);
+            self.continue_purges(effects);
             self.budget.reserve();
         }
         self.sweep(OpContext { position, ..ctx }, effects);
@@ -635,6 +645,11 @@ impl GroupState {
         operation: command::Op,
         effects: &mut Vec<Effect>,
     ) -> OpResult {
+        if !self.fences.is_empty()
+            && let Some(fence) = operation.kind.as_ref().and_then(|it| self.fence_of(it))
+        {
+            return OpResult::Refused(Refusal::Fenced(fence));
+        }
         let result = match operation
             .kind
             .expect("the operation's type was checked when the batch was decoded")
@@ -660,6 +675,7 @@ impl GroupState {
             Kind::DeleteEvent(delete) => self.delete_event(&delete),
             Kind::LoseEvent(lose) => self.lose_event(ctx, &lose, effects),
             Kind::LiftRevocation(lift) => self.lift_revocation(&lift),
+            Kind::ChangeFences(change) => self.change_fences(&change),
             Kind::Revoke(revoke) => self.revoke(ctx, &revoke, effects),
         };
         self.count_sessions();

@@ -21,7 +21,7 @@ use roomcast_types::ids::{Incarnation, Position, SocketId};
 use super::{GroupState, OpContext};
 use crate::budget::{Budget, LOOKUPS_PER_UNIT};
 use crate::effect::{Effect, OpResult, Refusal, SubscriberLimit};
-use crate::namespace::{EventMeta, Namespace, PinnedEvent};
+use crate::namespace::{EventMeta, FROZEN, Namespace, PinnedEvent};
 use crate::session::Session;
 use crate::timers::TimerKey;
 use crate::versions::LEVEL_OF_SAFE_RESUMES;
@@ -55,6 +55,7 @@ impl GroupState {
             && let Some(key) = self.timers.pop_due(now_us)
         {
             match key {
+                TimerKey::Session(socket) if self.postpone_expiry(&socket) => {}
                 TimerKey::Session(socket) => self.expire(expiry, &socket, effects),
                 TimerKey::Retention(name) => self.take_turn(&name, |namespace, budget| {
                     namespace.retention_due_us = None;
@@ -148,10 +149,15 @@ impl GroupState {
             namespace = Arc::make_mut(self.namespaces.get_mut(name).expect("it was found above"));
         }
         self.ledger.count(namespace);
-        let retention = namespace.next_expiry_us();
+        let mut retention = namespace.next_expiry_us();
         let keys = namespace.keys.oldest_us();
-        let keys = keys.map(|at_us| at_us + self.settings.key_window_us());
-        let next_check = namespace.next_check_us();
+        let mut keys = keys.map(|at_us| at_us + self.settings.key_window_us());
+        let mut next_check = namespace.next_check_us();
+        if let until_us @ 1.. = namespace.frozen_until_us {
+            for due_us in [&mut retention, &mut keys, &mut next_check] {
+                *due_us = due_us.map(|it| it.max(until_us)).filter(|it| *it != FROZEN);
+            }
+        }
         let dormant = namespace.is_empty().then_some(namespace.low_water_mark);
         let old = (
             namespace.retention_due_us,

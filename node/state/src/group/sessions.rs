@@ -37,21 +37,24 @@ pub(super) enum Ending<'a> {
     Expired,
     /// The session is a durable subscriber that exceeded a limit.
     Limit(SubscriberLimit),
+    /// The session continues in another cell, and this copy of it is removed.
+    Copy,
 }
 
 impl Ending<'_> {
     /// Returns the lifecycle record for this ending.
-    fn kind(self) -> LifecycleKind {
+    fn kind(self) -> Option<LifecycleKind> {
         let reason = match self {
             Self::Disconnected(reason) => reason,
             Self::Limit(SubscriberLimit::Events) => "subscriber limit: events",
             Self::Limit(SubscriberLimit::Bytes) => "subscriber limit: bytes",
             Self::Expired | Self::Limit(SubscriberLimit::Window) => {
-                return LifecycleKind::Expired;
+                return Some(LifecycleKind::Expired);
             }
+            Self::Copy => return None,
         };
         let reason = reason.into();
-        LifecycleKind::Disconnected { reason }
+        Some(LifecycleKind::Disconnected { reason })
     }
 }
 
@@ -379,12 +382,15 @@ impl GroupState {
         let name = Arc::clone(&session.namespace);
         let rooms: Vec<Arc<str>> = session.rooms().cloned().collect();
         self.remove_from_namespace(&session);
-        self.record_leaves(position, &session, &rooms);
-        self.record_change(position, &session, ending.kind());
+        if let Some(kind) = ending.kind() {
+            self.record_leaves(position, &session, &rooms);
+            self.record_change(position, &session, kind);
+        }
+        let expired = matches!(ending, Ending::Expired | Ending::Limit(_));
         let (socket, owner) = (*socket, session.owner);
         let limit = match ending {
             Ending::Limit(limit) => Some(limit),
-            Ending::Expired | Ending::Disconnected(_) => None,
+            _ => None,
         };
         effects.push(Effect::Left {
             position,
@@ -398,10 +404,10 @@ impl GroupState {
             socket,
             owner,
             namespace: name,
-            expired: !matches!(ending, Ending::Disconnected(_)),
+            expired,
             limit,
         });
-        if !matches!(ending, Ending::Disconnected(_))
+        if expired
             && !self.is_connected(&session)
             && let Some(runner) = self.expiry_runner(owner)
         {

@@ -40,12 +40,13 @@ use crate::timers::TimerKey;
 use crate::tombstones::Tombstones;
 use crate::versions::{
     FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_EXACT_RULES,
-    FORMAT_OF_GRACE, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_SLICES,
-    FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
+    FORMAT_OF_FENCES, FORMAT_OF_GRACE, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_MEMORY_LIMITS,
+    FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
     FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT, LEVEL_OF_EPOCHS,
     LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
     LEVEL_OF_UNTRUSTED_USERS,
 };
+use crate::wire::Wire;
 
 const MAGIC: &[u8; 4] = b"RCGS";
 
@@ -130,6 +131,9 @@ impl GroupState {
         if self.format() >= FORMAT_OF_GRACE {
             out.int(self.settings.retention_grace_ms);
             self.grace.write(out);
+        }
+        if self.format() >= FORMAT_OF_FENCES {
+            self.fences.put(out);
         }
         out.count(self.namespaces.len());
         for namespace in self.namespaces.values() {
@@ -225,6 +229,9 @@ impl GroupState {
             settings.retention_grace_ms = read_grace_ms(from)?;
             self.grace = Periods::read(from)?;
         }
+        if version >= FORMAT_OF_FENCES {
+            self.fences = Wire::get(from)?;
+        }
         self.set_settings(settings);
         Ok(())
     }
@@ -267,6 +274,9 @@ impl GroupState {
         if self.format() >= FORMAT_OF_GRACE {
             out.option(namespace.acknowledged, Writer::position);
             namespace.hidden.write(out);
+        }
+        if self.format() >= FORMAT_OF_FENCES {
+            out.int(namespace.frozen_until_us);
         }
         if self.format() >= FORMAT_OF_EXACT_RULES {
             namespace.write_rechecks(out);
@@ -474,6 +484,9 @@ fn read_shares(
     if version >= FORMAT_OF_GRACE {
         namespace.acknowledged = from.option(Reader::position)?;
         namespace.hidden = Hidden::read(from, &namespace.rooms)?;
+    }
+    if version >= FORMAT_OF_FENCES {
+        namespace.frozen_until_us = from.int()?;
     }
     if version >= FORMAT_OF_EXACT_RULES {
         namespace.read_rechecks(from)?;

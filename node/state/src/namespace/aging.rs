@@ -111,6 +111,18 @@ impl Namespace {
         self.drop_acknowledged(None, self.policy.times.max_us, now_us, budget);
     }
 
+    /// Removes events and idempotency keys of any age, within a budget.
+    pub(crate) fn purge(&mut self, budget: &mut Budget) {
+        while budget.has_work()
+            && !self.events.is_empty()
+            && let Some(event) = self.events.remove_at(0)
+        {
+            budget.spend(event.work());
+            self.leave_retention(event);
+        }
+        self.keys.drop_until(u64::MAX, budget);
+    }
+
     /// Takes the oldest events out of retention, or extends them, while they are acknowledged and
     /// at least `age_us` old. Returns true if the next event is old enough but not acknowledged.
     pub(crate) fn drop_acknowledged(

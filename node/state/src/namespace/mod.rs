@@ -38,6 +38,9 @@ use crate::sorted::{Keyed, SortedMap};
 use crate::subscribers::Subscribers;
 use crate::tombstones::Tombstones;
 
+/// The value of `frozen_until_us` while a namespace does not belong to this cell.
+pub(super) const FROZEN: u64 = u64::MAX;
+
 /// The metadata of a replayable event. The payload stays in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct EventMeta {
@@ -169,6 +172,8 @@ pub(super) struct Namespace {
     pub(super) check_due_us: Option<u64>,
     /// The armed timer of the oldest key, in microseconds of log time.
     pub(super) keys_due_us: Option<u64>,
+    /// No event, key or session expires before this log time.
+    pub(super) frozen_until_us: u64,
 }
 
 impl Namespace {
@@ -213,6 +218,7 @@ impl Namespace {
             check_after_us: 0,
             check_due_us: None,
             keys_due_us: None,
+            frozen_until_us: 0,
         }
     }
 

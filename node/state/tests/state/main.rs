@@ -3,8 +3,10 @@
 
 mod boundaries;
 mod bounds;
+mod cell;
 mod checks;
 mod compat;
+mod fences;
 mod followers;
 mod footprints;
 mod formats;
@@ -16,6 +18,7 @@ mod lookups;
 mod memory;
 mod model;
 mod model_cursors;
+mod model_fences;
 mod model_grace;
 mod model_identities;
 mod model_operations;

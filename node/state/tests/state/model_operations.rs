@@ -43,6 +43,7 @@ impl Model {
             }
             Kind::DeleteEvent(delete) => self.delete(delete),
             Kind::LoseEvent(lose) => self.lose(lose),
+            Kind::ChangeFences(_) => unreachable!("fences have a model of their own"),
             Kind::LiftRevocation(lift) => self.lift(lift),
             Kind::Revoke(revoke) => self.revoke(at, revoke),
             Kind::Join(join) => self.join(incarnation, at, join),

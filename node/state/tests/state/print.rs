@@ -121,6 +121,15 @@ fn parting(effect: &Effect) -> String {
         } => {
             format!("{} crowded out {} of {owner}", position(*at), socket(id))
         }
+        Effect::Excluded {
+            position: at,
+            socket: id,
+            owner,
+            fence,
+        } => {
+            let (at, id) = (position(*at), socket(id));
+            format!("{at} excluded {id} of {owner}: {fence:?}")
+        }
         Effect::WentAway {
             position: at,
             socket: id,

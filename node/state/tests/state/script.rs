@@ -85,7 +85,7 @@ pub(crate) fn socket_ref(text: &str) -> (SocketId, u64) {
     (socket_id(number), generation.parse().expect("generation"))
 }
 
-fn reference(text: &str) -> Option<command::SocketRef> {
+pub(crate) fn reference(text: &str) -> Option<command::SocketRef> {
     let (id, generation) = socket_ref(text);
     Some(command::SocketRef {
         id: Bytes::copy_from_slice(&id.0),
@@ -247,6 +247,7 @@ pub(crate) fn operation(line: &str) -> command::Op {
             replayed: named_position(&mut words, "replayed"),
         }),
         "ack-all" => Kind::AcknowledgeAll(acknowledge_all(&mut words)),
+        "fence" => Kind::ChangeFences(change_fences(&mut words)),
         other => server_operation(other, &mut words),
     };
     words.finish();
@@ -313,6 +314,31 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
             })
         }
         other => panic!("no such operation: {other}"),
+    }
+}
+
+/// `fence close /a /b*`, or `fence release copied=7:5.0 to=8`.
+fn change_fences(words: &mut Words<'_>) -> command::ChangeFences {
+    use command::change_fences::Action;
+    let action = match words.word() {
+        "close" => Action::Close,
+        "open" => Action::Open,
+        "force" => Action::ForceOpen,
+        "purge" => Action::Purge,
+        "begin" => Action::BeginSplit,
+        "abandon" => Action::AbandonSplit,
+        "release" => Action::Release,
+        "accept" => Action::Accept,
+        other => panic!("no such action: {other}"),
+    };
+    command::ChangeFences {
+        action: action.into(),
+        copied: words.value("copied").map(offset),
+        successor: words.number("to").unwrap_or(0),
+        seen_index: words.number("seen"),
+        namespaces: std::iter::from_fn(|| words.maybe_word())
+            .map(str::to_owned)
+            .collect(),
     }
 }
 

@@ -140,6 +140,7 @@ impl Sockets {
             | Effect::Left { owner, .. }
             | Effect::Fenced { owner, .. }
             | Effect::Kicked { owner, .. }
+            | Effect::Excluded { owner, .. }
             | Effect::Revoked { owner, .. }
             | Effect::CrowdedOut { owner, .. }
             | Effect::WentAway { owner, .. }
@@ -493,6 +494,25 @@ fn a_gateway_receives_replays_takeovers_losses_and_recipients() {
         ("batch 10 2", &["connect s2 pid=p2 /"]),
         ("batch 20 1", &operations),
         ("batch 20 1", &operations),
+    ];
+    let log = log.map(|(line, ops)| script::command(line, ops).unwrap().encode_to_vec().into());
+    compare(&log, 1, 1);
+    compare(&log, 2, 1);
+}
+
+#[test]
+fn a_gateway_follows_its_sessions_through_a_fence_and_a_purge() {
+    let connects = ["connect s1 pid=p1 /a", "connect s2 /a recovery=off"];
+    let log = [
+        ("found epoch=7 level=9", &[][..]),
+        ("register 10 node=1 address=h:1", &[]),
+        ("register 20 node=2 address=h:2", &[]),
+        ("batch 10 1", &connects),
+        ("batch 20 1", &["fence begin /a", "publish server /a x"]),
+        ("tick +3600000", &[]),
+        ("batch 20 2", &["fence abandon"]),
+        ("batch 10 2", &["resume p1 /a"]),
+        ("batch 20 3", &["fence close /a", "fence purge /a"]),
     ];
     let log = log.map(|(line, ops)| script::command(line, ops).unwrap().encode_to_vec().into());
     compare(&log, 1, 1);

@@ -10,6 +10,8 @@ pub const TLS_CONNECTION_BYTES: usize = 8 * 1024;
 pub const POLLING_BYTES: usize = 48 * 1024;
 /// The fixed cost of a socket, without its session in the replicated state.
 pub const SOCKET_BYTES: usize = 2 * 1024;
+/// Handshakes leave this fraction of `connections` for further sockets of the connected clients.
+pub const SOCKET_RESERVE_DIVISOR: usize = 64;
 /// The fixed cost of a running API request.
 pub const API_CALL_BYTES: usize = 8 * 1024;
 /// The cost of a queued frame or event, in addition to its bytes.

@@ -32,6 +32,8 @@ pub const LOST_GATEWAY_REPORTED_FOR: Duration = Duration::from_secs(3_600);
 pub const GATEWAYS_WATCHED_MAX: usize = 1_024;
 /// Sockets listed to the Socket.IO Admin UI, and changes sent to it at once.
 pub const ADMIN_UI_SOCKETS_MAX: usize = 2_000;
+/// Namespaces in the statistics for the Admin UI. Those with the fewest sockets are omitted.
+pub const ADMIN_UI_NAMESPACES_MAX: usize = 200;
 /// Bytes of the socket list for the Admin UI.
 pub const ADMIN_UI_BYTES_MAX: usize = 750_000;
 /// Spans queued for the trace collector. Further ones are dropped.

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 mod admission;
+mod api_tokens;
 mod backup;
 mod batches;
 mod buffers;
@@ -14,9 +15,11 @@ mod gateways;
 mod insight;
 mod members;
 mod memory;
+mod namespaces;
 mod restarts;
 mod users;
 pub use admission::*;
+pub use api_tokens::*;
 pub use backup::*;
 pub use batches::*;
 pub use buffers::*;
@@ -25,6 +28,7 @@ pub use gateways::*;
 pub use insight::*;
 pub use members::*;
 pub use memory::*;
+pub use namespaces::*;
 pub use restarts::*;
 pub use users::*;
 
@@ -209,9 +213,10 @@ const _: () = assert!(
 
 /// Entries whose effects are queued for the fan-out. Above this, apply waits.
 pub const EFFECTS_MAX: usize = 1024;
-/// Unlogged events queued for a group's fan-out. Above this, they are dropped and counted.
+/// Unlogged events queued for a group's fan-out. Above this, a namespace has only its part of an
+/// equally large reserve, and further events are dropped and counted.
 pub const FANOUT_ASKS_MAX: usize = 1024;
-/// Unlogged events and acknowledgements queued for one peer. Above this, they are dropped.
+/// Unlogged events and acknowledgements queued for one peer, with the same policy.
 pub const RELAY_QUEUE_MAX: usize = 1024;
 /// The operation size from which a payload is omitted for a gateway that has no socket for the
 /// event. Smaller operations are sent unchanged, because inspecting them would cost more.
@@ -352,14 +357,14 @@ pub const HISTORY_PAGE_MAX: usize = 500;
 pub const EXPIRIES_QUEUED_MAX: usize = 100_000;
 /// Expiry handlers running on this node. Above this, the next one waits.
 pub const EXPIRIES_RUNNING_MAX: usize = 64;
-/// Stream consumers on this node. Further ones are rejected as `overloaded`.
+/// Stream consumers of one namespace on this node. Further ones are rejected as `overloaded`.
 pub const FOLLOWERS_MAX: usize = 256;
 /// Rooms that one stream consumer may name. With more, the request is `invalid`.
 pub const FOLLOW_ROOMS_MAX: usize = 100;
 /// Events and lifecycle records that a stream consumer holds at once.
 pub const FOLLOW_PAGE_MAX: usize = 256;
-/// Rooms whose presence this node tracks for clients. Above this, `presence` fails with
-/// `overloaded`. Each room is checked once per [`PRESENCE_INTERVAL`].
+/// Rooms of one namespace whose presence this node tracks for clients. Above this, `presence` fails
+/// with `overloaded`.
 pub const PRESENCE_ROOMS_MAX: usize = 4096;
 /// Rooms whose presence one socket may watch. Above this, `presence` fails with `overloaded`.
 pub const PRESENCE_ROOMS_PER_SOCKET_MAX: usize = 32;
@@ -378,6 +383,9 @@ pub const FOLLOW_MARK_EVERY: Duration = Duration::from_secs(3);
 /// Handlers running on this node for server-side events from other nodes. Above this, such an event
 /// is dropped and is not acknowledged.
 pub const SERVER_EVENTS_RUNNING_MAX: usize = 1024;
+/// How long a request for new tokens waits for the other nodes. After this, it fails with
+/// `unknown_outcome`.
+pub const TOKEN_REQUEST_DEADLINE: Duration = Duration::from_secs(3);
 /// Bytes of a server-side event for other nodes. A larger one fails with `TooLarge`.
 pub const SERVER_EVENT_BYTES_MAX: usize = 1024 * 1024;
 /// The default time that an emit waits for the clients' acknowledgements. Clients that have not
@@ -389,7 +397,8 @@ pub const ALLOW_DEADLINE: Duration = Duration::from_secs(10);
 /// How long a disconnect notification is retried for a backend that is busy or unreachable. Nothing
 /// waits for it.
 pub const BACKEND_END_DEADLINE: Duration = Duration::from_secs(300);
-/// Webhook requests in flight on this node. Above this, the next one waits, and so does its socket.
+/// Webhook requests of one namespace in flight on this node. Above this, the next one waits, and so
+/// does its socket.
 pub const WEBHOOKS_RUNNING_MAX: usize = 256;
 /// The longest pause that an application may request with `Retry-After`; longer values are capped.
 /// A message whose deadline would pass during the pause fails immediately.
@@ -400,7 +409,7 @@ pub const WEBHOOK_ANSWER_BYTES_MAX: usize = 1024 * 1024;
 pub const WEBHOOK_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a disconnect webhook is retried. Nothing waits for it.
 pub const WEBHOOK_NOTICE_DEADLINE: Duration = Duration::from_secs(300);
-/// Disconnect webhooks queued for delivery. Above this, they are dropped and counted.
+/// Undelivered disconnect webhooks of one namespace. Above this, they are dropped and counted.
 pub const WEBHOOK_NOTICES_MAX: usize = 10_000;
 /// The longest time that an API client may wait for clients' acknowledgements. It is below the API
 /// port's response timeout.
@@ -413,6 +422,8 @@ pub const PUBLISH_BATCH_MAX: usize = 1000;
 /// Bytes of an idempotency key in an API request; above this, the publish is rejected. It repeats
 /// the state's limit, so that the error can give the reason.
 pub const KEY_BYTES_MAX: usize = 256;
+/// Fences in one page of the API. A larger `limit` is `invalid`.
+pub const FENCES_PAGE_MAX: usize = 1000;
 /// Bytes of an API request, as JSON or as a gRPC message. A larger one fails with `too_large`. The
 /// largest configurable event fits, with its names and its attachments in base64.
 pub const API_REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;

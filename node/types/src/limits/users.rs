@@ -15,7 +15,7 @@ pub const CALLS_PER_USER_MAX: usize = super::WEBHOOKS_RUNNING_MAX / 4;
 pub const WEBHOOK_NOTICES_PER_USER_MAX: usize = super::WEBHOOK_NOTICES_MAX / 4;
 /// Different rooms whose presence one user watches. Above this, `presence` fails with `overloaded`.
 pub const PRESENCE_ROOMS_PER_USER_MAX: usize = super::PRESENCE_ROOMS_MAX / 16;
-/// Tracked rooms from which a guest cannot add another, because a guest can pose as many users.
+/// A namespace's tracked rooms from which a guest cannot add another. It can pose as many users.
 pub const PRESENCE_ROOMS_OF_GUESTS_MAX: usize = super::PRESENCE_ROOMS_MAX / 2;
 /// Unanswered `presence` requests of one user. Further ones fail with `overloaded`.
 pub const PRESENCE_REQUESTS_PER_USER_MAX: usize = super::PRESENCE_REQUESTS_MAX / 4;

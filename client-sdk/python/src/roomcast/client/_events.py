@@ -14,6 +14,8 @@ class Event:
     rooms: tuple[str, ...]
     origin: str
     sender: dict[str, Any] | None
+    stored: bool = True
+    """False for an event that is in no history, such as a volatile one."""
 
 
 @dataclass(frozen=True)

@@ -62,8 +62,10 @@ class Inbox:
         position, is_new = self.received, True
         # An event that expects an acknowledgement is never replayed.
         if event.offset and not reply:
-            is_new = not resume or position.wants(event.offset, event.rooms)
-            position = position.with_event(event.offset, resume, event.rooms)
+            # An unstored event can have `resume`, but it is not part of a replay.
+            offset, resume = (event.offset, resume) if event.stored else (resume or event.offset, None)
+            is_new = not resume or position.wants(offset, event.rooms)
+            position = position.with_event(offset, resume, event.rooms)
             if rooms := position.incomplete_since(self.received):
                 self.advance(self.received, Gap("incomplete", rooms))
         if event.rooms and position.leaving.issuperset(event.rooms) and not reply:

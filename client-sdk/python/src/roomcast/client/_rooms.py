@@ -23,11 +23,14 @@ class Rooms:
         self._room_token = room_token
         self._timeout = timeout
         self._adding: list[str] = []
+        # The rooms whose leave may have been applied without an acknowledgement so far.
+        self._leaving: set[str] = set()
 
     @contextlib.contextmanager
     def adding(self, names: Sequence[str], after: str | None) -> Iterator[None]:
         """Tracks new rooms while the caller joins them. `restore` leaves them to the caller."""
         inbox = self._inbox
+        self._leaving.difference_update(names)
         self._adding = [name for name in names if name not in inbox.received.rooms]
         inbox.advance(inbox.received.with_rooms(self._adding, after))
         try:
@@ -45,9 +48,11 @@ class Rooms:
 
     async def leave(self, name: str, connection: Connection) -> None:
         def on_ack(ack: object) -> None:
+            self._leaving.discard(name)
             checked(ack)
             self._inbox.advance(self._inbox.received.with_leave(name))
 
+        self._leaving.add(name)
         await connection.request("leave", name, on_ack=on_ack)
 
     async def restore(self, connection: Connection) -> None:
@@ -66,11 +71,19 @@ class Rooms:
                 # The acknowledgement reports the gaps of the client's own joins.
                 if names := [name for name in names if not position.after([name])]:
                     self._inbox.advance(position, Gap("incomplete", tuple(names)))
-            case Event(name="left", origin="server", args=[list(names)]):
-                names = [name for name in position.rooms if name in names]
+            case Event(name="left" | "roomcast:left", origin="server", args=[list(names)]):
+                names = [name for name in position.rooms if name in names and name not in self._leaving]
                 # An event to a room comes from the application.
                 if names and position.rooms.keys().isdisjoint(event.rooms):
                     self._remove(names)
+
+    def keep_only(self, current: set[str]) -> None:
+        """Reports the rooms from which the server has removed the client while it was away."""
+        position = self._inbox.received
+        kept = current | position.pending | self._leaving
+        # Without an offset, a backend has handled the join, and may have used another name.
+        if names := [name for name, room in position.rooms.items() if room and name not in kept]:
+            self._remove(names)
 
     def _remove(self, names: Sequence[str]) -> None:
         self._inbox.advance(self._inbox.received.without_rooms(names), Gap("removed", tuple(names)))

@@ -200,9 +200,11 @@ class Session:
             self._token_expiring.set()
         elif name == "roomcast:disconnect":
             connection.end(Disconnected(args[0]["reason"], "the server ended the connection permanently"))
+        elif name == "roomcast:reconnect":
+            _logger.info("the server closes the connection: %s", args[0]["reason"])
         else:
-            rooms = tuple(meta["rooms"])
-            event = Event(str(name), tuple(args), meta["offset"], rooms, meta["origin"], meta.get("sender"))
+            rooms, sender, stored = tuple(meta["rooms"]), meta.get("sender"), meta.get("stored", True)
+            event = Event(str(name), tuple(args), meta["offset"], rooms, meta["origin"], sender, stored)
             self._rooms.observe(event)
             if not event.name.startswith("roomcast:"):
                 reply = None if ack_id is None else partial(connection.acknowledge, ack_id)
@@ -222,6 +224,8 @@ class Session:
         elif epoch != position.epoch:
             # A restored session has the rooms that it had in the backup.
             self._inbox.advance(position.with_repeats(epoch))
+        elif "rooms" in session:
+            self._rooms.keep_only(set(session["rooms"]))
         if reason in ("limit", "dropped") and not self._inbox.received.resume:
             # An `ack` of this offset confirms the loss. It is sent only after the gap is handled.
             self._inbox.advance(replace(self._inbox.received, resume=start))

@@ -17,10 +17,12 @@
 //! - `TMPDIR` holds the data, and should be on a real disk.
 //!
 //! With the argument `overload`, the program runs only that module, which has its own options.
+//! The same holds for `cells`, `split` and `neighbours`, which are in the module `customers`.
 
 mod api;
 mod comparison;
 mod compression;
+mod customers;
 mod delivery;
 mod durable;
 mod echo;
@@ -222,8 +224,12 @@ async fn run_with_gateways(settings: &Settings, table: &mut Table) -> io::Result
 /// One thread, to leave the other core to the server.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> io::Result<()> {
-    if std::env::args().nth(1).as_deref() == Some("overload") {
-        return overload::run().await;
+    match std::env::args().nth(1).as_deref() {
+        Some("overload") => return overload::run().await,
+        Some("cells") => return customers::bounded(customers::cells::run()).await,
+        Some("split") => return customers::bounded(customers::split::run()).await,
+        Some("neighbours") => return customers::bounded(customers::neighbours::run()).await,
+        _ => {}
     }
     let settings = Settings::read();
     if let Ok(node) = std::env::var(large_room::LISTEN_AT) {

@@ -122,7 +122,7 @@ async fn a_disconnect_follows_the_backlog_of_a_slow_client() {
     socket.accept(packet(1, Kind::Ack, "[1]"), at(5), 0);
     socket.deliver(at(6), None, |_| text("event"));
     socket.accept(packet(2, Kind::Ack, "[2]"), at(6), 0);
-    socket.kick(true);
+    socket.kick(true, "test", 0);
     let mut reader = Reader::new(session.clone());
     for expected in ["431[1]", "event", "431[2]", "41"] {
         assert_eq!(reader.read(1), [expected]);

@@ -5,7 +5,6 @@
 
 use std::convert::Infallible;
 
-use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::sse::{Event, KeepAlive};
 use axum::response::{IntoResponse, Response, Sse};
@@ -16,7 +15,7 @@ use roomcast_proto::api::lifecycle::Kind;
 use roomcast_types::limits;
 use serde::Serialize;
 
-use super::Shared;
+use super::Permitted;
 use super::query;
 use super::responses::Sender;
 use super::text::{Raw, encoded, non_empty, optional, raw};
@@ -66,7 +65,7 @@ struct Position {
 }
 
 pub(super) async fn follow(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     headers: HeaderMap,
     raw_query: RawQuery,
 ) -> Result<impl IntoResponse, HttpError> {

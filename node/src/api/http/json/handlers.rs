@@ -2,25 +2,26 @@
 
 use axum::Json;
 use axum::extract::rejection::{BytesRejection, JsonRejection};
-use axum::extract::{FromRequest, Request, State};
+use axum::extract::{FromRequest, Request};
 use axum::http::request::Parts;
 use bytes::Bytes;
 
 use super::batch::first_namespace;
 use super::object::Object;
-use super::{Shared, query, requests, responses};
+use super::{Permitted, query, requests, responses};
 use crate::api::http::error::HttpError;
 use crate::api::http::parameters::RawQuery;
+use crate::api::messages;
 use crate::socketio::Refusal;
 
 /// The typical size of a publish, for counting those of a batch before it is parsed.
 const PUBLISH_BYTES: usize = 256;
 
-type Body<T> = Result<Object<T>, HttpError>;
-type JsonResult<T> = Result<Json<T>, HttpError>;
+pub(super) type Body<T> = Result<Object<T>, HttpError>;
+pub(super) type JsonResult<T> = Result<Json<T>, HttpError>;
 
 /// Converts the result of an operation to a JSON response, and counts errors.
-fn respond<M, T: From<M>>(outcome: Result<M, Refusal>) -> JsonResult<T> {
+pub(super) fn respond<M, T: From<M>>(outcome: Result<M, Refusal>) -> JsonResult<T> {
     match outcome {
         Ok(message) => Ok(Json(message.into())),
         Err(refusal) => {
@@ -31,7 +32,7 @@ fn respond<M, T: From<M>>(outcome: Result<M, Refusal>) -> JsonResult<T> {
 }
 
 pub(super) async fn publish(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::Publish>,
 ) -> JsonResult<responses::Published> {
     let Object(publish) = body?;
@@ -40,7 +41,7 @@ pub(super) async fn publish(
 }
 
 pub(super) async fn publish_batch(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     head: Parts,
     body: Result<Bytes, BytesRejection>,
 ) -> JsonResult<responses::Outcomes> {
@@ -54,11 +55,12 @@ pub(super) async fn publish_batch(
         checked.and_then(|()| publish.try_into())
     });
     let publishes: Vec<Result<_, Refusal>> = publishes.collect();
-    respond(operations.publish_batch(publishes, work).await)
+    let published = operations.publish_batch(publishes, work, messages::http_error_of);
+    respond(published.await)
 }
 
 pub(super) async fn emit_with_ack(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::EmitWithAck>,
 ) -> JsonResult<responses::Answers> {
     let Object(emit) = body?;
@@ -67,7 +69,7 @@ pub(super) async fn emit_with_ack(
 }
 
 pub(super) async fn server_side_emit(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::ServerSideEmit>,
 ) -> JsonResult<responses::ServerAnswers> {
     let Object(emit) = body?;
@@ -75,7 +77,7 @@ pub(super) async fn server_side_emit(
 }
 
 pub(super) async fn sockets_join(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::SocketsJoin>,
 ) -> JsonResult<responses::Applied> {
     let Object(join) = body?;
@@ -84,7 +86,7 @@ pub(super) async fn sockets_join(
 }
 
 pub(super) async fn sockets_leave(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::SocketsLeave>,
 ) -> JsonResult<responses::Applied> {
     let Object(leave) = body?;
@@ -93,7 +95,7 @@ pub(super) async fn sockets_leave(
 }
 
 pub(super) async fn disconnect_sockets(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::DisconnectSockets>,
 ) -> JsonResult<responses::Applied> {
     let Object(disconnect) = body?;
@@ -102,7 +104,7 @@ pub(super) async fn disconnect_sockets(
 }
 
 pub(super) async fn set_data(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::SetData>,
 ) -> JsonResult<responses::Applied> {
     let Object(set) = body?;
@@ -110,7 +112,7 @@ pub(super) async fn set_data(
 }
 
 pub(super) async fn revoke(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::Revoke>,
 ) -> JsonResult<responses::Done> {
     let Object(revoke) = body?;
@@ -118,15 +120,23 @@ pub(super) async fn revoke(
 }
 
 pub(super) async fn lift_revocation(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::LiftRevocation>,
 ) -> JsonResult<responses::Done> {
     let Object(lift) = body?;
     respond(operations.lift_revocation(lift.try_into()?).await.map(drop))
 }
 
+pub(super) async fn renew_tokens(
+    Permitted(operations): Permitted,
+    body: Body<requests::RenewTokens>,
+) -> JsonResult<responses::Done> {
+    let Object(renew) = body?;
+    respond(operations.renew_tokens(renew.into()).await.map(drop))
+}
+
 pub(super) async fn delete_event(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     body: Body<requests::DeleteEvent>,
 ) -> JsonResult<responses::Done> {
     let Object(delete) = body?;
@@ -134,7 +144,7 @@ pub(super) async fn delete_event(
 }
 
 pub(super) async fn revocations(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Revocations> {
     respond(
@@ -145,7 +155,7 @@ pub(super) async fn revocations(
 }
 
 pub(super) async fn sockets(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Sockets> {
     respond(
@@ -156,21 +166,21 @@ pub(super) async fn sockets(
 }
 
 pub(super) async fn members(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Members> {
     respond(operations.members(query::members(raw_query)?).await)
 }
 
 pub(super) async fn rooms(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Rooms> {
     respond(operations.rooms(query::rooms(raw_query)?).await)
 }
 
 pub(super) async fn history(
-    State(operations): State<Shared>,
+    Permitted(operations): Permitted,
     raw_query: RawQuery,
 ) -> JsonResult<responses::History> {
     respond(operations.history(query::history(raw_query)?).await)

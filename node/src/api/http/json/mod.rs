@@ -2,6 +2,7 @@
 //!
 //! - `batch`: finds the namespace of a batch before it is parsed.
 //! - `handlers`: one handler per route.
+//! - `fences`: the handlers and bodies for fences and splits.
 //! - `object`: extracts a request body that must be a JSON object.
 //! - `query`: the query parameters of each operation.
 //! - `requests`: the request bodies.
@@ -14,6 +15,7 @@
 //! the arguments contain their placeholders.
 
 pub(super) mod batch;
+mod fences;
 mod handlers;
 
 mod object;
@@ -25,10 +27,12 @@ mod text;
 
 pub(super) mod follow;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{DefaultBodyLimit, FromRequestParts};
+use axum::http::request::Parts;
 use axum::routing::{MethodRouter, get, post};
 pub(super) use responses::Done;
 use roomcast_types::limits;
@@ -40,6 +44,17 @@ use crate::api::operations::Operations;
 pub(super) const OPENAPI: &str = include_str!("openapi.json");
 
 type Shared = Arc<Operations>;
+
+/// Extracts the operations that the request's token may use.
+struct Permitted(Shared);
+
+impl FromRequestParts<Shared> for Permitted {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(head: &mut Parts, all: &Shared) -> Result<Self, Infallible> {
+        Ok(Self(all.for_request(&head.extensions)))
+    }
+}
 
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
@@ -60,6 +75,15 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/rooms", get(handlers::rooms)),
         ("/v1/history", get(handlers::history)),
         (follow::PATH, get(follow::follow)),
+        ("/v1/renew-tokens", post(handlers::renew_tokens)),
+        ("/v1/close-namespaces", post(fences::close_namespaces)),
+        ("/v1/open-namespaces", post(fences::open_namespaces)),
+        ("/v1/purge-namespaces", post(fences::purge_namespaces)),
+        ("/v1/begin-split", post(fences::begin_split)),
+        ("/v1/abandon-split", post(fences::abandon_split)),
+        ("/v1/release-split", post(fences::release_split)),
+        ("/v1/accept-split", post(fences::accept_split)),
+        ("/v1/fences", get(fences::list)),
     ]
 }
 

@@ -246,6 +246,18 @@ pub(super) struct DeleteEvent {
     offset: String,
 }
 
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct RenewTokens {
+    #[serde(default, deserialize_with = "spelling::optional")]
+    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    namespace: String,
+    /// The user whose clients are asked.
+    #[cfg_attr(test, schemars(with = "schemas::Name"))]
+    identity: Name,
+}
+
 fn whose<T>(identity: Option<T>, token: Option<T>) -> Result<T, Refusal> {
     let whose = identity.xor(token);
     whose.ok_or_else(|| Refusal::invalid("exactly one of identity and token is required"))
@@ -305,6 +317,15 @@ impl TryFrom<ServerSideEmit> for api::ServerSideEmitRequest {
             with_ack: emit.with_ack,
             timeout_ms: emit.timeout_ms.unwrap_or(0),
         })
+    }
+}
+
+impl From<RenewTokens> for api::RenewTokensRequest {
+    fn from(renew: RenewTokens) -> Self {
+        Self {
+            namespace: renew.namespace,
+            identity: renew.identity.0,
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 mod access;
 mod document;
 mod http2;
+mod namespaces;
 pub(super) mod schemas;
 mod scopes;
 

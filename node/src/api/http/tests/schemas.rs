@@ -108,6 +108,7 @@ schemas! {
 schemas! {
     inline: true,
     Empty { "const": "" }
+    Name { "type": ["string", "number"] }
     OptionalName { "type": ["string", "number", "null"] }
     After { "type": "string", "pattern": r"^([0-9a-z]+(\.[0-9a-z]+\.[0-9a-z]+){1,2})?$" }
 }
@@ -121,6 +122,7 @@ pub(crate) enum Either<A, B> {
 
 pub(crate) type AnyNamespace = Either<Namespace, OtherNamespace>;
 pub(crate) type Event = Either<EventName, f64>;
+pub(crate) type Patterns = Either<Vec<Name>, Name>;
 pub(crate) type Switch = Either<bool, OtherSwitch>;
 pub(crate) type OrAbsent<T> = Either<T, Absent>;
 

@@ -53,7 +53,7 @@ fn auth(open: ApiOpen) -> (watch::Sender<ApiTokens>, ApiAuth) {
     (changes, ApiAuth::watching(tokens, open))
 }
 
-fn served(http: Router, grpc: Router) -> Services {
+pub(super) fn served(http: Router, grpc: Router) -> Services {
     let fake = Arc::new(Fake::default());
     let metrics = roomcast_platform::metrics::install().unwrap();
     let diagnostics = Arc::new(Diagnostics::new(0, metrics.clone()));
@@ -81,7 +81,7 @@ fn is_grpc(path: &str) -> bool {
 }
 
 /// Returns the method that the OpenAPI document lists for a path.
-fn method(path: &str) -> Method {
+pub(super) fn method(path: &str) -> Method {
     let document: Value = serde_json::from_str(OPENAPI).unwrap();
     match document["paths"][path]["get"].is_object() {
         true => Method::GET,
@@ -89,7 +89,7 @@ fn method(path: &str) -> Method {
     }
 }
 
-async fn ask(router: &Router, path: &str, token: Option<&str>) -> Response {
+pub(super) async fn ask(router: &Router, path: &str, token: Option<&str>) -> Response {
     let kind = if is_grpc(path) { GRPC } else { JSON };
     let mut request = Request::builder()
         .uri(path)
@@ -145,13 +145,12 @@ fn every_route_and_method_has_its_scope_and_nothing_else_has_one() {
             .iter()
             .map(|(path, _)| (*path).to_owned()),
     );
-    for proto in PROTOS {
+    for proto in PROTOS.iter().flat_map(|it| it.split("\nservice ").skip(1)) {
         let after = |line: &str, word: &str| {
             let rest = line.trim().strip_prefix(word)?;
             Some(rest.split(['(', ' ']).next().unwrap().to_owned())
         };
-        let service = proto.lines().find_map(|line| after(line, "service "));
-        let service = service.unwrap();
+        let service = proto.split(' ').next().unwrap();
         let methods = proto.lines().filter_map(|line| {
             let method = after(line, "rpc ")?;
             let is_stream = line.contains("returns (stream ");

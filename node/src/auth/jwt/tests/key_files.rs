@@ -91,3 +91,10 @@ fn a_public_key_is_rejected_as_a_secret_and_a_wrapped_secret_is_reported() {
     let keys = Keys::secrets(&format!("{full}\n{full}")).unwrap();
     assert!(keys.warnings[0].contains("wrapped"));
 }
+
+#[test]
+fn a_private_jwk_works_with_a_warning() {
+    let keys = Keys::public(&rsa_jwk("d", json!("AQAB"))).unwrap();
+    assert_eq!(keys, Keys::public(&file("rsa.public.pem")).unwrap());
+    assert!(keys.warnings[0].contains("private key"));
+}

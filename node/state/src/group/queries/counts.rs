@@ -47,6 +47,25 @@ pub struct NamespaceCounts {
 
 wire_struct! { NamespaceCounts { name, connected, away, rooms, events, event_bytes } }
 
+/// Lists each namespace's size, its memory in bytes and its number of durable subscribers. Replicas
+/// know this query from feature level 9.
+#[derive(Debug, Clone, Copy)]
+pub struct NamespaceUsage;
+
+impl NamespaceUsage {
+    pub(super) fn read(self, state: &GroupState) -> Vec<(NamespaceCounts, u64, usize)> {
+        let all = state.namespace_counts().zip(state.namespaces.values());
+        all.map(|(counts, it)| {
+            (
+                counts,
+                it.usage.counted.total(),
+                it.subscribers.by_name.len(),
+            )
+        })
+        .collect()
+    }
+}
+
 impl GroupState {
     /// Returns the size of the state.
     #[must_use]

@@ -21,7 +21,7 @@ mod sessions;
 use std::sync::Arc;
 
 use bytes::Bytes;
-pub use counts::{Counts, NamespaceCounts};
+pub use counts::{Counts, NamespaceCounts, NamespaceUsage};
 pub use events::{
     Fate, History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage,
 };
@@ -39,6 +39,7 @@ pub use sessions::{
 
 use super::{GroupState, HistoryPage};
 use crate::codec::{Reader, SnapshotError, Writer};
+use crate::fences::Fences;
 use crate::records::LifecycleRecord;
 use crate::revocations::{Revocation, Revoked};
 use crate::session::Session;
@@ -75,6 +76,18 @@ impl WholeState {
     }
 }
 
+/// Returns the fences, and the number of namespaces that are being disconnected or purged.
+#[derive(Debug, Clone, Copy)]
+pub struct FenceStatus;
+
+impl FenceStatus {
+    fn read(self, state: &GroupState) -> (Fences, usize) {
+        let (excluding, purging) = (&state.backlog.excluding, &state.backlog.purging);
+        let others = excluding.keys().filter(|name| !purging.contains(*name));
+        (state.fences.clone(), purging.len() + others.count())
+    }
+}
+
 /// Gives an empty encoding to queries without parameters.
 macro_rules! without_parameters {
     ($($type:ty),+) => {$(
@@ -88,7 +101,13 @@ macro_rules! without_parameters {
     )+};
 }
 
-without_parameters!(WholeState, Inhabited, NamespaceSizes);
+without_parameters!(
+    WholeState,
+    FenceStatus,
+    Inhabited,
+    NamespaceSizes,
+    NamespaceUsage
+);
 
 /// Defines each query's tag on the wire and its result. The tag's range tells the query's cost.
 macro_rules! queries {
@@ -166,4 +185,6 @@ queries! {
     66 => ChangedRooms: Option<Vec<u64>>,
     128 => NamespaceSizes: Vec<NamespaceCounts>,
     129 => WholeState: Bytes,
+    130 => FenceStatus: (Fences, usize),
+    131 => NamespaceUsage: Vec<(NamespaceCounts, u64, usize)>,
 }

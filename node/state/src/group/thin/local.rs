@@ -9,6 +9,7 @@ use super::copies::Change;
 use super::page::{Contents, Page, Summary};
 use super::update::EntryEffects;
 use crate::effect::Effect;
+use crate::fences::Fence;
 use crate::group::{GivenNode, GroupState};
 use crate::session::{Presence, Session};
 use crate::settings::Settings;
@@ -78,6 +79,7 @@ impl LocalState {
             log_time_us: whole.log_time_us,
             identity: whole.identity.clone(),
             lineage: whole.lineage.clone(),
+            fences: whole.fences.clone(),
             feature_level: whole.feature_level,
             assigned_node: whole.assigned_node,
             ..GroupState::new()
@@ -128,6 +130,12 @@ impl LocalState {
         state.index = state.index.max(mark.index);
         state.log_time_us = state.log_time_us.max(mark.log_time_us);
         thin.last_change = thin.last_change.max(mark.last_change);
+        // A feed sends the fences once, even in a header that is older than the gateway's.
+        if let Some((_, header)) = &page.header
+            && header.fences.changed_at > state.fences.changed_at
+        {
+            state.fences = header.fences.clone();
+        }
         if let Some((index, header)) = page.header.filter(|(at, _)| *at >= thin.header_index) {
             thin.header_index = index;
             thin.set_header(state, header);
@@ -177,6 +185,18 @@ impl LocalState {
     #[must_use]
     pub fn feature_level(&self) -> u32 {
         self.state.feature_level()
+    }
+
+    /// Returns why a namespace accepts no operations.
+    #[must_use]
+    pub fn fence(&self, namespace: &str) -> Option<Fence> {
+        self.state.fences.of(namespace)
+    }
+
+    /// Whether some namespace is leaving or arriving.
+    #[must_use]
+    pub fn is_splitting(&self) -> bool {
+        self.state.fences.is_splitting()
     }
 
     /// See [`GroupState::given_node`].

@@ -10,6 +10,7 @@ use roomcast_types::ids::{NodeId, Position, SocketId};
 use super::update::{EntryEffects, Update};
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{read_grace_ms, read_identity, write_identity};
+use crate::fences::Fences;
 use crate::group::{GivenNode, GroupState};
 use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
@@ -47,6 +48,37 @@ pub struct Header {
     pub index: u64,
     /// The contents. They are equal if nothing has changed.
     pub contents: Bytes,
+    /// The fences, which follow the contents on the wire.
+    fences: Option<Fences>,
+}
+
+impl Header {
+    /// Returns this header for a gateway that was last sent `sent`, or `None` if nothing has
+    /// changed. The fences can be large, so they are included only after a change.
+    pub fn changes_since(mut self, sent: &mut Self) -> Option<Self> {
+        let before = std::mem::replace(sent, self.clone());
+        let version = before.fences.map(|it| it.changed_at);
+        self.fences.take_if(|it| Some(it.changed_at) == version);
+        (self.fences.is_some() || self.contents != before.contents).then_some(self)
+    }
+}
+
+impl Wire for Header {
+    fn put(&self, out: &mut Writer) {
+        let fences = self.fences.as_ref().map(Wire::to_bytes).unwrap_or_default();
+        out.int(self.index);
+        out.bytes(&[&self.contents[..], &fences[..]].concat());
+    }
+
+    /// Leaves the fences in the contents.
+    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+        let (index, contents) = Wire::get(from)?;
+        Ok(Self {
+            index,
+            contents,
+            fences: None,
+        })
+    }
 }
 
 /// The decoded contents of a [`Header`].
@@ -59,6 +91,8 @@ pub(super) struct Contents {
     pub(super) feature_level: u32,
     pub(super) assigned_node: GivenNode,
     pub(super) summary: Summary,
+    /// The default if the header has none.
+    pub(super) fences: Fences,
 }
 
 /// What a thin gateway knows about the sessions of other nodes.
@@ -81,19 +115,22 @@ pub(super) struct Start {
 
 wire_struct! { Mark { through, index, log_time_us, last_change } }
 wire_struct! { SettingOrigin { flag, node, at_ms } }
-wire_struct! { Header { index, contents } }
 wire_struct! {
-    Contents { epoch, lineage, settings, origins, feature_level, assigned_node, summary }
+    Contents {
+        epoch, lineage, settings, origins, feature_level, assigned_node, summary; skip fences
+    }
 }
 wire_struct! { Summary { gateways, connected, away, last_event } }
 wire_struct! { Start { identity, private_rooms } }
 
 impl Contents {
-    /// Appends `retention_grace_ms` unless it has its default, as it does in older versions.
+    /// Appends `retention_grace_ms` if it differs from that of older versions, or if fences follow.
     fn encode(&self) -> Bytes {
         let mut out = Writer::default();
         self.put(&mut out);
-        if self.settings.retention_grace_ms != Settings::DEFAULT.retention_grace_ms {
+        if self.settings.retention_grace_ms != Settings::DEFAULT.retention_grace_ms
+            || self.fences.changed_at > 0
+        {
             out.int(self.settings.retention_grace_ms);
         }
         out.finish()
@@ -104,6 +141,9 @@ impl Contents {
         let mut contents = Self::get(&mut from)?;
         if !from.is_empty() {
             contents.settings.retention_grace_ms = read_grace_ms(&mut from)?;
+        }
+        if !from.is_empty() {
+            contents.fences = Wire::get(&mut from)?;
         }
         from.finish().map(|()| contents)
     }
@@ -145,10 +185,12 @@ impl GroupState {
             feature_level: self.feature_level,
             assigned_node: self.assigned_node,
             summary: self.summary(),
+            fences: self.fences.clone(),
         };
         Header {
             index: self.index,
             contents: contents.encode(),
+            fences: Some(contents.fences).filter(|it| it.changed_at > 0),
         }
     }
 

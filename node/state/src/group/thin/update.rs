@@ -103,6 +103,7 @@ wire_enum! {
         15 => Founded { epoch, group },
         16 => Suspended { incarnation, sequence },
         17 => Lost { position, namespace, rooms },
+        18 => Excluded { position, socket, owner, fence },
     }
 }
 
@@ -268,6 +269,7 @@ impl Splitter<'_> {
                 }
             }
             Effect::Kicked { owner: to, .. }
+            | Effect::Excluded { owner: to, .. }
             | Effect::Revoked { owner: to, .. }
             | Effect::CrowdedOut { owner: to, .. }
             | Effect::Expired { runner: to, .. }

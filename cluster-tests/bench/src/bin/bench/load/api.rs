@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{CONTENT_TYPE, HOST};
-use hyper::{Method, Request};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use roomcast_proto::api::api_client::ApiClient;
 use roomcast_proto::api::{Event, PublishBatchRequest, PublishRequest, Target};
@@ -80,6 +80,8 @@ fn request() -> PublishRequest {
 pub(crate) struct HttpConnection {
     sender: SendRequest<Full<Bytes>>,
     host: String,
+    /// The API token of each request.
+    pub(crate) token: Option<&'static str>,
     /// Closes the connection on drop, even while a request is being written.
     _driver: JoinSet<hyper::Result<()>>,
 }
@@ -93,6 +95,7 @@ impl HttpConnection {
         Ok(Self {
             sender,
             host: addr.to_string(),
+            token: None,
             _driver: JoinSet::from_iter([connection]),
         })
     }
@@ -103,7 +106,25 @@ impl HttpConnection {
 
     /// Sends a POST with a JSON body, or a GET. Returns the body of a successful response.
     pub(crate) async fn send(&mut self, path: &str, body: Option<Bytes>) -> io::Result<Bytes> {
-        let request = Request::builder()
+        let (status, body) = self.exchange(path, body).await?;
+        if status.is_success() {
+            return Ok(body);
+        }
+        let body = String::from_utf8_lossy(&body);
+        Err(io::Error::other(format!("{status} {body}")))
+    }
+
+    /// Like [`HttpConnection::send`], but returns every response.
+    pub(crate) async fn exchange(
+        &mut self,
+        path: &str,
+        body: Option<Bytes>,
+    ) -> io::Result<(StatusCode, Bytes)> {
+        let mut request = Request::builder();
+        if let Some(token) = self.token {
+            request = request.header(AUTHORIZATION, format!("Bearer {token}"));
+        }
+        let request = request
             .method(body.as_ref().map_or(Method::GET, |_| Method::POST))
             .uri(path)
             .header(HOST, &self.host)
@@ -116,11 +137,7 @@ impl HttpConnection {
         let status = response.status();
         let body = response.into_body().collect().await;
         let body = body.map_err(io::Error::other)?.to_bytes();
-        if status.is_success() {
-            return Ok(body);
-        }
-        let body = String::from_utf8_lossy(&body);
-        Err(io::Error::other(format!("{status} {body}")))
+        Ok((status, body))
     }
 }
 

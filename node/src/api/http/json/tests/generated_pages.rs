@@ -13,11 +13,11 @@ use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
-use crate::api::http::diagnostics::{DenialList, NamespaceList, SlowList};
-use crate::api::http::json::{OPENAPI, requests, responses};
+use crate::api::http::diagnostics::{DenialList, SlowList};
+use crate::api::http::json::{OPENAPI, fences, requests, responses};
 use crate::api::http::tests::schemas;
 use crate::api::http::{admin, settings, status};
-use crate::diagnostics::{Explanation, Problems, SeriesReport};
+use crate::diagnostics::{Explanation, NamespaceList, Problems, SeriesReport};
 use crate::testing::check_generated;
 
 /// Fields of the diagnostics that this version always sends, but the document does not promise.
@@ -74,6 +74,11 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<requests::Revoke>();
     generator.subschema_for::<requests::LiftRevocation>();
     generator.subschema_for::<requests::DeleteEvent>();
+    generator.subschema_for::<requests::RenewTokens>();
+    generator.subschema_for::<fences::SelectNamespaces>();
+    generator.subschema_for::<fences::OpenNamespaces>();
+    generator.subschema_for::<fences::ReleaseSplit>();
+    generator.subschema_for::<fences::AcceptSplit>();
     // Only query parameters refer to this schema.
     generator.subschema_for::<schemas::RoomName>();
     generator.take_definitions(true)
@@ -97,6 +102,8 @@ fn response_schemas() -> Map<String, Value> {
     generator.subschema_for::<responses::Members>();
     generator.subschema_for::<responses::Rooms>();
     generator.subschema_for::<responses::History>();
+    generator.subschema_for::<fences::Released>();
+    generator.subschema_for::<fences::Fences>();
     generator.take_definitions(true)
 }
 

@@ -1,0 +1,67 @@
+//! Measures cells with a namespace per customer. See docs/reference/performance.md,
+//! "Many customers" for the method and the options.
+//!
+//! - `api`: a customer's requests to the API port.
+//! - `cells`: the writes and the state of a member, by the number of cells.
+//! - `client`: a customer's Socket.IO client.
+//! - `neighbours`: the failures and the latency that one customer causes for the others.
+//! - `noisy`: that customer's load.
+//! - `outcomes`: counts requests, failures and latencies.
+//! - `setup`: the configuration of a cell.
+//! - `split`: a split under traffic.
+//! - `traffic`: a customer's publisher and client during a split.
+
+mod api;
+pub(crate) mod cells;
+mod client;
+pub(crate) mod neighbours;
+mod noisy;
+mod outcomes;
+mod setup;
+pub(crate) mod split;
+mod traffic;
+
+use std::io;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+/// The number of customers that connect concurrently.
+const CONCURRENCY: usize = 64;
+const TEXT_BYTES: usize = 128;
+const RUN_WITHIN: Duration = Duration::from_secs(30 * 60);
+
+/// Sets the deadline for all loops and waits of a measurement.
+pub(crate) async fn bounded(run: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    timeout(RUN_WITHIN, run).await?
+}
+
+fn option(name: &str, default: usize) -> io::Result<usize> {
+    let Some(text) = std::env::var(name).ok().filter(|text| !text.is_empty()) else {
+        return Ok(default);
+    };
+    let number = text.parse::<usize>().ok().filter(|number| *number > 0);
+    number.ok_or_else(|| io::Error::other(format!("{name} is `{text}`; expected: 1 or more")))
+}
+
+fn period() -> io::Result<Duration> {
+    Ok(Duration::from_secs(option("PERIOD_S", 7)? as u64))
+}
+
+/// The time between two actions of one customer.
+fn interval(customers: usize) -> io::Result<Duration> {
+    let rate = option("RATE", 500)?;
+    Ok(Duration::from_secs_f64(customers as f64 / rate as f64))
+}
+
+fn print_header(columns: &str) {
+    let rule = "---|".repeat(columns.split('|').count());
+    println!("\n| {columns} |\n|{rule}");
+}
+
+fn require(holds: bool, aim: &str) -> io::Result<()> {
+    match holds {
+        true => Ok(()),
+        false => Err(io::Error::other(format!("expected: {aim}"))),
+    }
+}

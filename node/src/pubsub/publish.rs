@@ -1,0 +1,71 @@
+//! The `publish` event. Only a valid and permitted publish is charged to the rate and room limits.
+
+use futures_util::future::BoxFuture;
+use roomcast_platform::edge::is_planted;
+
+use super::reply::{error_ack, ok_offset, reply};
+use super::request::Publish;
+use super::room_limit::PendingRooms;
+use super::{Pubsub, checks};
+use crate::auth::policy::Grants;
+use crate::socketio::{Ack, AckTiming, Class, Event, Socket};
+
+impl Pubsub {
+    /// Handles a publish. If it has to wait for the room limit, returns the rest of the work.
+    pub(super) fn publish<'a>(
+        &'a self,
+        grants: Option<&Grants>,
+        socket: &'a Socket,
+        event: Event,
+        ack: Option<Ack>,
+    ) -> Option<BoxFuture<'a, ()>> {
+        let permitted = Publish::read(event).and_then(|publish| {
+            publish.check_limits(socket)?;
+            checks::check_publish(grants, socket, &publish)?;
+            Ok(publish)
+        });
+        match permitted.map(|publish| (publish, self.floods.rate(socket))) {
+            Err(refusal) => reply(ack, Err(refusal)),
+            Ok((_, Some(rate_limited))) => reply(ack, Ok(rate_limited)),
+            // An unlogged event creates no room.
+            Ok((publish, None)) if publish.class != Class::Logged => {
+                send(socket, publish, ack, None)
+            }
+            Ok((publish, None)) => {
+                let rooms = &publish.target.rooms;
+                match self.floods.admit_rooms_at_once(socket, rooms) {
+                    Some(pending) => send(socket, publish, ack, pending),
+                    None => return Some(Box::pin(self.publish_near_limit(socket, publish, ack))),
+                }
+            }
+        }
+        None
+    }
+
+    async fn publish_near_limit(&self, socket: &Socket, publish: Publish, ack: Option<Ack>) {
+        let admitted = self.floods.admit_rooms(socket, &publish.target.rooms).await;
+        let grants = self.grants(socket);
+        match checks::check_publish(grants.as_deref(), socket, &publish).and(admitted) {
+            Ok(pending) => send(socket, publish, ack, pending),
+            Err(refusal) => reply(ack, Err(refusal)),
+        }
+    }
+}
+
+fn send(socket: &Socket, publish: Publish, ack: Option<Ack>, pending: PendingRooms) {
+    let key = publish
+        .key
+        .filter(|_| !is_planted("idempotency-key-ignored"));
+    let broadcast = socket.publish(publish.target).key(key).by_client();
+    match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
+        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, move |result| {
+            drop(pending);
+            match result {
+                Ok(done) => ok_offset(&done.offset, done.is_duplicate),
+                Err(refusal) => error_ack(&refusal),
+            }
+        }),
+        Ok(None) => reply(ack, Ok(ok_offset(&socket.delivered(), false))),
+        Err(error) => reply(ack, Err(error.into())),
+    }
+}
