@@ -170,8 +170,8 @@ impl Drop for Hold {
 }
 
 impl Cluster {
-    pub(crate) fn new(setup: &'static Setup) -> Self {
-        let cluster = Self {
+    fn without_nodes(setup: &'static Setup) -> Self {
+        Self {
             setup,
             nodes: RefCell::default(),
             founders: RefCell::default(),
@@ -185,7 +185,11 @@ impl Cluster {
             last_fault: Cell::default(),
             node_count: Cell::default(),
             host_count: Cell::default(),
-        };
+        }
+    }
+
+    pub(crate) fn new(setup: &'static Setup) -> Self {
+        let cluster = Self::without_nodes(setup);
         for id in 1..=setup.founders as u64 {
             let node = cluster.add(cluster.new_host(), Some(Disk::new()), id);
             node.knows_no_peers
@@ -196,6 +200,15 @@ impl Cluster {
             cluster.add(cluster.new_host(), None, 0);
         }
         cluster
+    }
+
+    /// Returns another cluster with the same setup. Its only member, node Z, has this disk.
+    pub(crate) fn split_off(&self, host: IpAddr, disk: Rc<Disk>) -> Self {
+        let cell = Self::without_nodes(self.setup);
+        cell.node_count.set(25);
+        cell.add(host, Some(disk), 1);
+        cell.founders.borrow_mut().push(host);
+        cell
     }
 
     pub(crate) fn new_host(&self) -> IpAddr {

@@ -6,6 +6,7 @@
 //! - `clients`: the clients, and the checks of what they receive.
 //! - `cluster`: the nodes, their configuration and their supervisor.
 //! - `commands`: the commands of this program.
+//! - `customer`: the traffic of a namespace that is fenced, and its checks.
 //! - `damage`: damages stored data, and checks its repair.
 //! - `faults`: injects faults.
 //! - `load`: offers more work than the cluster has resources for.
@@ -26,6 +27,7 @@ mod checks;
 mod clients;
 mod cluster;
 mod commands;
+mod customer;
 mod damage;
 mod faults;
 mod load;

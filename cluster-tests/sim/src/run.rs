@@ -29,6 +29,8 @@ const STACK_BYTES: usize = 64 << 20;
 /// Everything that the faults, the operator and the checks share.
 pub(crate) struct Run {
     pub(crate) cluster: Cluster,
+    /// The second cluster of a split.
+    pub(crate) new_cell: RefCell<Option<Rc<Cluster>>>,
     pub(crate) clients: Clients,
     pub(crate) operator: Operator,
     /// Whether all steps are over, and all nodes were ready after them.
@@ -79,6 +81,7 @@ fn simulate(plan: &'static Plan) {
     let sim = Box::leak(Box::new(builder.build()));
     let run: &'static Run = Box::leak(Box::new(Run {
         cluster: Cluster::new(setup),
+        new_cell: RefCell::default(),
         clients: Clients::default(),
         operator: Operator::default(),
         is_calm: Cell::new(false),
@@ -101,6 +104,7 @@ fn simulate(plan: &'static Plan) {
     });
     while !world::has_failed() {
         run.cluster.supervise();
+        run.new_cell.borrow().iter().for_each(|it| it.supervise());
         match world::step(sim) {
             Ok(false) => {}
             Ok(true) => return,
@@ -139,6 +143,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
             Action::Load(load) => crate::load::offer(run, load, step).await,
             Action::Pace(Pace::Idle) => run.clients.idle(Duration::from_millis(step.for_ms)).await,
             Action::Damage(damage) => crate::damage::inject(run, damage, step).await,
+            Action::Fence(fence) => crate::operator::fences::perform(run, fence, step).await,
             Action::Fault(fault) => faults::inject(run, fault, step).await,
             Action::Operation(operation) => crate::operator::perform(run, operation, step).await,
         }

@@ -18,6 +18,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use roomcast_testkit::wire::Packet;
 use tokio::sync::Notify;
 
 use self::book::Book;
@@ -169,6 +170,14 @@ impl Clients {
             }
         }
     }
+}
+
+/// Whether a packet is the notice that says why the node ends the connection.
+pub(crate) fn is_parting_notice(packet: &Packet) -> bool {
+    matches!(
+        packet.text("/0"),
+        Some("roomcast:disconnect" | "roomcast:reconnect")
+    )
 }
 
 /// Starts the clients after the cluster has become ready.

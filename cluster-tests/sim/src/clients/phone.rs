@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::book::Book;
 use super::client::SILENCE_MAX;
 use super::link::{Link, Transport};
-use super::{Phase, ROOMS};
+use super::{Phase, ROOMS, is_parting_notice};
 use crate::plan::Retention;
 use crate::run::Run;
 use crate::world::{clock, fail, one_in, pick, random_ms, reached};
@@ -111,6 +111,7 @@ impl Phone {
                 Some(packet) if packet.data[0] == "roomcast:session" => {
                     self.connected(&link, &packet)
                 }
+                Some(packet) if is_parting_notice(&packet) => return,
                 Some(packet) if packet.kind == '2' => self.event(&packet),
                 // The socket has ended before its join.
                 Some(packet) if packet.text("/0/error/code") == Some("unavailable") => return,

@@ -5,12 +5,14 @@
 //!
 //! - `copies`: copies of all disks.
 //! - `disks`: lost disks, copies and replacements.
+//! - `fences`: closing, purging and moving namespaces.
 //! - `members`: adding, removing and moving nodes.
 //! - `restore`: backup, restore and recovery.
 //! - `routine`: restarts, gateways, settings and upgrades.
 
 mod copies;
 mod disks;
+pub(crate) mod fences;
 mod members;
 mod restore;
 mod routine;
@@ -40,6 +42,8 @@ pub(crate) struct Operator {
     cluster: RwLock<()>,
     /// Held while a disk is lost or damaged. The cluster need not survive the loss of a second one.
     pub(crate) lost_disk: Mutex<()>,
+    /// Held during a split. True if a request of an earlier split may still take effect.
+    split: Mutex<bool>,
     /// The number of removals that have not finished. No disk is destroyed meanwhile.
     removals: Cell<u32>,
     /// The addresses that members have moved away from.

@@ -159,7 +159,15 @@ async fn restore_all(
     Some(())
 }
 
-async fn restore(file: &str, mut flags: Flags) -> Result<String, Failure> {
+async fn restore(file: &str, flags: Flags) -> Result<String, Failure> {
+    restore_with(file, flags, &[]).await
+}
+
+pub(super) async fn restore_with(
+    file: &str,
+    mut flags: Flags,
+    switches: &[&str],
+) -> Result<String, Failure> {
     flags.extend([
         ("from", file.to_owned()),
         ("new-cluster", "0123456789abcdef".to_owned()),
@@ -169,6 +177,7 @@ async fn restore(file: &str, mut flags: Flags) -> Result<String, Failure> {
         flags
             .iter()
             .map(|(name, value)| format!("--{name}={value}"))
+            .chain(switches.iter().map(|it| (*it).to_owned()))
             .collect(),
     )
     .await

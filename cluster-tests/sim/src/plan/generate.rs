@@ -6,14 +6,15 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::{
-    Action, Damage, Fault, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan, Retention, Setup,
-    Step, Who,
+    Action, Damage, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan, Retention,
+    Setup, Step, Who,
 };
 
-/// Every fourth seed has scarce resources, and every eighth has damaged files.
+/// Every fourth seed has scarce resources. An eighth has damaged files, and an eighth has fences.
 pub(crate) fn generate(seed: u64) -> Plan {
     match seed % 8 {
         3 | 7 => generate_scarce(seed),
+        5 => add_fences(add_long_retention(generate_ample(seed))),
         6 => generate_damaged(seed),
         _ => add_long_retention(generate_ample(seed)),
     }
@@ -108,6 +109,25 @@ fn add_long_retention(mut plan: Plan) -> Plan {
     if rng.random_ratio(1, 10) {
         insert_idle_period(rng, &mut plan.steps);
     }
+    plan
+}
+
+/// Adds fences shortly before other steps, so that they overlap.
+fn add_fences(mut plan: Plan) -> Plan {
+    if plan.setup.feature_level < NEWEST_FEATURE_LEVEL {
+        return plan;
+    }
+    let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6665_6e63);
+    for _ in 0..rng.random_range(2..5) {
+        let other_ms = plan.steps.choose(rng).map_or(0, |it| it.at_ms);
+        let fence = Action::Fence(of(rng, Fence::ALL));
+        plan.steps.push(Step {
+            at_ms: other_ms.saturating_sub(rng.random_range(0..3_000)),
+            for_ms: of(rng, &[0, 300, 2_000, 8_000]),
+            ..step(rng, fence, 1)
+        });
+    }
+    plan.steps.sort_by_key(|step| step.at_ms);
     plan
 }
 

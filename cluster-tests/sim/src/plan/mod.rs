@@ -170,6 +170,7 @@ pub(crate) enum Action {
     Load(Load),
     Pace(Pace),
     Damage(Damage),
+    Fence(Fence),
 }
 
 /// A change of what the clients and the backend do.
@@ -262,6 +263,20 @@ listed! {
         LoseMajority,
         /// Beyond the manual: starts a sole founder on an empty disk while all others are down.
         BootstrapTwice,
+    }
+}
+
+listed! {
+    /// An operator fences a new customer's namespace for `for_ms`. Needs the newest feature level.
+    Fence {
+        /// Closes the namespace, and opens it again.
+        CloseNamespace,
+        /// Closes, purges and opens the namespace.
+        PurgeNamespace,
+        /// Begins a split, and abandons it.
+        AbandonSplit,
+        /// Moves the namespace to a new cell.
+        SplitCell,
     }
 }
 
