@@ -7,7 +7,9 @@ use serde::Deserialize;
 
 use super::reply::{Code, Refusal, reply};
 use super::request::{parse_offset, query_options, room_name};
-use crate::socketio::{Ack, Event, HistoryEntries, HistoryFrom, HistoryQuery, Socket};
+use crate::socketio::{
+    Ack, Event, HistoryEntries, HistoryFrom, HistoryQuery, OperationError, Socket,
+};
 use crate::spelling;
 
 #[derive(Deserialize, Default)]
@@ -36,6 +38,10 @@ pub(crate) async fn respond(
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
     let _permit = socket.history_permit().await;
+    if socket.local.session.is_closed() {
+        // A client that has left may have queued many requests.
+        return ack.refuse(&OperationError::Gone.into());
+    }
     let page = socket.read_history(&room, query).await;
     match authorize(&room).and(page.map_err(Refusal::from)) {
         Ok(mut page) => {

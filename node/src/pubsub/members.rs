@@ -55,6 +55,8 @@ pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Re
     }
     let members = page.members.into_iter().zip(statuses);
     let members = Vec::from_iter(members.map(|(member, status)| RosterMember { member, status }));
+    let bytes: usize = members.iter().map(member_bytes).sum();
+    io.take_turn(bytes / limits::PAGE_UNIT_BYTES).await;
     let (members, cut) = fit_page(members.iter(), limit);
     let next = cut.or(page.next);
     Ok(format!(

@@ -16,7 +16,7 @@ use roomcast_state::queries::{self, Query};
 use roomcast_state::thin::LocalState;
 use roomcast_types::ids::{NodeId, Position};
 use roomcast_types::limits;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
@@ -36,6 +36,8 @@ pub(crate) struct Queries {
     slots: Mutex<BTreeMap<Option<u8>, Arc<Pool>>>,
     /// Lets the unpaged queries of all gateways occupy at most one thread of this replica.
     unpaged: Arc<Semaphore>,
+    /// Lets the long scans of all callers occupy at most one further thread.
+    scans: Arc<Semaphore>,
     /// The latest entry that a result has reflected, and the replica's count of restores then.
     seen: Mutex<(u64, u64)>,
 }
@@ -47,6 +49,7 @@ impl Queries {
             history,
             slots: Mutex::default(),
             unpaged: Arc::new(Semaphore::new(1)),
+            scans: Arc::new(Semaphore::new(1)),
             seen: Mutex::default(),
         }
     }
@@ -71,9 +74,17 @@ impl Queries {
     where
         Q::Output: 'static,
     {
+        let turn = match queries::may_scan::<Q>() {
+            true => self.scan_turn(&query.encode()).await,
+            false => None,
+        };
         if let Some(view) = self.replica.whole_view() {
-            let run = move || (view.position(), query.run(&view));
-            return match Q::IS_SLOW {
+            let needs_thread = Q::IS_SLOW || turn.is_some();
+            let run = move || {
+                let _turn = turn;
+                (view.position(), query.run(&view))
+            };
+            return match needs_thread {
                 true => edge::spawn_blocking(run)
                     .await
                     .or(Err(ReadFailure::Unavailable)),
@@ -169,6 +180,16 @@ impl Queries {
         current.max(*self.seen.lock()).1
     }
 
+    /// Waits for the thread of long scans, if an encoded query needs it.
+    async fn scan_turn(&self, query: &[u8]) -> Option<OwnedSemaphorePermit> {
+        let is_long = |it: &LocalState| {
+            it.whole()
+                .is_some_and(|it| queries::is_long_scan(it, query))
+        };
+        self.replica.with_state(is_long).then_some(())?;
+        Arc::clone(&self.scans).acquire_owned().await.ok()
+    }
+
     /// Responds to a thin gateway's query.
     pub(crate) async fn respond(self: Arc<Self>, request: QueryRequest) -> Result<Bytes, Status> {
         // A backup's state would block the pool for its whole transfer.
@@ -185,8 +206,9 @@ impl Queries {
         let is_unpaged = queries::is_unpaged(&request.query);
         let turn = match is_unpaged && !queries::is_slow(&request.query) {
             true => Arc::clone(&self.unpaged).acquire_owned().await.ok(),
-            false => None,
+            false => self.scan_turn(&request.query).await,
         };
+        let needs_thread = is_unpaged || turn.is_some();
         let view = self.replica.whole_view();
         let view = view.filter(|view| view.epoch().unwrap_or(0) == request.epoch);
         let view =
@@ -197,7 +219,7 @@ impl Queries {
             let _turn = turn;
             queries::respond(&view, &request.query)
         };
-        let response = match is_unpaged {
+        let response = match needs_thread {
             true => edge::spawn_blocking(respond).await,
             false => Ok(respond()),
         };

@@ -200,3 +200,26 @@ async fn a_flood_of_input_delays_other_tasks_and_owners_by_a_few_rounds() {
     });
     flood.join_all().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn other_tasks_run_many_times_between_two_large_requests() {
+    let (turns, handled) = (Arc::new(Turns::default()), Arc::new(AtomicUsize::new(0)));
+    let mut tasks = JoinSet::new();
+    for _ in 0..20 {
+        let (turns, handled) = (Arc::clone(&turns), Arc::clone(&handled));
+        tasks.spawn(async move {
+            turns
+                .take(20 * limits::ROUND_UNITS, || "/heavy".into())
+                .await;
+            handled.fetch_add(1, Relaxed);
+        });
+    }
+    tasks.spawn(async move {
+        for _ in 0..20 {
+            tokio::task::yield_now().await;
+            turns.take(1, || "/quiet".into()).await;
+        }
+        assert!(handled.load(Relaxed) <= 4);
+    });
+    tasks.join_all().await;
+}

@@ -21,6 +21,10 @@ const ROUND_TIME_MAX: Duration = Duration::from_millis(50);
 /// A longer wait counts as overload.
 const WAIT_NOTABLE: Duration = Duration::from_millis(500);
 
+/// Larger work waits one round for each so many units. If it ran in every round, each step of all
+/// other tasks would wait for it.
+const INSTALLMENT_UNITS: usize = 2 * limits::ROUND_UNITS;
+
 /// A round ends after all of these have been dropped.
 type Turn = mpsc::Sender<()>;
 
@@ -63,7 +67,7 @@ impl Turns {
     /// Waits until input that costs as much as `units` small events may be handled. Cancel safe.
     pub async fn take(self: &Arc<Self>, units: usize, owner: impl FnOnce() -> Arc<str>) {
         let spend = |left: usize| (left > 0).then(|| left.saturating_sub(units));
-        if self.left.fetch_update(Relaxed, Relaxed, spend).is_err() {
+        if units > INSTALLMENT_UNITS || self.left.fetch_update(Relaxed, Relaxed, spend).is_err() {
             Box::pin(self.wait(units, owner())).await;
         }
     }
@@ -104,12 +108,17 @@ impl Turns {
     /// Returns whether another round is needed.
     fn begin_round(&self, mut left: usize, turn: Turn) -> bool {
         let state = &mut *self.state.lock();
-        let mut replies = Vec::new();
+        let (mut replies, mut deferred) = (Vec::new(), Vec::new());
         while left > 0
             && let Some(owner) = state.order.pop_front()
             && let Some(queue) = state.waiting.get_mut(&owner)
             && let Some((units, reply)) = queue.pop_front()
         {
+            if units > INSTALLMENT_UNITS && !reply.is_closed() {
+                queue.push_front((units - INSTALLMENT_UNITS, reply));
+                deferred.push(owner);
+                continue;
+            }
             left = left.saturating_sub(units);
             replies.push(reply);
             match queue.is_empty() {
@@ -117,6 +126,7 @@ impl Turns {
                 false => state.order.push_back(owner),
             }
         }
+        state.order.extend(deferred);
         self.left.store(left, Relaxed);
         for reply in replies {
             reply.send(turn.clone()).ok();

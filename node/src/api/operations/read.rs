@@ -31,6 +31,7 @@ impl Operations {
         let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
         let query = io.publish(target).page_query(request.search, after, limit);
         let (_, (page, next)) = io.query(query).await?;
+        io.take_turn(page.len()).await;
         let location = |it: &ListedSocket| Location {
             node_id: it.node.unwrap_or_default(),
             connection: it.session.generation,
@@ -57,6 +58,7 @@ impl Operations {
         };
         let query = io.members_query(room, after, limit, request.away);
         let (offset, (page, _)) = io.query(query).await?;
+        io.take_turn(page.members.len()).await;
         let (mut members, mut bytes, mut next) = (Vec::new(), 0, page.next);
         let mut last = None;
         for member in &page.members {
@@ -88,6 +90,7 @@ impl Operations {
             limit: limit + 1,
         };
         let (_, mut rooms) = io.query(query).await?;
+        io.take_turn(rooms.len() / 4).await;
         let more = rooms.len() > limit;
         rooms.truncate(limit);
         let last = rooms.last().filter(|_| more);

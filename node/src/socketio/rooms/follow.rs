@@ -18,6 +18,7 @@ use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::history::entry_bytes;
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 
@@ -343,6 +344,13 @@ impl Follow {
                 }
             }
         }
+        let bytes: usize = events.iter().map(entry_bytes).sum();
+        let turns = &self.group.history.consensus.peers().memory.admission.turns;
+        turns
+            .take(bytes / limits::PAGE_UNIT_BYTES, || {
+                Arc::clone(&self.namespace)
+            })
+            .await;
         let mut events = events.into_iter();
         let mut followed = VecDeque::with_capacity(items.len());
         let mut items = items.into_iter().peekable();

@@ -228,6 +228,8 @@ impl Io {
             .history
             .page(&self.namespace, &positions, Wait::Limited);
         let events = events.await?;
+        let bytes: usize = events.iter().map(entry_bytes).sum();
+        self.take_turn(bytes / limits::PAGE_UNIT_BYTES).await;
         let offset_of = |position| group.replica.event_offset(epoch, position);
         let last = events.last().map(|event| event.position);
         let cut_at = last.filter(|_| events.len() < positions.len());
@@ -261,7 +263,7 @@ impl Io {
     }
 }
 
-fn entry_bytes(event: &StoredEvent) -> usize {
+pub(super) fn entry_bytes(event: &StoredEvent) -> usize {
     let payload = event.event.len() + event.attachments.iter().map(Bytes::len).sum::<usize>();
     let names = event
         .rooms

@@ -178,3 +178,36 @@ fn an_encoded_query_shows_its_cost() {
     );
     assert_eq!(cost(queries::NamespaceSizes), (true, true));
 }
+
+#[test]
+fn only_a_list_that_visits_many_items_is_a_long_scan() {
+    let mut cell = crate::cell::Cell::new("");
+    for batch in 0..9 {
+        let rooms = Vec::from_iter((0..1_000).map(|it| format!("r{batch}.{it}"))).join(",");
+        cell.done(&[format!("publish server /large to={rooms} x")]);
+    }
+    cell.done(&[
+        "connect s1 pid=p1 /large rooms=r",
+        "connect s2 pid=p2 /small",
+    ]);
+    for (namespace, is_long) in [("/large", true), ("/small", false), ("/none", false)] {
+        let query = queries::Rooms {
+            namespace: namespace.into(),
+            search: String::new(),
+            after: None,
+            limit: 1,
+        };
+        assert_eq!(queries::is_long_scan(&cell.state, &query.encode()), is_long);
+    }
+    for (names, is_long) in [(1, false), (100, true)] {
+        let query = queries::Sockets {
+            namespace: "/large".into(),
+            rooms: vec!["r".into(); names],
+            except: vec!["x".into(); names],
+            search: String::new(),
+            after: None,
+            limit: 1,
+        };
+        assert_eq!(queries::is_long_scan(&cell.state, &query.encode()), is_long);
+    }
+}

@@ -24,3 +24,5 @@ pub const NEW_CLIENT_TIME: Duration = Duration::from_secs(10);
 pub const LAG_MAX: Duration = Duration::from_millis(50);
 /// The units of input that each thread handles before the node's other tasks run again.
 pub const ROUND_UNITS: usize = 128;
+/// Formatting this many bytes of a page of events or members costs one unit.
+pub const PAGE_UNIT_BYTES: usize = 256;

@@ -8,6 +8,7 @@
 //! - `payloads`: the payloads that the log must keep, or that a gateway does not need.
 //! - `sessions`: sessions, lists of sockets, and revocations.
 //! - `rooms`: rosters and their changes, and lists of rooms and namespaces.
+//! - `scans`: which lists are too long for the runtime's threads.
 //! - `events`: the positions of events, for replays, history and streams.
 
 mod counts;
@@ -16,6 +17,7 @@ mod log;
 mod members;
 mod payloads;
 mod rooms;
+mod scans;
 mod sessions;
 
 use std::sync::Arc;
@@ -32,6 +34,7 @@ pub use rooms::{
     ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
     RoomMembers, RoomUpdate, Rooms, RosterMember, room_bucket,
 };
+pub use scans::{is_long_scan, may_scan};
 pub use sessions::{
     ConnectedSessions, FindSession, IsRevoked, ListedSocket, RecentRecords, RevocationOf,
     Revocations, Sockets,
@@ -52,6 +55,9 @@ pub trait Query: Send + Sync {
 
     /// Whether the query visits so much of the state that it needs a thread of its own.
     const IS_SLOW: bool;
+
+    /// The first byte of the encoded query.
+    const TAG: u8;
 
     /// Runs the query.
     fn run(&self, state: &GroupState) -> Self::Output;
@@ -116,6 +122,7 @@ macro_rules! queries {
             type Output = $output;
 
             const IS_SLOW: bool = $tag >= SLOW_TAGS;
+            const TAG: u8 = $tag;
 
             fn run(&self, state: &GroupState) -> $output {
                 self.read(state)

@@ -1,0 +1,34 @@
+//! Recognizes the lists that visit far more than one page, because they skip most items.
+
+use super::{Query, Rooms, Sockets};
+use crate::group::GroupState;
+use crate::wire::Wire;
+
+/// A list that may take more steps than this needs a thread of its own.
+const INLINE_STEPS_MAX: usize = 8_192;
+
+/// Whether a kind of query can be a long scan.
+#[must_use]
+pub const fn may_scan<Q: Query>() -> bool {
+    Q::TAG == Rooms::TAG || Q::TAG == Sockets::TAG
+}
+
+/// Whether an encoded query may visit a large part of a large namespace.
+#[must_use]
+pub fn is_long_scan(state: &GroupState, request: &[u8]) -> bool {
+    let steps = match request.split_first() {
+        Some((&Rooms::TAG, query)) => Rooms::from_bytes(query).map(|it| {
+            let namespace = state.namespaces.get(&it.namespace);
+            namespace.map_or(0, |it| it.rooms.len())
+        }),
+        Some((&Sockets::TAG, query)) => Sockets::from_bytes(query).map(|it| {
+            let named = it.rooms.iter().map(|room| Some(room.as_str()));
+            let rooms = named.chain(it.rooms.is_empty().then_some(None));
+            let members = rooms.filter_map(|room| state.member_ids(&it.namespace, room));
+            let count: usize = members.map(|ids| ids.len()).sum();
+            count.saturating_mul(1 + it.except.len())
+        }),
+        _ => return false,
+    };
+    steps.is_ok_and(|steps| steps > INLINE_STEPS_MAX)
+}
