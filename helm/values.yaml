@@ -344,6 +344,7 @@ metrics:
 test:
   # The URL to test. Empty: the Service. With tls.clientSecret, its host must match the certificate.
   url: ""
+  # In the new cell of a split, open this namespace first (docs/guides/customers.md).
   namespace: /
   # Empty: a new random room, or `lobby` if the policy forbids that. Its members receive the test's events.
   room: ""

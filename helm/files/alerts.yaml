@@ -218,6 +218,14 @@ groups:
         annotations:
           summary: "TLS handshakes on the peer port are failing, from another node or an unknown host: {{ $labels.reason }}"
           description: "compare the peer certificates of the nodes; see docs/guides/tls.md#peer-port"
+      - alert: RoomcastSplitUnfinished
+        expr: "roomcast_split_unfinished > 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a split is unfinished: the namespaces that are moving accept no clients or events"
+          description: "`roomcast namespace list` names them; run `roomcast split finish` or `roomcast split abandon` with the old cell in `--api`; see docs/guides/monitoring.md#fences"
       - alert: RoomcastEventsHidden
         expr: "roomcast_events_hidden > 0"
         for: 1m

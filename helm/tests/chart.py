@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from cells import check_cells
 from command import check_flags, check_start, check_values, flag, later_flags
 from configuration import check_configuration, job_problems
 from links import check_links
@@ -390,6 +391,10 @@ def main() -> None:
     rendered["a scale-down"] = check_upgrades(helm, CHART, kubes[-1], report.claim)
     problems = schema_problems(kubes[-1], rendered["a scale-down"])
     report.claim("a scale-down", f"fits the schemas: {problems}", not problems)
+    for where, docs in check_cells(helm, CHART, kubes[-1], NAMESPACE, report.claim).items():
+        rendered[where] = docs
+        problems = schema_problems(kubes[-1], docs)
+        report.claim(where, f"fits the schemas: {problems}", not problems)
     restoring, recovering = (read(template(helm, kubes[-1], sets=[f"{name}.enabled=true"]).stdout)
                              for name in ("restore", "recover"))
     check_repair(restoring, recovering, binary, report.claim)

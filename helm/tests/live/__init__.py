@@ -5,4 +5,5 @@
 - membership: restarts, scaling, lost disks and lost machines.
 - changes: mistakes in values, and other ways to deploy.
 - versions: the upgrade from the last release.
+- split: moving a customer to a second release.
 """

@@ -1,4 +1,4 @@
-"""Requests to the API port of pod 0, through `kubectl port-forward`."""
+"""Requests to the API port of a pod, through `kubectl port-forward`."""
 
 from __future__ import annotations
 
@@ -18,11 +18,13 @@ from .cluster import NAME, Cluster, Json, require
 @dataclass
 class Api:
     port: int
+    token: str = ""
 
     def request(self, path: str, body: Json | None = None) -> str:
+        authorization = {"authorization": f"Bearer {self.token}"} if self.token else {}
         with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
             connection.request("POST" if body else "GET", path, json.dumps(body) if body else None,
-                               {"content-type": "application/json"})
+                               {"content-type": "application/json", **authorization})
             return connection.getresponse().read().decode()
 
     def metric(self, prefix: str) -> set[float]:
@@ -41,15 +43,15 @@ class Api:
 
 
 @contextmanager
-def api_of(cluster: Cluster) -> Iterator[Api]:
+def api_of(cluster: Cluster, pod: str = f"{NAME}-0", token: str = "") -> Iterator[Api]:
     """The pod must not restart during the block."""
-    line = ["kubectl", "-n", cluster.namespace, "port-forward", f"pod/{NAME}-0", ":4000"]
+    line = ["kubectl", "-n", cluster.namespace, "port-forward", f"pod/{pod}", ":4000"]
     with tempfile.NamedTemporaryFile() as log, subprocess.Popen(line, stdout=log, stderr=log) as process:
         def ports() -> list[str]:
             return re.findall(r"127\.0\.0\.1:(\d+) ->", Path(log.name).read_text())
         try:
             cluster.wait("the forwarded port", lambda: bool(ports()), 30)
-            yield Api(int(ports()[0]))
+            yield Api(int(ports()[0]), token)
         finally:
             process.kill()
 
