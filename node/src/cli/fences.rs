@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::Failure;
 use super::api_client::ApiClient;
 use super::error::OperatorError;
+use crate::config::covers;
 use crate::spelling;
 
 const PATH: &str = "/v1/fences";
@@ -37,14 +38,6 @@ pub(super) fn pattern(text: &str) -> Result<String, &'static str> {
     match text {
         "" => Err("expected: the name of a namespace, or a prefix followed by *"),
         _ => Ok(spelling::namespace(text)),
-    }
-}
-
-/// Whether the pattern `wide` matches every namespace that the pattern `narrow` matches.
-pub(super) fn covers(wide: &str, narrow: &str) -> bool {
-    match wide.strip_suffix('*') {
-        Some(prefix) => narrow.starts_with(prefix),
-        None => wide == narrow,
     }
 }
 

@@ -8,6 +8,7 @@ use roomcast_state::{Fence, LEVEL_OF_FENCES, NamespaceCounts};
 use roomcast_types::ids::{GroupId, NodeId};
 use serde::Serialize;
 
+use crate::config::covers;
 use crate::socketio::{Code, Refusal};
 use crate::spelling;
 
@@ -100,10 +101,7 @@ impl NamespaceQuery {
     fn filter(&self, all: &mut Vec<NamespaceStats>) {
         if let Some(pattern) = given(self.namespace.as_deref()) {
             let pattern = spelling::namespace(pattern);
-            all.retain(|it| match pattern.strip_suffix('*') {
-                Some(prefix) => it.name.starts_with(prefix),
-                None => it.name == pattern,
-            });
+            all.retain(|it| covers(&pattern, &it.name));
         }
         if let Some(search) = given(self.search.as_deref()).map(str::to_lowercase) {
             all.retain(|it| it.name.to_lowercase().contains(&search));

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::cli::Failure;
 use crate::cli::api_client::{ApiClient, encode};
-use crate::cli::fences::{self, Fences, Rule, advise, covers};
+use crate::cli::fences::{self, Fences, Rule, advise};
+use crate::config::covers;
 
 /// The fields of the response that are printed.
 const COLUMNS: [&str; 9] = [
