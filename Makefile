@@ -62,6 +62,7 @@ PEER_NODE := cluster-tests/peers/socketio
 PEER_RUST := cluster-tests/peers/socketioxide
 # Socket.IO applications in Node.js.
 NODE_BACKEND := client-sdk/node-backend
+WEB_CLIENT := client-sdk/web
 PYTHON_SDK := client-sdk/python
 WHEELS := .tools/wheels
 VENV := .tools/venv
@@ -279,7 +280,7 @@ interop: packages rust-client balancers ## Install the third-party clients and l
 
 js-client: $(INTEROP)/node_modules
 
-packages: $(VENV)/installed $(NODE_BACKEND)/dist/ready $(SOCKETIO_4)/ready \
+packages: $(VENV)/installed $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready $(SOCKETIO_4)/ready \
 	$(addsuffix /node_modules,$(INTEROP) $(MANUAL) $(PEER_NODE) $(DEMO) $(SCRIPT_CHECKS))
 
 $(SOCKETIO_4)/ready: $(INTEROP)/python/requirements-v4.txt | $(VENV)/installed
@@ -292,6 +293,11 @@ $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts bac
 		$(NODE_BACKEND)/build.mjs \
 		$(NODE_BACKEND)/node_modules $(NODE_BACKEND)/examples/node_modules
 	cd $(NODE_BACKEND) && npm run --silent build
+	@touch $@
+
+# The package @roomcast/client.
+$(WEB_CLIENT)/dist/ready: $(wildcard $(WEB_CLIENT)/src/*.ts) $(WEB_CLIENT)/build.mjs $(WEB_CLIENT)/node_modules
+	cd $(WEB_CLIENT) && npm run --silent build
 	@touch $@
 
 api-fuzz: build $(VENV)/ready ## Fuzz the HTTP API from its own document, EXAMPLES for each operation

@@ -1,0 +1,157 @@
+import { guard, hasCode, type Report, RoomcastError } from "./errors.js";
+import { Link } from "./link.js";
+import { request } from "./request.js";
+import { backoff, CLOSED, Scope } from "./scope.js";
+import { fetchToken, retryStale, type Token } from "./tokens.js";
+import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
+import { type Entry, type Session, toEvent } from "./wire.js";
+
+/** A connection that has lasted this long resets the delay between attempts. */
+const STABLE_MS = 5000;
+
+export interface Observer {
+  /** Runs before any event or request of the new link. */
+  connected?(session: Session): void;
+  /** Gets the events of rooms. */
+  received?(entry: Entry): void;
+  /** Gets the node's own events. */
+  notified?(entry: Entry): void;
+}
+
+/** Keeps one user connected: it fetches and renews the token, reconnects, and recovers the session. */
+export class Connection {
+  readonly scope = new Scope();
+  readonly observers = new Set<Observer>();
+  /** The conditions that wait for a link or a join. */
+  readonly waiting = new Set<() => void>();
+  /** The link, while it has a session. */
+  link?: Link;
+  session?: Session;
+  token?: Token;
+  #offset?: string;
+  #clockSkew = 0;
+  #renewal?: Scope;
+  readonly #setState: (state: ConnectionState) => void;
+
+  constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, setState: (state: ConnectionState) => void) {
+    this.#setState = (state) => this.scope.reason ?? setState(state);
+    this.scope.onEnd((error) => {
+      if (error === CLOSED) return;
+      setState({ status: "failed", error });
+      report(error);
+    });
+    // The application's callbacks must not run before the caller has stored this object.
+    Promise.resolve().then(() => this.#run()).catch(this.scope.end);
+  }
+
+  /** Estimates the server's time, because the device's clock can be wrong. */
+  now(): number {
+    return Date.now() + this.#clockSkew;
+  }
+
+  wake(): void {
+    for (const check of this.waiting) check();
+  }
+
+  /** Converts an entry for the application, unless `validate` rejects it. */
+  accept(entry: Entry, rooms: readonly string[]): RoomEvent | undefined {
+    const event = toEvent(entry, rooms);
+    const { validate } = this.options;
+    let cause;
+    try {
+      if (!validate || validate(event)) return event;
+    } catch (error) {
+      cause = error;
+    }
+    this.report(new RoomcastError("invalid", `validate has rejected the event ${event.id}`, cause));
+    return undefined;
+  }
+
+  async #run(): Promise<never> {
+    const { reconnectionDelay = 500, reconnectionDelayMax } = this.options.socket ?? {};
+    this.#showOffline();
+    for (let attempt = 0; ; attempt++) {
+      const start = Date.now();
+      await retryStale(this.scope, () => this.#connect()).catch((error: unknown) => {
+        if (!hasCode(error, "unavailable")) throw error;
+      });
+      if (Date.now() - start > STABLE_MS) attempt = 0;
+      await this.scope.wait((resolve, scope) => {
+        scope.after(backoff(attempt, reconnectionDelay, reconnectionDelayMax), resolve);
+        scope.listen(globalThis, "online", resolve);
+      });
+    }
+  }
+
+  #showOffline(error?: RoomcastError): void {
+    this.#setState({ status: this.session ? "reconnecting" : "connecting", error });
+  }
+
+  /** Rejects when the link ends. */
+  async #connect(): Promise<never> {
+    const token = await this.#login(this.scope);
+    const pid = this.session?.pid;
+    const auth = { recovery: true, ...this.options.auth, ...(token && { token }), ...(pid && { pid, offset: this.#offset }), meta: true };
+    return this.scope.wait((_, scope) => {
+      const link: Link = new Link(scope, this.url, this.options.socket, auth, (entry) => this.#receive(link, entry));
+      scope.onEnd((error) => {
+        this.link = undefined;
+        if (error.code === "unavailable") this.#showOffline(error);
+      });
+    });
+  }
+
+  /** Fetches a login token. Positions and pending publishes belong to one user, so another user's token ends the client. */
+  async #login(scope: Scope): Promise<string | undefined> {
+    const token = await fetchToken(this.options, scope, (error) => {
+      if (!this.link) this.#showOffline(error);
+      this.report(error);
+    });
+    if (this.token && !token) this.scope.end(new RoomcastError("token_missing", "getToken has returned no token"));
+    if ((this.token ?? this.session) && token?.sub !== this.token?.sub) {
+      this.scope.end(new RoomcastError("user_changed", "getToken has returned another user's token"));
+    }
+    scope.check();
+    this.token = token;
+    return token?.text;
+  }
+
+  #renew(link: Link): void {
+    this.#renewal?.end();
+    const scope = (this.#renewal = new Scope(link.scope));
+    // After a failure, the old token stays in effect until the server closes the connection.
+    retryStale(scope, async () => request(this, scope, "token", [await this.#login(scope)])).catch((error: RoomcastError) => {
+      if (!scope.reason) this.report(error);
+    });
+  }
+
+  #receive(link: Link, entry: Entry): void {
+    const { event, args, rooms, origin, at } = entry;
+    if (!at) return link.scope.end(new RoomcastError("unavailable", "the server must run Roomcast 0.3 or later"));
+    this.#offset = entry.resume ?? entry.offset;
+    if (!this.link) return this.#begin(link, args[0] as Session, at);
+
+    const own = rooms.filter((room) => room === this.session?.id);
+    const isDirect = own.length === rooms.length;
+    if (isDirect && origin === "server" && /^(roomcast:|left$|presence$)/.test(event)) {
+      if (event === "roomcast:token_expiring" && this.token) this.#renew(link);
+      if (event === "roomcast:disconnect") link.dismiss((args[0] as { reason: string }).reason);
+      for (const observer of this.observers) observer.notified?.(entry);
+      return;
+    }
+    for (const observer of this.observers) observer.received?.(entry);
+    const { onEvent } = this.options;
+    const direct = onEvent && (isDirect || own.length) && this.accept(entry, own);
+    if (direct) void guard("onEvent", () => onEvent(direct), this.report);
+  }
+
+  /** Handles `roomcast:session`, which is the first event of a link. */
+  #begin(link: Link, session: Session, at: number): void {
+    this.link = link;
+    this.session = session;
+    this.#clockSkew = at - Date.now();
+    for (const observer of [...this.observers]) observer.connected?.(session);
+    this.wake();
+    this.#setState({ status: "connected", id: session.id });
+  }
+}

@@ -1,0 +1,68 @@
+// Reads the histories of several rooms as one sequence. It holds one page of each room at a time.
+
+import { hasCode } from "./errors.js";
+import type { Membership } from "./membership.js";
+import { request } from "./request.js";
+import type { Scope } from "./scope.js";
+import { compare, type Entry } from "./wire.js";
+
+const PAGE_EVENTS_MAX = 500;
+
+export interface HistoryPage {
+  events: Entry[];
+  complete: boolean;
+  more: boolean;
+  /** Where the next page starts. */
+  offset: string;
+}
+
+/** Waits for the join, because the permission can come from a room token. */
+const readPage = (membership: Membership, scope: Scope, room: string, query: object) =>
+  request<HistoryPage>(membership.connection, scope, "history", [room, query], { when: () => membership.isJoined });
+
+/** Sorts entries. An event for several rooms remains once. */
+const merge = (entries: Entry[]): Entry[] =>
+  [...new Map(entries.map((entry) => [entry.offset, entry])).values()].sort((a, b) => compare(a.offset, b.offset));
+
+/** Yields the events after one offset and up to another in batches, each with the rooms that may lack events. */
+export async function* readForward(membership: Membership, scope: Scope, after: string, through: string): AsyncGenerator<[Entry[], string[]], void> {
+  const readers = membership.rooms.map((room) => ({ room, offset: after }));
+  let held: Entry[] = [];
+  for (let reached = after; reached !== through; ) {
+    const incomplete: string[] = [];
+    const read = async (reader: { room: string; offset: string }) => {
+      const page = await readPage(membership, scope, reader.room, { after: reader.offset }).catch((error: unknown) => {
+        // The client may not read the history, or its stored position is damaged.
+        if (hasCode(error, "forbidden", "invalid")) return { events: [], complete: false, offset: through };
+        throw error;
+      });
+      if (!page.complete) incomplete.push(reader.room);
+      held.push(...page.events);
+      reader.offset = page.offset;
+    };
+    await Promise.all(readers.filter(({ offset }) => offset === reached).map(read));
+    reached = readers.reduce((min, { offset }) => (compare(offset, min) < 0 ? offset : min), through);
+    const isReached = ({ offset }: Entry) => compare(offset, reached) <= 0;
+    yield [merge(held.filter(isReached)), incomplete];
+    held = held.filter((entry) => !isReached(entry));
+  }
+}
+
+/** Returns the newest `count` events before an offset. */
+export async function readBackward(membership: Membership, scope: Scope, before: string, count: number): Promise<HistoryPage> {
+  const result: HistoryPage = { events: [], complete: true, more: true, offset: before };
+  while (result.more && result.events.length < count) {
+    const limit = Math.min(count - result.events.length, PAGE_EVENTS_MAX);
+    const pages = await Promise.all(membership.rooms.map((room) => readPage(membership, scope, room, { before: result.offset, limit })));
+    // Before this offset, a room has events that no page contains.
+    const floor = pages.filter(({ more }) => more).map(({ offset }) => offset).sort(compare).pop();
+    const known = merge(pages.flatMap(({ events }) => events)).filter(({ offset }) => !floor || compare(offset, floor) >= 0);
+    const taken = known.slice(-limit);
+    const isCut = known.length > limit;
+    result.events.unshift(...taken);
+    result.complete &&= pages.every(({ complete }) => complete);
+    result.more = isCut || !!floor;
+    result.offset = (isCut ? undefined : floor) ?? taken[0]?.offset ?? result.offset;
+  }
+  return result;
+}

@@ -1,0 +1,72 @@
+import { io, type Socket } from "socket.io-client";
+import { RoomcastError } from "./errors.js";
+import type { Scope } from "./scope.js";
+import type { ClientOptions } from "./types.js";
+import { type Entry, toEntry } from "./wire.js";
+
+/** A connection counts as dead if nothing arrives for this long, or up to twice as long, while the server owes a response. */
+const SILENCE_MS = 10_000;
+/** An upper bound for the packet's type and acknowledgement ID. */
+const HEADER_BYTES = 16;
+
+/**
+ * One attempt to connect, and the resulting connection. Its scope ends with `unavailable` if another attempt can help.
+ *
+ * Each link has its own socket. A socket that reconnects would carry buffered requests and events into the next connection.
+ */
+export class Link {
+  readonly #socket: Socket;
+  #bytesMax = Infinity;
+  #pending = 0;
+  #isSilent = false;
+
+  constructor(readonly scope: Scope, url: string, options: ClientOptions["socket"], auth: object, receive: (entry: Entry) => void) {
+    const own = { auth, autoConnect: true, forceNew: true, reconnection: false };
+    const socket = (this.#socket = io(url, { transports: ["websocket", "polling"], tryAllTransports: true, ...options, ...own }));
+    const lose = (message: string) => scope.end(new RoomcastError("unavailable", message));
+
+    socket.io.engine.once("handshake", ({ maxPayload }) => (this.#bytesMax = maxPayload - url.length - HEADER_BYTES));
+    socket.onAny((name: string, ...args: unknown[]) => {
+      this.#isSilent = false;
+      if (!scope.reason) receive(toEntry(name, args));
+    });
+    socket.on("connect_error", (error: Error & { data?: { code?: string } }) => {
+      if (socket.active) lose(error.message);
+      else scope.end(new RoomcastError(error.data?.code ?? "rejected", error.message, error));
+    });
+    socket.on("disconnect", (reason) => (reason === "io server disconnect" ? this.dismiss("server_disconnect") : lose(reason)));
+    // A page that closes should leave the member lists at once.
+    scope.listen(globalThis, "pagehide", () => socket.disconnect());
+
+    const watchdog = setInterval(() => {
+      if (this.#isSilent) lose("the server does not respond");
+      this.#isSilent = this.#pending > 0 || !socket.connected;
+    }, SILENCE_MS);
+    scope.onEnd(({ code }) => {
+      clearInterval(watchdog);
+      // A closing transport sends no DISCONNECT packet, so the session stays recoverable.
+      if (code === "unavailable") socket.io.engine.close();
+      socket.disconnect();
+    });
+  }
+
+  /** Ends the link because the server has disconnected this client. */
+  dismiss(code: string): void {
+    this.scope.end(new RoomcastError(code, `the server has disconnected this client (${code})`));
+  }
+
+  /** The server would close the connection for a larger request, and again for each retry. */
+  checkSize(bytes: number): void {
+    if (bytes > this.#bytesMax) throw new RoomcastError("too_large", `a request can have at most ${this.#bytesMax} bytes`);
+  }
+
+  /** Sends a request. Only the built-in handler is known to respond, so other requests are not `watched`. */
+  send(name: string, args: unknown[], acknowledged: (reply: unknown) => void, watched = true): void {
+    this.#pending += +watched;
+    this.#socket.emit(name, ...args, (reply: unknown) => {
+      this.#pending -= +watched;
+      this.#isSilent = false;
+      if (!this.scope.reason) acknowledged(reply);
+    });
+  }
+}

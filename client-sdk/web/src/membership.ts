@@ -1,0 +1,139 @@
+import type { Connection } from "./connection.js";
+import { hasCode, RoomcastError } from "./errors.js";
+import { request } from "./request.js";
+import { ignore, Scope } from "./scope.js";
+import { fetchToken, retryStale } from "./tokens.js";
+import type { Entry } from "./wire.js";
+
+/** A node accepts a token for 30 seconds after `exp`. The rest is a margin for the estimate of its clock. */
+const LEEWAY_MS = 25_000;
+const RENEWAL_MS_MIN = 500;
+
+export interface MembershipObserver {
+  /** The rooms are about to be joined, and live events pause. `lost` has the rooms that the session left at an unknown position. */
+  joining(lost: string[]): void;
+  /** Every event after this offset will be received. */
+  joined(offset: string): void;
+  /** The session has continued on a new link, with all rooms and events. */
+  resumed(): void;
+  received?(entry: Entry): void;
+}
+
+/** Keeps the session in some rooms, and renews their room tokens. It ends its scope if the server denies a room. */
+export class Membership {
+  isJoined = false;
+  /** Lasts from one `join` to the next. */
+  term = new Scope();
+  /** The server's time until which each room token is certain to be valid. */
+  readonly #deadlines = new Map<string, number>();
+
+  constructor(readonly connection: Connection, readonly scope: Scope, readonly rooms: string[], readonly observer: MembershipObserver) {
+    scope.add(connection.observers, {
+      connected: (session) => {
+        const lost = rooms.filter((room) => !session.rooms?.includes(room));
+        if (!session.recovered || !this.isJoined) this.join();
+        else if (lost.length) this.join(lost);
+        else observer.resumed();
+      },
+      received: (entry) => {
+        if (!this.isJoined || !entry.rooms.some((room) => rooms.includes(room))) return;
+        if (this.#hasLapsed(entry.at)) this.join();
+        else observer.received?.(entry);
+      },
+      notified: ({ event, args: [names], reason }) => {
+        if (!event.endsWith("left") || !Array.isArray(names)) return;
+        const lost = rooms.filter((room) => names.includes(room));
+        if (!lost.length) return;
+        if (reason === "removed") scope.end(new RoomcastError(reason, `the server has removed this client from ${lost.join()}`));
+        else this.join(lost);
+      },
+    });
+  }
+
+  /** Joins all rooms, even those that the session is in. The acknowledgements mark a position among the live events. */
+  join(lost: string[] = []): void {
+    // No event is passed on after a token's deadline, so the position of an expiry does not matter.
+    const unexpected = lost.filter((room) => this.isJoined && this.connection.now() < (this.#deadlines.get(room) ?? Infinity));
+    this.term.end();
+    const term = (this.term = new Scope(this.scope));
+    this.isJoined = false;
+    this.#deadlines.clear();
+    this.observer.joining(unexpected);
+    let pending = this.rooms.length;
+    const acknowledged = ({ offset }: { offset: string }) => {
+      if (--pending) return;
+      this.isJoined = true;
+      this.observer.joined(offset);
+      this.connection.wake();
+    };
+    for (const room of this.rooms) {
+      request(this.connection, term, "join", [room], { acknowledged })
+        .catch((error: RoomcastError) => {
+          if (!hasCode(error, "forbidden")) throw error;
+          return this.#holdToken(term, room, error, acknowledged);
+        })
+        .catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
+    }
+  }
+
+  /** Whether a room token may have expired. The event `left` can arrive after later events, or not at all. */
+  #hasLapsed(at = 0): boolean {
+    return Math.max(at, this.connection.now()) >= Math.min(...this.#deadlines.values());
+  }
+
+  /** Joins with a room token, and again after half of each token's time. */
+  async #holdToken(term: Scope, room: string, denial: RoomcastError, joined: (reply: { offset: string }) => void): Promise<never> {
+    const { connection } = this;
+    const join = async () => {
+      const token = await fetchToken(connection.options, term, connection.report, room);
+      // A callback that ignores `room` returns a login token.
+      if (!token?.room_grant) throw denial;
+      const deadline = token.exp * 1000 + LEEWAY_MS;
+      const acknowledged = (reply: { offset: string }) => {
+        const isRenewal = this.#deadlines.has(room);
+        if (isRenewal && this.#hasLapsed()) return this.join();
+        this.#deadlines.set(room, deadline);
+        if (!isRenewal) joined(reply);
+      };
+      await request(connection, term, "join", [room, { token: token.text }], { acknowledged });
+      return deadline;
+    };
+    for (;;) await term.sleep(Math.max(((await retryStale(term, join)) - connection.now()) / 2, RENEWAL_MS_MIN));
+  }
+}
+
+/** All memberships of a client. The session leaves a room after its last membership has ended. */
+export class Memberships {
+  readonly #byRoom = new Map<string, Set<Membership>>();
+  readonly #leaving = new Map<string, Scope>();
+
+  constructor(readonly connection: Connection) {}
+
+  /** Starts a membership, which calls its observer at once if the client is connected. */
+  add(membership: Membership): void {
+    const { rooms, scope } = membership;
+    for (const room of rooms) {
+      this.#leaving.get(room)?.end();
+      const all = this.#byRoom.get(room) ?? new Set();
+      this.#byRoom.set(room, all);
+      scope.add(all, membership);
+      scope.onEnd(() => all.size || this.#leave(room));
+    }
+    scope.onEnd(() => this.connection.wake());
+    if (this.connection.link) membership.join();
+  }
+
+  /** Whether no join of a room is pending. */
+  isSettled(room: string): boolean {
+    return [...(this.#byRoom.get(room) ?? [])].every(({ isJoined }) => isJoined);
+  }
+
+  #leave(room: string): void {
+    const scope = new Scope(this.connection.scope);
+    this.#byRoom.delete(room);
+    this.#leaving.set(room, scope);
+    scope.onEnd(() => this.#leaving.delete(room));
+    // The policy can forbid the leave. The room's events then have no receiver.
+    void request(this.connection, scope, "leave", [room]).catch(ignore).finally(scope.end);
+  }
+}

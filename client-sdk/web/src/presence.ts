@@ -1,0 +1,122 @@
+// The client's side of docs/guides/presence.md.
+
+import type { RoomcastError } from "./errors.js";
+import { Membership, type Memberships } from "./membership.js";
+import { request } from "./request.js";
+import { ignore, Scope } from "./scope.js";
+import { createStore } from "./store.js";
+import type { Member, PresenceState, Store, User } from "./types.js";
+
+export const EMPTY_PRESENCE: PresenceState<never, never> = { members: [], users: [], ready: false };
+
+/** A page of members, or a diff. */
+interface Changes {
+  room?: string;
+  from?: string;
+  offset: string;
+  more?: boolean;
+  next?: string | null;
+  members?: Member[];
+  join?: Member[];
+  leave?: string[];
+  away?: string[];
+  back?: string[];
+  update?: Member[];
+}
+
+function apply(sockets: Map<string, Member>, changes: Changes): void {
+  const put = ({ id, identity = null, data = null, state, status }: Member) => sockets.set(id, { id, identity, data, state, status: status ?? undefined });
+  const change = (id: string, fields: Partial<Member>) => {
+    const member = sockets.get(id);
+    if (member) put({ ...member, ...fields });
+  };
+  changes.leave?.forEach((id) => sockets.delete(id));
+  (changes.members ?? changes.join)?.forEach(put);
+  changes.away?.forEach((id) => change(id, { state: "away" }));
+  changes.back?.forEach((id) => change(id, { state: "connected" }));
+  changes.update?.forEach((fields) => change(fields.id, fields));
+}
+
+const order = (a: string, b: string) => +(a > b) - +(a < b);
+const rank = ({ state, status }: Member) => 2 * +(state === "away") + +(status === undefined);
+
+/** The result depends only on the members, so that all clients show the same. */
+function list(sockets: Map<string, Member>): PresenceState {
+  const members = [...sockets.values()].sort((a, b) => order(a.identity ?? "", b.identity ?? "") || rank(a) - rank(b) || order(a.id, b.id));
+  const users: (User & { sockets: Member[] })[] = [];
+  for (const member of members) {
+    const last = users.at(-1);
+    if (last?.identity && last.identity === member.identity) last.sockets.push(member);
+    else users.push({ ...member, sockets: [member] });
+  }
+  return { members, users, ready: true };
+}
+
+/** Joins a room, and reports its members until the scope ends. */
+function watch(memberships: Memberships, scope: Scope, room: string, set: (state: PresenceState) => void): void {
+  const { connection } = memberships;
+  const sockets = new Map<string, Member>();
+  let offset: string | undefined;
+  let hasAllPages = false;
+  let isSubscribed = false;
+  let loading: Scope | undefined;
+
+  const take = (changes: Changes) => {
+    apply(sockets, changes);
+    offset = changes.offset;
+    if (hasAllPages) set(list(sockets));
+  };
+  const read = (attempt: Scope, query: { after?: string; page?: string }) => {
+    const acknowledged = (reply: Changes) => {
+      if (query.page && reply.offset !== offset) return subscribe();
+      if (!query.page && reply.members) sockets.clear();
+      isSubscribed = true;
+      hasAllPages = !reply.next;
+      take(reply);
+      if (reply.next) read(attempt, { page: reply.next });
+    };
+    request(connection, attempt, "presence", [room, query], { acknowledged }).catch((error: RoomcastError) => attempt.reason ?? scope.end(error));
+  };
+  const subscribe = () => {
+    isSubscribed = false;
+    loading?.end();
+    read((loading = new Scope(membership.term)), { after: hasAllPages ? offset : undefined });
+  };
+
+  const membership: Membership = new Membership(connection, scope, [room], { joining: () => (isSubscribed = false), joined: subscribe, resumed: subscribe });
+  scope.add(connection.observers, {
+    notified({ event, args }) {
+      const diff = args[0] as Changes | undefined;
+      if (event !== "presence" || diff?.room !== room || !isSubscribed) return;
+      if (diff.more || diff.from !== offset) subscribe();
+      else take(diff);
+    },
+  });
+  memberships.add(membership);
+}
+
+/** The member lists of a client. A socket has one subscription per room, so the room's watchers share a store. */
+export class Rosters {
+  readonly #stores = new Map<string, Store<PresenceState>>();
+
+  constructor(readonly memberships: Memberships) {}
+
+  subscribe(room: string, listener: (state: PresenceState) => void): () => void {
+    return (this.#stores.get(room) ?? this.#create(room)).subscribe(listener);
+  }
+
+  #create(room: string): Store<PresenceState> {
+    const { connection } = this.memberships;
+    const [store, set] = createStore<PresenceState>(EMPTY_PRESENCE, connection.report, (scope) => {
+      scope.onEnd(connection.scope.onEnd(scope.end));
+      watch(this.memberships, scope, room, set);
+      scope.onEnd((error) => {
+        this.#stores.delete(room);
+        connection.link?.send("presence", [room, { end: true }], ignore);
+        set({ ...EMPTY_PRESENCE, error });
+      });
+    });
+    this.#stores.set(room, store);
+    return store;
+  }
+}

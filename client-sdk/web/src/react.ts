@@ -1,0 +1,65 @@
+"use client";
+// The hooks subscribe only in effects, so rendering has no side effects. On the server, they return their empty states.
+
+import { useEffect, useInsertionEffect, useMemo, useSyncExternalStore } from "react";
+import { type Client, IDLE } from "./client.js";
+import { EMPTY_PRESENCE } from "./presence.js";
+import { EMPTY_ROOM } from "./room.js";
+import { ignore } from "./scope.js";
+import type { ConnectionState, PresenceState, RoomOptions, Rooms, RoomState, RoomStore, Store, SubscribeOptions } from "./types.js";
+
+const subscribeToNothing = () => ignore;
+const loadNothing = () => Promise.resolve();
+
+function useStore<Value>(store: Store<Value> | undefined, empty: Value): Value {
+  const getEmpty = () => empty;
+  return useSyncExternalStore(store?.subscribe ?? subscribeToNothing, store?.get ?? getEmpty, getEmpty);
+}
+
+/** Is equal for equal sets of rooms, so that a new array does not subscribe again. */
+const keyOf = (rooms: Rooms | null | undefined) => JSON.stringify([rooms].flat().sort());
+
+/** Returns the events and signals of the rooms. Without a room, it does nothing. */
+export function useRoom<Events, Data, Status>(
+  client: Client<Events, Data, Status>,
+  rooms: Rooms | null | undefined,
+  { last, eventsMax }: RoomOptions = {},
+): RoomState<Events, Data> & Pick<RoomStore, "loadOlder"> {
+  const store = useMemo(() => (rooms?.length ? client.room(rooms, { last, eventsMax }) : undefined), [client, keyOf(rooms), last, eventsMax]);
+  const state = useStore<RoomState<Events, Data>>(store, EMPTY_ROOM);
+  return useMemo(() => ({ ...state, loadOlder: store?.loadOlder ?? loadNothing }), [state, store]);
+}
+
+/** Joins the room, and returns its members. Without a room, it does nothing. */
+export function usePresence<Events, Data, Status>(client: Client<Events, Data, Status>, room: string | null | undefined): PresenceState<Data, Status> {
+  return useStore(useMemo(() => (room ? client.presence(room) : undefined), [client, room]), EMPTY_PRESENCE);
+}
+
+export function useConnection<Events, Data, Status>(client: Client<Events, Data, Status>): ConnectionState {
+  return useStore(client.state, IDLE);
+}
+
+/** Calls the handlers of the latest render while the component is mounted. Without a room, it does nothing. */
+export function useSubscription<Events, Data, Status>(
+  client: Client<Events, Data, Status>,
+  rooms: Rooms | null | undefined,
+  options: SubscribeOptions<Events, Data>,
+): void {
+  const { last, persist } = options;
+  // Each subscription has its own handlers, so that a late event of the previous room cannot reach those of the next one.
+  const latest = useMemo(() => ({ options }), [client, keyOf(rooms), last, persist]);
+  useInsertionEffect(() => {
+    latest.options = options;
+  });
+  useEffect(() => {
+    if (!rooms?.length) return undefined;
+    return client.subscribe(rooms, {
+      last,
+      persist,
+      onEvent: options.onEvent && ((event) => latest.options.onEvent(event)),
+      onGap: options.onGap && ((gap) => latest.options.onGap(gap)),
+      onSignal: (signal) => latest.options.onSignal?.(signal),
+      onError: options.onError && ((error) => latest.options.onError?.(error)),
+    }).unsubscribe;
+  }, [latest]);
+}

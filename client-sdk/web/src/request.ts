@@ -1,0 +1,79 @@
+import type { Connection } from "./connection.js";
+import { hasCode, RoomcastError } from "./errors.js";
+import { backoff, Scope } from "./scope.js";
+import { type Failure, snapshot } from "./wire.js";
+
+export const TIMEOUT_MS = 30_000;
+
+export interface RequestOptions<Reply> {
+  /** Each attempt waits for this condition. `Connection.wake` checks it again. */
+  when?: () => boolean;
+  /** Gets the acknowledgement before any later event arrives. Code that awaits the request runs too late for that. */
+  acknowledged?: (reply: Reply) => void;
+  /** Marks a request that must not be applied twice, and says whether it can be repeated after an unknown outcome. */
+  canRepeat?: (sessionId: string | undefined) => boolean;
+  /** Whether the application's backend handles the request. */
+  isCustom?: boolean;
+}
+
+export const toError = ({ code, message }: NonNullable<Failure["error"]>): RoomcastError => new RoomcastError(code, message);
+
+/** Runs an action in a scope that ends after the client's `timeout`. */
+export async function withTimeout<Value>(connection: Connection, parent: Scope, action: (scope: Scope) => Promise<Value>): Promise<Value> {
+  const { timeout = TIMEOUT_MS } = connection.options;
+  const scope = new Scope(parent);
+  scope.after(timeout, () => scope.end(new RoomcastError("unavailable", `the request did not succeed within ${timeout} ms`)));
+  try {
+    return await action(scope);
+  } finally {
+    scope.end();
+  }
+}
+
+/** Sends a request, and repeats it after lost connections and temporary errors until its scope ends. */
+export async function request<Reply>(connection: Connection, scope: Scope, name: string, data: unknown[], options: RequestOptions<Reply> = {}): Promise<Reply> {
+  const { when = () => true, acknowledged, canRepeat, isCustom } = options;
+  const [args, bytes] = snapshot(data);
+  /** The attempts that may have been applied, and the session of the first one. */
+  let uncertain = 0;
+  let sessionId: string | undefined;
+  let failure: RoomcastError | undefined;
+  try {
+    for (let attempt = 0; ; ) {
+      await scope.wait((resolve, wait) => {
+        const check = () => connection.link && when() && resolve();
+        wait.add(connection.waiting, check);
+        check();
+      });
+      scope.check();
+      const { link } = connection;
+      if (!link || !when()) continue;
+      if (!uncertain) sessionId = connection.session?.id;
+      else if (failure && canRepeat?.(sessionId) === false) throw failure;
+      link.checkSize(bytes + name.length);
+      uncertain++;
+      const [error, reply] = await scope.wait<[Failure["error"], Reply?]>((resolve, wait) => {
+        wait.onEnd(link.scope.onEnd(({ message }) => resolve([{ code: "unknown_outcome", message }])));
+        const receive = (reply: unknown) => {
+          const { ok, error } = (reply ?? {}) as Failure;
+          if (ok && !wait.reason) acknowledged?.(reply as Reply);
+          resolve([ok === false && error?.code ? error : undefined, reply as Reply]);
+        };
+        link.send(name, args, receive, !isCustom);
+      });
+      if (!error) return reply as Reply;
+      failure = toError(error);
+      if (!hasCode(failure, "unknown_outcome", "timeout")) {
+        uncertain--;
+        if (!hasCode(failure, "unavailable", "overloaded", "rate_limited", "namespace_moving")) throw failure;
+        // `overloaded` can name a limit that only the application can resolve.
+        if (!attempt && hasCode(failure, "overloaded")) connection.report(failure);
+      }
+      if (!link.scope.reason) await scope.sleep(Math.max((error.retry_after_ms ?? 0) * (1 + Math.random() / 2), backoff(attempt++, 100)));
+    }
+  } catch (cause) {
+    if (canRepeat && uncertain) throw new RoomcastError("unknown_outcome", `the server may have applied "${name}"`, cause);
+    // The server's reason says more than the timeout.
+    throw hasCode(cause, "unavailable") && failure && !uncertain ? failure : cause;
+  }
+}

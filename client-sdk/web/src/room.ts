@@ -1,0 +1,99 @@
+import { checkCount, type Report, type RoomcastError } from "./errors.js";
+import { Feed } from "./feed.js";
+import type { Memberships } from "./membership.js";
+import { ignore, Scope } from "./scope.js";
+import { createStore } from "./store.js";
+import type { Gap, RoomEvent, RoomOptions, RoomState, RoomStore } from "./types.js";
+
+const EVENTS_MAX = 1000;
+/** The list drops its oldest signal beyond this number. */
+const SIGNALS_MAX = 100;
+const SIGNAL_MS = 3000;
+
+export const EMPTY_ROOM = { events: [], signals: [], ready: false, hasOlder: false, loadingOlder: false };
+
+/** Creates a store with the events and signals of a subscription. */
+export function roomStore(memberships: () => Memberships, rooms: string[], options: RoomOptions, report: Report): RoomStore {
+  const { last = 0, eventsMax = Math.max(last, EVENTS_MAX) } = options;
+  checkCount("last", last, 0);
+  checkCount("eventsMax", eventsMax, 1);
+  const [store, set] = createStore<RoomState>(EMPTY_ROOM, report, (scope) => load(scope));
+  const update = (fields: Partial<RoomState>) => set({ ...store.get(), ...fields });
+  let loadOlder: RoomStore["loadOlder"] | undefined;
+
+  /** Fills the list from a new subscription. */
+  function load(parent: Scope): void {
+    const scope = new Scope(parent);
+    const signals = new Map<string, [RoomEvent, Scope]>();
+    let events: RoomEvent[] = [];
+    let capacity = eventsMax;
+    let isReady = false;
+    let isLoading = false;
+
+    const show = (fields?: Partial<RoomState>) => {
+      if (!isReady || scope.reason) return;
+      // A page that is on its way must still meet the oldest event.
+      if (!isLoading && events.length > capacity) {
+        events = events.slice(-capacity);
+        feed.oldest = events[0]?.id;
+        feed.hasOlder = true;
+      }
+      update({ events, ready: true, hasOlder: feed.hasOlder, loadingOlder: isLoading, ...fields });
+    };
+    const showSignals = () => update({ signals: [...signals.values()].map(([signal]) => signal) });
+
+    const onEvent = (event: RoomEvent) => {
+      if (isReady) events = [...events, event];
+      else events.push(event);
+      for (const [{ sender }, shown] of signals.values()) if (sender && sender.id === event.sender?.id) shown.end();
+      show();
+    };
+    const onSignal = (signal: RoomEvent) => {
+      const shown = new Scope(scope);
+      const replaced = signals.get(signal.id) ?? (signals.size < SIGNALS_MAX ? undefined : [...signals.values()][0]);
+      signals.set(signal.id, [signal, shown]);
+      replaced?.[1].end();
+      shown.after(SIGNAL_MS, shown.end);
+      shown.onEnd(() => {
+        if (signals.get(signal.id)?.[0] === signal && signals.delete(signal.id)) showSignals();
+      });
+      showSignals();
+    };
+    // A list with a hole would look complete, so it is replaced.
+    const onGap = (gap: Gap) => {
+      scope.end();
+      load(parent);
+      update({ gap, ready: false, loadingOlder: false });
+    };
+
+    const feed = new Feed(memberships(), rooms, { last, onEvent, onSignal, onGap });
+    scope.onEnd(feed.scope.end);
+    feed.scope.onEnd((error) => {
+      if (scope.reason) return;
+      scope.end();
+      update({ error, ready: false, hasOlder: false, loadingOlder: false });
+    });
+    feed.ready.then(() => {
+      isReady = true;
+      show({ error: undefined });
+    }, ignore);
+
+    loadOlder = async (count) => {
+      if (isLoading) return;
+      isLoading = true;
+      show({ error: undefined });
+      let error;
+      try {
+        const page = await feed.loadOlder(count);
+        events = [...page.events, ...events];
+        capacity = Math.max(capacity + page.events.length, events.length);
+      } catch (cause) {
+        error = cause as RoomcastError;
+      }
+      isLoading = false;
+      show({ error });
+    };
+  }
+
+  return { ...store, loadOlder: async (count) => loadOlder?.(count) };
+}

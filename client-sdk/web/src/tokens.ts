@@ -1,0 +1,59 @@
+import { callbackFailed, hasCode, type Report, RoomcastError } from "./errors.js";
+import { backoff, type Scope } from "./scope.js";
+import type { ClientOptions } from "./types.js";
+
+const CALLBACK_TIMEOUT_MS = 15_000;
+const STALE_RETRIES_MAX = 2;
+
+/** A JWT with its unverified claims. */
+export interface Token {
+  text: string;
+  sub?: string | number;
+  exp: number;
+  room_grant?: unknown;
+}
+
+/** Throws for any other text, such as the error page of a proxy. */
+function parse(text: string): Token {
+  const payload = /^(?:Bearer )?[\w-]+\.([\w-]+)\.[\w-]+$/.exec(text)?.[1];
+  if (!payload) throw new Error("the result is not a JWT");
+  return { ...(JSON.parse(atob(payload.replaceAll("-", "+").replaceAll("_", "/"))) as Token), text };
+}
+
+/** Calls `getToken` until it returns a token or nothing. */
+export async function fetchToken({ getToken }: ClientOptions, scope: Scope, report: Report, room?: string): Promise<Token | undefined> {
+  for (let attempt = 0; ; attempt++) {
+    const controller = new AbortController();
+    try {
+      return await scope.wait(async (resolve, call) => {
+        call.after(CALLBACK_TIMEOUT_MS, () => call.end(new RoomcastError("callback_failed", "getToken timed out")));
+        try {
+          const text = (await getToken?.({ room, signal: controller.signal }))?.trim();
+          resolve(text ? parse(text) : undefined);
+        } catch (cause) {
+          call.end(callbackFailed("getToken", cause));
+        }
+      });
+    } catch (error) {
+      controller.abort();
+      scope.check();
+      report(error as RoomcastError);
+      await scope.sleep(backoff(attempt));
+    }
+  }
+}
+
+/**
+ * Repeats an action whose new token was rejected as stale. A token can expire in a frozen tab,
+ * and a revocation also covers the tokens that are issued later in the same second.
+ */
+export async function retryStale<Value>(scope: Scope, action: () => Promise<Value>): Promise<Value> {
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await action();
+    } catch (error) {
+      if (attempt >= STALE_RETRIES_MAX || !hasCode(error, "token_expired", "token_revoked")) throw error;
+      await scope.sleep(1000);
+    }
+  }
+}

@@ -1,0 +1,75 @@
+// The formats of docs/reference/events.md.
+
+import { RoomcastError } from "./errors.js";
+import type { RoomEvent, Rooms, Sender } from "./types.js";
+
+/** A history entry, or a live event with its metadata. */
+export interface Entry {
+  event: string;
+  args: unknown[];
+  offset: string;
+  at: number;
+  rooms: string[];
+  origin: "client" | "server";
+  sender?: Sender;
+  stored?: false;
+  resume?: string;
+  reason?: string;
+}
+
+export interface Session {
+  id: string;
+  pid: string | null;
+  recovered: boolean;
+  rooms?: string[];
+}
+
+export interface Failure {
+  ok?: boolean;
+  error?: { code: string; message: string; retry_after_ms?: number };
+}
+
+export function toEntry(event: string, args: unknown[]): Entry {
+  // A publisher chooses the number of arguments, so only the last object is the metadata.
+  const index = args.findLastIndex((arg) => typeof arg === "object");
+  return { ...(args[index] as Entry), event, args: args.slice(0, index) };
+}
+
+export function toEvent({ event, args, offset, at, rooms, origin, sender, stored }: Entry, own: readonly string[]): RoomEvent {
+  const id = stored === false ? JSON.stringify([event, sender?.identity ?? sender?.id]) : offset;
+  return { name: event, data: args[0], args, id, at, rooms: rooms.filter((room) => own.includes(room)), origin, sender };
+}
+
+export const isOffset = (text: string): boolean => /^[0-9a-z]+(\.[0-9a-z]+){2}$/.test(text);
+
+const part = (offset: string, index: number) => offset.split(".")[index] ?? "";
+
+/** A restore, a rollback, a split and a new cluster each start another epoch. */
+export const isSameEpoch = (a: string, b: string): boolean => part(a, 0) === part(b, 0);
+
+/** Orders two offsets that are valid in one log. */
+export function compare(a: string, b: string): number {
+  const difference = (index: number) => parseInt(part(a, index), 36) - parseInt(part(b, index), 36);
+  return difference(1) || difference(2);
+}
+
+export function roomList(rooms: Rooms): string[] {
+  const list = [...new Set([rooms].flat())].sort();
+  if (list.length && list.every((room) => room && typeof room === "string")) return list;
+  throw new RoomcastError("invalid", "rooms must be a name or a list of names");
+}
+
+/** Returns the size of a request, and a copy that later changes do not affect. A request with binary data is not copied. */
+export function snapshot(args: unknown[]): [args: unknown[], bytes: number] {
+  const binary: unknown[] = [];
+  try {
+    const json = JSON.stringify(args, function (this: Record<string, unknown>, key, value: unknown) {
+      // `value` is the result of `toJSON`, which a Buffer has.
+      const raw = this[key];
+      return raw instanceof ArrayBuffer || raw instanceof Blob || ArrayBuffer.isView(raw) ? binary.push(raw) : value;
+    });
+    return [binary.length ? args : (JSON.parse(json) as unknown[]), new Blob([json, ...(binary as BlobPart[])]).size];
+  } catch (cause) {
+    throw new RoomcastError("invalid", "the data cannot be written as JSON", cause);
+  }
+}
