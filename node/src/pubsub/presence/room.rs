@@ -158,7 +158,8 @@ impl Room {
         is_current
     }
 
-    /// Drops subscribers that have lost the `presence` right since they subscribed.
+    /// Drops subscribers that have lost the `presence` right since they subscribed. Their clients
+    /// subscribe again and get `forbidden`, so they do not keep a stale list.
     fn drop_unpermitted(&mut self) {
         let Some(authorizer) = &self.authorizer else {
             return;
@@ -167,6 +168,7 @@ impl Room {
         self.subscribers.retain(|connection_id, subscriber| {
             let may = authorizer.may_read(&subscriber.socket, name, Rights::PRESENCE);
             if !may {
+                ask_to_resubscribe(&subscriber.socket, name, &self.latest);
                 ended.push(*connection_id);
             }
             may
