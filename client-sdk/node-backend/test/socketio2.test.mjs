@@ -138,6 +138,7 @@ test("tokens and options in the query", LIMIT, async (t) => {
     return next(socket.emit("publish", "room", "event", 1), "event");
   }));
   assert.deepEqual([plain, stamped, described].map((args) => args.map((arg) => typeof arg).join()), ["number", "number,string", "number,object"]);
+  assert.equal(described[1].at, (await call(sockets[2], "history", "room"))[0].events[0].at);
 
   const [{ id, pid }] = await session, query = { meta: 1, pid, offset: described[1].offset };
   const [resumed] = await next(oldClient(t, address, { query: { token } }).io.socket("/meta", { query }), "roomcast:session");

@@ -97,6 +97,41 @@ async fn a_gateway_without_sessions_reads_what_a_member_reads() {
     assert_eq!(eve.events[0][1]["leave"], json!([bob.sid()]));
 }
 
+/// Waits for the event that follows `roomcast:session`, and returns its timestamp.
+async fn timestamp(session: &mut Session) -> u64 {
+    session.wait_events(2, SOON).await.unwrap();
+    session.events[1][1]["at"].as_u64().unwrap()
+}
+
+#[tokio::test]
+async fn an_event_has_one_timestamp_live_in_replays_and_in_the_history() {
+    let cluster = Cluster::start(&spec()).await.unwrap();
+    let connect = async |node: usize, mut auth: Value| {
+        auth["meta"] = json!(true);
+        let session = Session::open(cluster.addrs[node].client, "&recovery=1", &auth);
+        session.await.unwrap()
+    };
+    let mut sessions = Vec::new();
+    for node in [MEMBER, BUSY] {
+        let mut session = connect(node, json!({})).await;
+        session.join("r").await.unwrap();
+        sessions.push((session.auth(), session));
+    }
+    wait_until_thin(&cluster, [2.0, 1.0, 0.0]).await;
+    sessions[0].1.publish(json!("r"), "e", &[]).await.unwrap();
+    for ((auth, mut live), node) in sessions.into_iter().zip([EMPTY, MEMBER]) {
+        let at = timestamp(&mut live).await;
+        let mut resumed = connect(node, auth).await;
+        assert_eq!(timestamp(&mut resumed).await, at);
+        let mut joined = connect(node, json!({})).await;
+        let replay = [json!("r"), json!({ "last": 1 })];
+        joined.ask("join", &replay).await.unwrap();
+        assert_eq!(timestamp(&mut joined).await, at);
+        let page = joined.ask("history", &[json!("r")]).await.unwrap();
+        assert_eq!(page["events"][0]["at"], at);
+    }
+}
+
 #[tokio::test]
 async fn presence_queries_only_the_rooms_that_have_changed() {
     let cluster = Cluster::start(&spec()).await.unwrap();

@@ -93,8 +93,13 @@ async fn prepare(cluster: &Cluster) -> Away {
         );
         let target = json!({ "rooms": [ROOM, REVOKED_ROOM] });
         let ack = ada.ask("publish", &[target, json!(name)]).await.unwrap();
+        let page = ada
+            .ask("history", &[json!(ROOM), json!({ "last": 1 })])
+            .await
+            .unwrap();
         expected.push(json!([name, {
             "offset": ack["offset"], "rooms": [ROOM], "origin": "client",
+            "at": page["events"][0]["at"],
             "sender": { "id": ada.sid(), "identity": "ada", "data": name },
         }]));
     }

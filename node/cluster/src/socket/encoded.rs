@@ -66,7 +66,7 @@ impl<'a> Encoded<'a> {
         let frames = self.with_meta.entry((view, is_stamped, ack_id));
         let frames = frames.or_insert_with_key(|(view, ..)| {
             let data = match ack_id {
-                None => view.append(&event.event, at, &event.rooms, &event.source),
+                None => view.append(event, at),
                 Some(_) => view.append_request(event, at),
             };
             event_frames(event, &data, is_stamped.then_some(at), ack_id, self.parser)
@@ -162,10 +162,12 @@ mod tests {
 
     #[test]
     fn metadata_precedes_the_offset_and_is_encoded_once_per_variant() {
-        let event = event(Position::new(36, 1), &["a"], &[]);
+        let mut event = event(Position::new(36, 1), &["a"], &[]);
+        event.wall_ms = 9;
         let mut encoded = Encoded::new(&event, 35, Parser::Json);
-        let meta = r#"{"offset":"z.10.1","rooms":["a"],"origin":"server"}"#;
-        let unstored = r#"{"offset":"z.10.1","stored":false,"rooms":["a"],"origin":"server"}"#;
+        let meta = r#"{"offset":"z.10.1","at":9,"rooms":["a"],"origin":"server"}"#;
+        let unstored =
+            r#"{"offset":"z.10.1","stored":false,"at":9,"rooms":["a"],"origin":"server"}"#;
         for (recoverable, ack_id, expected) in [
             (true, None, format!(r#"42["e",{meta},"z.10.1"]"#)),
             (false, None, format!(r#"42["e",{meta}]"#)),
@@ -199,6 +201,17 @@ mod tests {
         assert_eq!(text(&frames), "");
         assert_eq!(frames.packets().1, [head[..].to_vec()]);
         assert!(Arc::ptr_eq(&frames, &encoded.frames(true)));
+    }
+
+    #[test]
+    fn with_msgpack_the_timestamp_is_an_integer() {
+        let mut event = event(Position::new(36, 1), &[], &[]);
+        event.wall_ms = 1_800_000_000_001;
+        let mut encoded = Encoded::new(&event, 35, Parser::Msgpack);
+        let frames = encoded.with_meta(MetaView::default(), false, None);
+        let field = [&b"\xa2at\xcf"[..], &event.wall_ms.to_be_bytes()].concat();
+        let message = &frames.packets().1[0];
+        assert!(message.windows(field.len()).any(|bytes| bytes == field));
     }
 
     /// The payloads in entries, backups and relayed events are not checked again before delivery.

@@ -137,21 +137,16 @@ impl MetaView {
     }
 
     /// Appends the metadata to the JSON array of an event.
-    pub(crate) fn append(
-        &self,
-        event: &[u8],
-        at: Offset,
-        targets: &[Arc<str>],
-        source: &Source,
-    ) -> Vec<u8> {
-        let fields = self.fields(targets, source);
-        Self::close(event, &format!(r#",{{"offset":"{at}"{fields}}}]"#))
+    pub(crate) fn append(&self, event: &Event, offset: Offset) -> Vec<u8> {
+        let (at, fields) = (event.wall_ms, self.fields(&event.rooms, &event.source));
+        let meta = format!(r#",{{"offset":"{offset}","at":{at}{fields}}}]"#);
+        Self::close(&event.event, &meta)
     }
 
     /// Like [`Self::append`] for an ack request, which has its own position but is not retained.
-    pub(crate) fn append_request(&self, event: &Event, at: Offset) -> Vec<u8> {
-        let fields = self.fields(&event.rooms, &event.source);
-        let meta = format!(r#",{{"offset":"{at}","stored":false{fields}}}]"#);
+    pub(crate) fn append_request(&self, event: &Event, offset: Offset) -> Vec<u8> {
+        let (at, fields) = (event.wall_ms, self.fields(&event.rooms, &event.source));
+        let meta = format!(r#",{{"offset":"{offset}","stored":false,"at":{at}{fields}}}]"#);
         Self::close(&event.event, &meta)
     }
 
@@ -163,18 +158,21 @@ impl MetaView {
         &self,
         event: &[u8],
         after: Offset,
+        at: u64,
         targets: &[Arc<str>],
         source: &Source,
     ) -> Vec<u8> {
         let fields = self.fields(targets, source);
         let meta = if after.op == u32::MAX {
-            format!(r#",{{"offset":"{after}","stored":false{fields}}}]"#)
+            format!(r#",{{"offset":"{after}","stored":false,"at":{at}{fields}}}]"#)
         } else {
             let boundary = ResumeOffset {
                 offset: after,
                 replayed: Some((after.index, after.op)),
             };
-            format!(r#",{{"offset":"{boundary}","resume":"{after}","stored":false{fields}}}]"#)
+            format!(
+                r#",{{"offset":"{boundary}","resume":"{after}","stored":false,"at":{at}{fields}}}]"#
+            )
         };
         Self::close(event, &meta)
     }
@@ -183,11 +181,11 @@ impl MetaView {
     pub(crate) fn append_replayed(
         &self,
         event: &Event,
-        at: Offset,
+        offset: Offset,
         resume: ResumeOffset,
     ) -> Vec<u8> {
-        let fields = self.fields(&event.rooms, &event.source);
-        let meta = format!(r#",{{"offset":"{at}","resume":"{resume}"{fields}}}]"#);
+        let (at, fields) = (event.wall_ms, self.fields(&event.rooms, &event.source));
+        let meta = format!(r#",{{"offset":"{offset}","resume":"{resume}","at":{at}{fields}}}]"#);
         Self::close(&event.event, &meta)
     }
 
@@ -204,9 +202,10 @@ mod tests {
     #[test]
     fn an_unstored_event_within_an_entry_has_a_boundary_as_its_offset() {
         let after = "z.5.1".parse().unwrap();
-        let data = MetaView::default().append_unstored(br#"["e"]"#, after, &[], &Source::SERVER);
+        let data = MetaView::default().append_unstored(br#"["e"]"#, after, 7, &[], &Source::SERVER);
         let event: Value = serde_json::from_slice(&data).unwrap();
         assert_eq!(event[1]["offset"], "z.5.1.5.1");
         assert_eq!(event[1]["resume"], "z.5.1");
+        assert_eq!(event[1]["at"], 7);
     }
 }

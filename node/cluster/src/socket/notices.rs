@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use roomcast_engine::{CloseReason, Frames, SessionHandle};
+use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::Outgoing;
@@ -177,7 +178,7 @@ impl LocalSocket {
 pub(super) fn notice_meta(stamp: ResumeOffset) -> Value {
     json!({
         "offset": null, "stored": false, "rooms": [], "origin": "server",
-        "resume": stamp.to_string(),
+        "resume": stamp.to_string(), "at": unix_ms(),
     })
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use roomcast_engine::{CloseReason, Frames, PushError};
+use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge;
 use roomcast_platform::metrics;
 use roomcast_proto::api::Packet;
@@ -118,7 +119,7 @@ impl LocalSocket {
         if self.meta.is_some() {
             let rooms = std::slice::from_ref(&self.id_text);
             data = MetaView::default()
-                .append_unstored(&data, delivered, rooms, &Source::SERVER)
+                .append_unstored(&data, delivered, unix_ms(), rooms, &Source::SERVER)
                 .into();
         }
         // A recovering client would take a string in the last argument for an offset.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use roomcast_engine::Frames;
+use roomcast_platform::clock::unix_ms;
 use roomcast_platform::memory::{Pool, Reservation};
 use roomcast_proto::socketio::Parser;
 use roomcast_state::Event;
@@ -97,6 +98,8 @@ pub struct Stamped {
     pub(crate) view: MetaView,
     /// The encodings with metadata, by view, recovery and position.
     with_meta: BTreeMap<(MetaView, bool, Position), Arc<Frames>>,
+    /// The metadata's timestamp. The clock is read only when the first recipient needs it.
+    wall_ms: Option<u64>,
 }
 
 impl Stamped {
@@ -109,6 +112,7 @@ impl Stamped {
             cached: [None, None, None],
             view: MetaView::default(),
             with_meta: BTreeMap::new(),
+            wall_ms: None,
         }
     }
 
@@ -145,9 +149,10 @@ impl Stamped {
             .with_meta
             .entry((self.view.clone(), socket.recoverable, position));
         let frames = frames.or_insert_with(|| {
-            let data = self
-                .view
-                .append_unstored(&event.event, at, &event.rooms, &event.source);
+            let wall_ms = *self.wall_ms.get_or_insert_with(unix_ms);
+            let data =
+                self.view
+                    .append_unstored(&event.event, at, wall_ms, &event.rooms, &event.source);
             event_frames(
                 event,
                 &data,

@@ -1,5 +1,7 @@
 //! A test client that asks for metadata, collects its events and can resume.
 
+use std::collections::BTreeMap;
+
 use super::authorizer::{Guarded, token};
 use super::*;
 
@@ -12,6 +14,8 @@ pub(super) struct Client {
     io: Io,
     /// The namespace as it appears in packets.
     prefix: String,
+    /// The timestamp of each stored event that has arrived live, in a replay or in a history page.
+    timestamps: BTreeMap<String, u64>,
 }
 
 /// Adds the fields of `more` to an object.
@@ -59,6 +63,7 @@ impl Client {
             received: Vec::new(),
             io: guarded.io_of(namespace),
             prefix,
+            timestamps: BTreeMap::new(),
         };
         client.ask(json!(["leave", "none"])).await;
         client
@@ -67,14 +72,35 @@ impl Client {
         Ok(client)
     }
 
-    /// Reads one packet. Stores an event without its offset, and returns an acknowledgement.
+    /// Checks that an event has a timestamp, and that all copies of a stored event agree on it.
+    fn check_timestamp(&mut self, meta: &Value) {
+        let at = meta["at"].as_u64().unwrap();
+        assert!(
+            at.abs_diff(roomcast_platform::clock::unix_ms()) < 86_400_000,
+            "{meta}"
+        );
+        if meta["stored"] != false {
+            let first = self.timestamps.entry(meta["offset"].to_string());
+            assert_eq!(*first.or_insert(at), at, "{meta}");
+        }
+    }
+
+    /// Reads one packet. Stores an event without `offset` and `at`, and returns an acknowledgement.
     async fn read(&mut self) -> Option<Value> {
         let text = self.wire.next_but_pings().await;
         let mut array: Vec<Value> = serde_json::from_str(&text[text.find('[').unwrap()..]).unwrap();
         if text.starts_with("43") {
-            return array.pop();
+            let ack = array.pop()?;
+            for entry in ack["events"].as_array().into_iter().flatten() {
+                self.check_timestamp(entry);
+            }
+            return Some(ack);
         }
         self.resume["offset"] = array.pop().unwrap();
+        if let Some(meta) = array.last_mut().filter(|last| last["origin"].is_string()) {
+            self.check_timestamp(meta);
+            meta.as_object_mut().unwrap().remove("at");
+        }
         if let Some(offset) = array
             .last_mut()
             .and_then(|meta| meta.as_object_mut()?.remove("offset"))

@@ -51,6 +51,17 @@ async fn volatile_events_private_messages_and_ack_requests_carry_metadata() {
 }
 
 #[tokio::test]
+async fn a_history_entry_has_one_timestamp() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let mut ada = user(&guarded, "ada", json!(1)).await;
+    ada.ask(json!(["publish", "named", "e"])).await;
+    ada.send("1", &json!(["history", "named"])).await;
+    let page = ada.wire.next_but_pings().await;
+    assert_eq!(page.matches(r#""at":"#).count(), 1, "{page}");
+    guarded.end().await;
+}
+
+#[tokio::test]
 async fn a_client_that_does_not_ask_gets_no_metadata() {
     let guarded = Guarded::with_policy(POLICY).await;
     let auth = merged(auth("ada", json!({})), &json!({ "meta": "yes" }));
