@@ -14,6 +14,9 @@ pub struct Meta {
     /// The event's position in the log. If `rooms` contains a joined room, this is a starting point
     /// for [`Pubsub::join_after`](crate::Pubsub::join_after).
     pub offset: Option<String>,
+    /// The server's timestamp in Unix milliseconds. A stored event has the same value in the
+    /// history. `None` if the server is older than version 0.3.0.
+    pub at: Option<u64>,
     /// The target rooms that this socket is in. Empty for an event to the whole namespace.
     pub rooms: Vec<String>,
     /// `client` for a client's publish; `server` for the API, a backend or the node.

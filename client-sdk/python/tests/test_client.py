@@ -29,6 +29,8 @@ async def test_arguments_and_metadata_arrive_unchanged(cluster: Cluster, namespa
         await client.join("room")
         published = await client.publish("room", "n", *args)
         await client.expect(args[0])
+        page = await client.call("history", "room")
+    assert client.events[0].at == page["events"][0]["at"]
     sender = {"identity": "ada", "id": client.id, "data": None}
     assert client.events == [Event("n", args, published.offset, ("room",), "client", sender)]
     await until(lambda: asyncio.all_tasks() <= tasks)

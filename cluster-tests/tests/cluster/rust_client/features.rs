@@ -29,6 +29,7 @@ async fn a_new_session_replays_its_rooms_from_the_stored_position() {
         (meta.offset, meta.rooms),
         (Some(first), vec!["a".to_owned()])
     );
+    assert!(meta.at.is_some());
     assert_eq!(meta.sender.unwrap().identity.unwrap(), "ada");
     events.commit().await.unwrap();
     reader.close().await;

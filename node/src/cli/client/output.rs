@@ -96,6 +96,8 @@ fn text_line(message: &Message) -> String {
 /// The fields of [`roomcast_client::Meta`], with the sender's data as it arrived.
 #[derive(Serialize, Deserialize)]
 struct ExactMeta {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at: Option<u64>,
     offset: Option<String>,
     origin: String,
     rooms: Vec<String>,

@@ -1,6 +1,6 @@
 """The values that handlers receive."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 
@@ -16,6 +16,8 @@ class Event:
     sender: dict[str, Any] | None
     stored: bool = True
     """False for an event that is in no history, such as a volatile one."""
+    at: int | None = field(default=None, compare=False)
+    """The server's timestamp in Unix milliseconds, or None before server version 0.3.0. `==` ignores it."""
 
 
 @dataclass(frozen=True)

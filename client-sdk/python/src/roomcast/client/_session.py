@@ -204,7 +204,8 @@ class Session:
             _logger.info("the server closes the connection: %s", args[0]["reason"])
         else:
             rooms, sender, stored = tuple(meta["rooms"]), meta.get("sender"), meta.get("stored", True)
-            event = Event(str(name), tuple(args), meta["offset"], rooms, meta["origin"], sender, stored)
+            at = meta.get("at")
+            event = Event(str(name), tuple(args), meta["offset"], rooms, meta["origin"], sender, stored, at)
             self._rooms.observe(event)
             if not event.name.startswith("roomcast:"):
                 reply = None if ack_id is None else partial(connection.acknowledge, ack_id)
