@@ -23,7 +23,7 @@ pub struct Joined {
 /// The result of a successful publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Published {
-    /// The event's position in the log. `None` for a volatile event, which is not logged.
+    /// The event's position in the log. For a volatile event, this offset names no event.
     pub offset: Option<String>,
     /// Whether the idempotency key was seen before. If so, `offset` is that of the first publish.
     pub is_duplicate: bool,

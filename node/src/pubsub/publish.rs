@@ -65,7 +65,8 @@ fn send(socket: &Socket, publish: Publish, ack: Option<Ack>, pending: PendingRoo
                 Err(refusal) => error_ack(&refusal),
             }
         }),
-        Ok(None) => reply(ack, Ok(ok_offset(&socket.delivered(), false))),
+        Ok(None) if ack.is_none() => {}
+        Ok(None) => reply(ack, Ok(ok_offset(&socket.delivered_entry_end(), false))),
         Err(error) => reply(ack, Err(error.into())),
     }
 }

@@ -239,6 +239,22 @@ impl LocalSocket {
         end
     }
 
+    /// Returns the end of an entry up to which all of the socket's events were put into the outbox.
+    /// Unlike [`Self::delivered`], this position never names an event.
+    #[doc(hidden)]
+    pub fn delivered_entry_end(&self) -> Position {
+        let delivery = &mut *self.delivery.lock();
+        let position = match delivery.is_live() {
+            true => self.unlogged_position(delivery),
+            false => delivery.delivered,
+        };
+        match position.op {
+            u32::MAX => position,
+            // The rest of this entry may still have events for the socket.
+            _ => Position::new(position.index, 0).previous(),
+        }
+    }
+
     /// Delivers a volatile event, stamped with the socket's position. Drops it if the
     /// transport is not writable or the socket is catching up.
     /// (docs/internals/design.md, "Offsets on every event".)

@@ -114,6 +114,13 @@ fn a_volatile_event_carries_the_delivered_offset_and_needs_a_writable_transport(
 }
 
 #[test]
+fn a_partly_delivered_entry_is_not_reported_as_delivered() {
+    for (socket, _session) in [live_from(Position::new(5, 2), 10), catching_up(5, 7)] {
+        assert_eq!(socket.delivered_entry_end(), Position::new(4, u32::MAX));
+    }
+}
+
+#[test]
 fn transient_events_are_queued_in_order_and_dropped_by_a_full_outbox() {
     let (socket, session) = live_from(at(5), 3);
     assert!(socket.deliver_transient(&mut unlogged("t")));

@@ -37,6 +37,19 @@ async fn the_offset_of_a_volatile_event_deletes_nothing_and_resumes_exactly() {
 }
 
 #[tokio::test]
+async fn the_acknowledgement_of_a_volatile_publish_names_no_event() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let (mut ada, io) = (member(&guarded, "ada").await, guarded.io());
+    io.to("a").emit("honest", ()).await.unwrap();
+    ada.event("honest").await;
+    let publish = json!(["publish", { "rooms": "a", "volatile": true }, "e"]);
+    let ack = ada.ask(publish).await;
+    let offset = ack["offset"].as_str().unwrap().parse().unwrap();
+    assert_eq!(io.delete_event(offset).await, Ok(false));
+    guarded.end().await;
+}
+
+#[tokio::test]
 async fn rights_from_tokens_do_not_override_a_ban_on_volatile_events() {
     let policy = "['/']\n'dm:*' = { allow = '', volatile = false }";
     let guarded = Guarded::with_policy(policy).await;

@@ -379,6 +379,11 @@ impl Socket {
         offset(self.group.epoch(), self.local.delivered())
     }
 
+    /// Like [`Self::delivered`], but returns the end of an entry, which names no event.
+    pub(crate) fn delivered_entry_end(&self) -> Offset {
+        offset(self.group.epoch(), self.local.delivered_entry_end())
+    }
+
     /// Whether this node has fanned out the log up to `offset`, or has another log.
     pub(crate) fn has_fanned_out(&self, offset: Offset) -> bool {
         self.group.fanned_out() >= Position::new(offset.index, offset.op)
