@@ -4,10 +4,10 @@
 //
 // With --own, the page uses client.js instead of the official client. --out saves screenshots.
 
-/* global Buffer, Response, addEventListener, console, errors, fetch, grants, window */
+/* global Buffer, addEventListener, console, errors, fetch, grants, window */
 
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isDeepStrictEqual, parseArgs } from "node:util";
 import { io } from "socket.io-client";
@@ -24,18 +24,20 @@ const OLD = Array.from({ length: 75 }, (_, n) => `Message ${n + 1}`);
 
 // Runs in the page. It records errors and room tokens, and controls the connection.
 function instrument() {
-  const { io, fetch } = window;
+  const { io, fetch, setTimeout } = window;
   Object.assign(window, { errors: [], grants: [] });
   addEventListener("error", (event) => errors.push(event.message));
   addEventListener("unhandledrejection", (event) => errors.push(String(event.reason)));
-  window.io = (...args) => (window.socket = io(...args));
+  window.io = (...args) => (window.socket = io(...args)).on("roomcast:session", (session) => (window.session = session));
+  // The client catches the errors of the page's callbacks, and logs them.
+  console.error = ({ code, message, cause }) => code === "callback_failed" && !message.startsWith("getToken") && errors.push(String(cause));
+  // The client renews a room token after about 160 seconds. The first renewals come early.
+  window.setTimeout = (action, ms) => setTimeout(action, ms > 120_000 && ms < 180_000 && grants.length < 4 ? 500 : ms);
   window.fetch = async (path, request) => {
     if (window.offline) throw new Error("offline");
     const response = await fetch(path, request);
-    if (path !== "/direct") return response;
-    grants.push(await response.json());
-    // The page refreshes its first tokens early.
-    return Response.json({ ...grants.at(-1), ...(grants.length < 3 && { expires_in: 1 }) });
+    if (path === "/direct") grants.push(await response.clone().json());
+    return response;
   };
 }
 
@@ -89,6 +91,18 @@ async function say(page, text) {
   await shows(page, ".what", [text], -1);
 }
 
+const type = (page) => page.run(`document.getElementById("say").dispatchEvent(new Event("input"))`);
+
+// Waits until every node has loaded the rules, which it shows by allowing a new room.
+async function setPolicy(rules) {
+  const room = `probe-${sockets.length}`;
+  writeFileSync(join(cluster.directory, "policy.toml"), `${rules}\n"${room}" = "join"\n`);
+  for (const node of [1, 2, 3]) {
+    const probe = await client("Probe", `http://127.0.0.1:${Number(new URL(cluster.balancer).port) + node}`);
+    await until(`node ${node} has reloaded`, async () => (await probe.outcome("join", room)) === "ok");
+  }
+}
+
 const checks = {
   async "scrolling back shows each message once"({ ada }) {
     await shows(ada, ".what", OLD.slice(-30));
@@ -116,10 +130,31 @@ const checks = {
     await eve.expect("ok", "publish", "lobby", "chat", { text: sent[2] }, meta, "z.1.0");
     for (const page of [grace, await signIn("Linus", DESKTOP)]) {
       await shows(page, ".what", [OLD.at(-1), ...sent], -4);
-      await shows(page, "#lines .by", ["Eve", "Eve", "Eve"], -3);
+      await shows(page, "#lines .by > :not(time)", ["Eve", "Eve", "Eve"], -3);
       await shows(page, "#rooms li", ["# lobby", "# announcements"]);
       await shows(page, "#status", ["Connected"]);
     }
+  },
+
+  async "live and earlier messages show the server's time"({ ada, eve }) {
+    await eve.expect("ok", "publish", "lobby", "chat", { text: "What time is it?", at: 1 });
+    await shows(ada, ".what", ["What time is it?"], -1);
+    const { events } = await eve.socket.emitWithAck("history", "lobby", { limit: 1 });
+    events.push(...(await eve.socket.emitWithAck("history", "lobby", { last: 1 })).events);
+    const times = await ada.run(`${all("#lines time")}.map((node) => Date.parse(node.dateTime))`);
+    assert.deepEqual([times[0], times.at(-1)], events.map(({ at }) => at));
+  },
+
+  async "a typing indicator ends with the message, or after a pause"({ ada, grace }) {
+    // A signal can be dropped, so Grace keeps typing.
+    const typing = () => until("the indicator", async () => (await type(grace)) && (await ada.text("typing")) === "Grace is typing…");
+    await typing();
+    await save("typing", ada);
+    await shows(ada, "#typing", [""]);
+    await typing();
+    await grace.say("Time for tea.");
+    await shows(ada, ".what", ["Time for tea."], -1);
+    assert.equal(await ada.text("typing"), "");
   },
 
   async "only moderators publish announcements"({ ada, grace, eve }) {
@@ -127,7 +162,7 @@ const checks = {
     for (const page of [ada, grace]) await choose(page, "rooms", "# announcements");
     await say(ada, "We release on Friday.");
     await shows(grace, ".what", ["We release on Friday."]);
-    await shows(grace, "#lines .by > *", ["Ada", "moderator"]);
+    await shows(grace, "#lines .by > :not(time)", ["Ada", "moderator"]);
     assert.ok(await grace.run(`document.getElementById("say").disabled`));
   },
 
@@ -145,7 +180,7 @@ const checks = {
     await choose(grace, "rooms", "@ Ada");
     await say(grace, "Of course.");
     for (const page of [ada, grace]) {
-      await until("two refreshes", () => page.run("grants.length >= 3"));
+      await until("two refreshes", () => page.run("grants.length >= 4"));
       await shows(page, ".what", ["Do you have a minute?", "Of course."]);
       await shows(page, ".who", ["Ada", "Grace"]);
     }
@@ -179,12 +214,11 @@ const checks = {
       const missed = [1, 2, 3].map((n) => `Missed ${n}, recovered: ${recovered}`);
       await grace.run(`offline = true; ${recovered ? "socket.io.engine.close()" : "socket.disconnect()"}; null`);
       if (!recovered) await shows(ada, "#people .name", ["Ada", "Eve", "Linus"]);
-      if (!recovered) await grace.run("socket.connect(); null");
       await grace.say("Written offline");
       for (const text of missed) await say(ada, text);
       await grace.run("offline = false");
       for (const page of [ada, grace]) await shows(page, ".what", [...before, ...missed, "Written offline"]);
-      assert.equal(await grace.run("socket.recovered"), recovered);
+      assert.equal(await grace.run("session.recovered"), recovered);
       await contains(ada, "people", "Finding a bug");
     }
   },
@@ -206,13 +240,10 @@ const checks = {
   },
 
   async "an edited policy leads to hints"({ ada, eve }) {
-    writeFileSync(join(cluster.directory, "policy.toml"), `["/"]\n"lobby" = "join publish members history"\n`);
-    for (const node of [1, 2, 3]) {
-      const probe = await client("Probe", `http://127.0.0.1:${Number(new URL(cluster.balancer).port) + node}`);
-      await until(`node ${node} has reloaded`, async () => (await probe.outcome("history", "news", {})) === "forbidden");
-    }
+    await setPolicy(`["/"]\n"lobby" = "join publish members history"`);
     await choose(ada, "rooms", "# announcements");
     await contains(ada, "problem", "does not let you join");
+    await shows(ada, ".what", ["We release on Friday."]);
     await choose(ada, "rooms", "# lobby");
     await eve.expect("ok", "publish", "lobby", "chat", { text: "Who am I?", nick: "Grace" });
     await shows(ada, ".who", ["unknown sender"], -1);
@@ -222,6 +253,27 @@ const checks = {
     await ada.run("socket.io.engine.close(); null");
     await contains(ada, "people-problem", "policy.toml");
     await save("edited-policy", ada);
+  },
+
+  async "a room works without the permissions for history and typing"() {
+    await setPolicy(`["/"]\n"lobby" = ["join", { allow = "publish", events = ["chat"] }]`);
+    const page = await signIn("Ken", DESKTOP);
+    await contains(page, "problem", "does not let you read this room's history");
+    await type(page);
+    await say(page, "Still here.");
+    assert.equal(await page.text("notice"), "");
+  },
+
+  async "a restored policy takes effect after a reconnect"({ ada, eve }) {
+    await setPolicy(readFileSync(new URL("chat/policy.toml", import.meta.url), "utf8"));
+    await ada.run("socket.disconnect(); null");
+    await contains(ada, "people", "Eve");
+    await eve.expect("ok", "publish", "user:Ada", "invite", "Ada");
+    await contains(ada, "rooms", "@ Eve");
+    await choose(ada, "rooms", "# announcements");
+    await say(ada, "We are back.");
+    await shows(ada, ".what", ["We release on Friday.", "We are back."]);
+    await shows(ada, ".banner", ["", "", ""]);
   },
 };
 

@@ -1,6 +1,7 @@
 // @ts-check
 // What the demo page speaks with when the official Socket.IO client is not installed: the part of its
-// interface that the pages use, over a WebSocket, with events of text. Applications take the official one.
+// interface that the pages and @roomcast/client use, over a WebSocket, with events of text.
+// Applications take the official one.
 //
 // A connection that breaks comes back by itself, to any node, with the session's `pid` and the offset of
 // its last event; the node then sends what was missed before anything new.
@@ -10,7 +11,8 @@
  * @typedef {{resolve: (answer: any) => void, reject: (error: Error) => void}} Question
  * @typedef {{text: string, id: number}} Unsent
  * @typedef {object} Options
- * @property {Record<string, unknown> | ((then: (auth: object) => void) => void)} [auth]
+ * @property {Record<string, unknown>} [auth]
+ * @property {boolean} [reconnection]
  * @property {number} [reconnectionDelay]
  * @property {number} [reconnectionDelayMax]
  */
@@ -32,7 +34,7 @@ class Emitter {
 }
 
 // One WebSocket, from its opening to its end.
-class Engine {
+class Engine extends Emitter {
   transport = { name: "websocket" };
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #silence;
@@ -41,6 +43,7 @@ class Engine {
 
   /** @param {URL} server @param {(packet: string) => void} onPacket @param {(reason: string) => void} onClose */
   constructor(server, onPacket, onClose) {
+    super();
     const url = new URL("/socket.io/?EIO=4&transport=websocket&recovery=1", server);
     url.protocol = url.protocol.replace("http", "ws");
     this.socket = new WebSocket(url);
@@ -51,8 +54,10 @@ class Engine {
     this.#listen();
   }
 
-  // A WebSocket is never upgraded.
-  once() {}
+  /** The only event is `handshake`, which occurs once. @param {string} event @param {Listener} listener */
+  once(event, listener) {
+    return this.on(event, listener);
+  }
 
   /** @param {string} packet */
   send(packet) {
@@ -68,8 +73,9 @@ class Engine {
   #take(packet) {
     if (this.#isClosed) return;
     if (packet.startsWith("0")) {
-      const { pingInterval, pingTimeout } = JSON.parse(packet.slice(1));
-      this.#patience = pingInterval + pingTimeout;
+      const handshake = JSON.parse(packet.slice(1));
+      this.#patience = handshake.pingInterval + handshake.pingTimeout;
+      this.tell("handshake", handshake);
     }
     this.#listen();
     if (packet === "2") this.send("3");
@@ -142,7 +148,7 @@ class Socket extends Emitter {
   id;
   connected = false;
   recovered = false;
-  // Whether it connects again by itself.
+  // It is false after a rejection, and after either side has disconnected on purpose.
   active = false;
   /** @type {string | undefined} */
   #pid;
@@ -158,6 +164,9 @@ class Socket extends Emitter {
   #server;
   #prefix;
   #auth;
+  #reconnects;
+  /** @type {Listener[]} */
+  #anyListeners = [];
 
   /** @param {string} address A namespace, or one on another server. @param {Options} options */
   constructor(address, options) {
@@ -166,6 +175,7 @@ class Socket extends Emitter {
     const namespace = this.#server.pathname;
     this.#prefix = namespace === "/" ? "" : `${namespace},`;
     this.#auth = options.auth ?? {};
+    this.#reconnects = options.reconnection ?? true;
     this.io = new Manager(options);
     this.connect();
   }
@@ -184,6 +194,19 @@ class Socket extends Emitter {
     this.io.engine?.close();
   }
 
+  /** @param {Listener} listener Gets the name and the arguments of each event from the server. */
+  onAny(listener) {
+    this.#anyListeners.push(listener);
+  }
+
+  /**
+   * The last argument must be a callback. It gets the acknowledgement before any later event is handled.
+   * @param {any[]} event
+   */
+  emit(...event) {
+    this.#send(event.slice(0, -1), { resolve: event.at(-1), reject() {} });
+  }
+
   /** @param {number} ms */
   timeout(ms) {
     return {
@@ -194,18 +217,24 @@ class Socket extends Emitter {
 
   /** @param {number} ms @param {any[]} event */
   #ask(ms, event) {
-    const id = this.#questionCount++;
-    const text = `42${this.#prefix}${id}${JSON.stringify(event)}`;
     return new Promise((resolve, reject) => {
       const late = setTimeout(() => this.#fail(id, "operation has timed out"), ms);
       const settled = (/** @type {Listener} */ settle) => (/** @type {any} */ outcome) => {
         clearTimeout(late);
         settle(outcome);
       };
-      this.#questions.set(id, { resolve: settled(resolve), reject: settled(reject) });
-      if (this.connected) this.io.engine?.send(text);
-      else this.#unsent.push({ text, id });
+      const id = this.#send(event, { resolve: settled(resolve), reject: settled(reject) });
     });
+  }
+
+  /** @param {any[]} event @param {Question} question @returns {number} The acknowledgement's ID. */
+  #send(event, question) {
+    const id = this.#questionCount++;
+    const text = `42${this.#prefix}${id}${JSON.stringify(event)}`;
+    this.#questions.set(id, question);
+    if (this.connected) this.io.engine?.send(text);
+    else this.#unsent.push({ text, id });
+    return id;
   }
 
   /** @param {number} id @param {string} why */
@@ -231,7 +260,7 @@ class Socket extends Emitter {
     this.#lose(reason);
     if (!this.active) return;
     if (!wasConnected) this.tell("connect_error", new Error("websocket error"));
-    this.#retry = setTimeout(() => this.#open(), this.io.pause());
+    if (this.#reconnects) this.#retry = setTimeout(() => this.#open(), this.io.pause());
   }
 
   // Whether the server has done what it was asked on a lost connection is not known.
@@ -249,15 +278,8 @@ class Socket extends Emitter {
   /** @param {string} packet */
   #take(packet) {
     if (packet.startsWith("0")) {
-      const { engine } = this.io;
-      const join = (/** @type {object} */ auth) => {
-        const returns = this.#pid ? { pid: this.#pid, offset: this.#offset } : {};
-        // The connection may be another one by now, which asks for itself.
-        if (engine !== this.io.engine) return;
-        engine?.send(`40${this.#prefix}${JSON.stringify({ ...auth, ...returns })}`);
-      };
-      if (typeof this.#auth === "function") this.#auth(join);
-      else join(this.#auth);
+      const returns = this.#pid ? { pid: this.#pid, offset: this.#offset } : {};
+      this.io.engine?.send(`40${this.#prefix}${JSON.stringify({ ...this.#auth, ...returns })}`);
       return;
     }
     // Binary values stay placeholders, so that the rest of such an event or history page still arrives.
@@ -292,6 +314,7 @@ class Socket extends Emitter {
     const last = args.at(-1);
     // An event that expects an answer has a number instead.
     if (start === 0 && this.#pid && typeof last === "string") this.#offset = last;
+    for (const listener of this.#anyListeners) listener(name, ...args);
     this.tell(name, ...args);
   }
 
@@ -305,10 +328,10 @@ class Socket extends Emitter {
   }
 
   // Final: only its user or its application can cure it.
-  /** @param {{message: string}} refusal */
-  #refused({ message }) {
+  /** @param {{message: string, data?: unknown}} refusal */
+  #refused({ message, data }) {
     this.active = false;
-    this.tell("connect_error", new Error(message));
+    this.tell("connect_error", Object.assign(new Error(message), { data }));
     this.io.engine?.close();
   }
 

@@ -34,6 +34,7 @@ class Wire {
 globalThis.WebSocket = Wire;
 globalThis.location = { href: "http://host:3000/?nick=ada" };
 await import("./client.js");
+await import("./roomcast.min.js");
 
 beforeEach(() => {
   wires = [];
@@ -50,18 +51,11 @@ function connect(options = {}) {
 
 const soon = () => new Promise((done) => setTimeout(done, 20));
 
-test("another server, and an auth that is asked for at every connect", async () => {
-  let asked = 0;
-  const auth = (then) => setTimeout(then, 0, { token: `t${(asked += 1)}` });
-  const socket = io("http://other:4000/chat", { reconnectionDelay: 0, auth });
+test("it connects to a namespace of another server", () => {
+  const socket = io("http://other:4000/chat", { auth: { token: "t" } });
   assert.match(wires[0].url, /^ws:\/\/other:4000\/socket\.io\//);
-  wires[0].say('0{"sid":"e","pingInterval":25000,"pingTimeout":20000}');
-  await soon();
-  wires[0].close();
-  await soon();
-  wires[1].say('0{"sid":"e","pingInterval":25000,"pingTimeout":20000}');
-  await soon();
-  assert.deepEqual([wires[0].sent, wires[1].sent], [['40/chat,{"token":"t1"}'], ['40/chat,{"token":"t2"}']]);
+  wires[0].open('/chat,{"sid":"s"}');
+  assert.deepEqual(wires[0].sent, ['40/chat,{"token":"t"}']);
   socket.disconnect();
 });
 
@@ -123,4 +117,43 @@ test("a refusal is final", async () => {
   assert.equal(told[0][1].message, "Invalid namespace");
   await soon();
   assert.deepEqual([socket.active, wires.length], [false, 1]);
+});
+
+test("onAny and the callback of emit run in the order of the packets", () => {
+  const { socket } = connect();
+  const calls = [];
+  socket.onAny((...event) => calls.push(event));
+  wires[0].open('{"sid":"s"}');
+  for (const room of ["lobby", "lost"]) socket.emit("join", room, (reply) => calls.push(reply));
+  assert.equal(wires[0].sent[1], '420["join","lobby"]');
+  wires[0].say('42["chat",1]', '430["joined"]', '42["other",2,3]');
+  socket.disconnect();
+  assert.deepEqual(calls, [["chat", 1], "joined", ["other", 2, 3]]);
+});
+
+test("without reconnection, a failed attempt is not repeated and is not a rejection", async (t) => {
+  const { socket, told } = connect({ reconnection: false });
+  t.after(() => socket.disconnect());
+  wires[0].close();
+  await soon();
+  assert.deepEqual([told[0][0], socket.active, wires.length], ["connect_error", true, 1]);
+});
+
+test("@roomcast/client gets the size limit, resumes its session, and gets a rejection's code", async (t) => {
+  const client = new globalThis.Roomcast.Client("/", { onError() {}, timeout: 5000, socket: { reconnectionDelay: 0 } });
+  t.after(() => client.close());
+  const handshake = async (index) => {
+    for (let attempt = 0; attempt < 500 && !wires[index]; attempt++) await soon();
+    wires[index].say('0{"pingInterval":25000,"pingTimeout":20000,"maxPayload":200}');
+  };
+  client.connect();
+  await handshake(0);
+  wires[0].say('40{"sid":"s","pid":"p"}', '42["roomcast:session",{"id":"s","pid":"p"},{"at":1,"resume":"z.1.0","rooms":[]}]');
+  await assert.rejects(client.publish("lobby", "chat", "x".repeat(200)), { code: "too_large" });
+  wires[0].close();
+  await handshake(1);
+  assert.equal(wires[0].sent.length, 1, "a DISCONNECT packet would end the session");
+  assert.match(wires[1].sent[0], /"pid":"p","offset":"z.1.0"/);
+  wires[1].say('44{"message":"no","data":{"code":"token_invalid"}}');
+  await assert.rejects(client.publish("lobby", "chat"), { code: "token_invalid" });
 });

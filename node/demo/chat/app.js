@@ -1,76 +1,92 @@
 // The chat of `roomcast dev --mode production`. It has no backend: policy.toml and the tokens of
 // the login server decide what each user may do.
 
-import { Connection } from "./connection.js";
-import { Members } from "./members.js";
-import { Room, explain } from "./room.js";
-import { byId, input, onSubmit, showMembers, showNotice, showRoom, showRooms, showState } from "./view.js";
+import { Conversation, TYPING_MS } from "./conversation.js";
+import { directRoom, loginToken } from "./login.js";
+import { byId, explain, input, onSubmit, showMembers, showNotice, showRoom, showRooms, showState } from "./view.js";
 
-/** @import {RoomEvent, User} from "./connection.js" */
+/**
+ * @import {Client} from "@roomcast/client"
+ * @import {ChatEvent} from "./conversation.js"
+ * @import {Profile, User} from "./login.js"
+ * @typedef {{chat: {text: string}, invite: string, typing: undefined}} Events
+ */
+
+/** @type {typeof import("@roomcast/client")} The global of roomcast.min.js. */
+const Roomcast = Reflect.get(globalThis, "Roomcast");
+const query = new URLSearchParams(location.search);
 
 /** Invitations are ignored while this many rooms are open. The user can still open more. */
 const INVITED_ROOMS_MAX = 50;
+/** A new page reads this many earlier invitations. */
+const INVITATIONS_MAX = 10_000;
 
-class Chat {
+export class Chat {
   /** The direct messages whose peer this page has invited. */
   #invited = new Set();
+  /** @type {Set<() => void>} The methods whose subscription the policy has denied. They run again after a reconnect. */
+  #retries = new Set();
+  #typedAt = 0;
 
   /** @param {User} user */
   constructor(user) {
     this.user = user;
     this.inbox = `user:${user.name}`;
-    this.connection = new Connection(document.body.dataset.cluster ?? "", user);
-    this.members = new Members(this.connection, "lobby", () => this.renderMembers());
-    const first = new URLSearchParams(location.search).get("room") || "lobby";
+    /** @type {Client<Events, Profile>} */
+    this.client = new Roomcast.Client(document.body.dataset.cluster ?? "", {
+      getToken: ({ room }) => (room ? this.roomToken(room) : loginToken(user)),
+      // A message waits through an outage, but not beyond the five minutes for which the cluster remembers its key.
+      timeout: 240_000,
+      socket: { transports: (query.get("transports") ?? "websocket").split(",") },
+    });
+    const first = query.get("room") || "lobby";
     const names = [...new Set(["lobby", "announcements", first])];
-    this.rooms = names.map((name) => new Room(this.connection, { name }, () => this.render()));
+    /** @type {Conversation[]} */
+    this.rooms = names.map((name) => new Conversation(this, { name }));
     this.current = this.rooms[names.indexOf(first)];
-    this.listen();
+    this.client.state.subscribe((state) => {
+      showState(state);
+      if (state.status !== "connected") return;
+      for (const room of this.rooms) room.retry();
+      for (const watch of this.#retries) watch.call(this);
+      this.#retries.clear();
+    });
+    this.watchMembers();
+    this.watchInbox();
     this.render();
   }
 
-  listen() {
-    const { connection } = this;
-    const { socket } = connection;
-    /** @param {string[]} names */
-    const named = (names) => this.rooms.filter((room) => names.includes(room.name));
-    connection.onEvent("chat", (event) => named(event.rooms).forEach((room) => room.receive(event)));
-    connection.onEvent("invite", (event) => this.accept(event, 1));
-    // A room token has expired, or the policy has changed.
-    connection.onEvent("left", ({ origin, args }) => origin === "server" && named(args.flat()).forEach((room) => room.enter()));
-    socket.on("connect", () => {
-      showState("live", "Connected");
-      if (!socket.recovered) this.startSession();
-    });
-    /** @param {string} reason */
-    const offline = (reason) => {
-      if (socket.active) return showState("away", "Reconnecting…");
-      showState("failed", "Disconnected");
-      showNotice(`The session has ended (${reason}). Reload the page to connect again.`);
-    };
-    socket.on("disconnect", offline);
-    socket.on("connect_error", (error) => offline(error.message));
+  /** Only direct messages have room tokens. @param {string} name */
+  async roomToken(name) {
+    const peer = this.rooms.find((room) => room.name === name)?.peer;
+    return peer ? (await directRoom(this.user, peer)).token : null;
   }
 
-  /** A new session has no rooms and no status, and may have missed invitations. */
-  async startSession() {
-    for (const room of this.rooms) room.enter();
-    if (input("own-status").value) this.setStatus();
-    for (let query = {}, more = true; more; ) {
-      const page = await this.connection.request("history", this.inbox, query);
-      for (const entry of page.events ?? []) if (entry.event === "invite") this.accept(entry, 0);
-      [query, more] = [{ after: page.offset }, page.more];
-    }
+  watchMembers() {
+    this.client.presence("lobby").subscribe((members) => {
+      showMembers(members, this.user, (peer) => this.open(this.direct(peer)));
+      if (members.error) this.#retries.add(this.watchMembers);
+    });
+  }
+
+  async watchInbox() {
+    const inbox = this.client.subscribe(this.inbox, {
+      onEvent: (event) => this.accept(event, 1),
+      onGap: () => {}, // The user can still open a conversation from the member list.
+      onError: () => this.#retries.add(this.watchInbox),
+    });
+    const page = await inbox.ready.then(() => inbox.loadOlder(INVITATIONS_MAX)).catch(console.error);
+    for (const event of page?.events ?? []) this.accept(event, 0);
   }
 
   /**
    * An invitation names no room and carries no token, so it can only open a conversation with its
    * verified sender. The sender's own copy names the peer, for the sender's other windows.
-   * @param {RoomEvent} invitation @param {number} unread
+   * @param {ChatEvent} invitation @param {number} unread
    */
-  accept({ rooms, sender, args }, unread) {
-    const peer = sender?.identity === this.user.name ? args[0] : sender?.identity;
-    if (!rooms.includes(this.inbox) || !peer || typeof peer !== "string") return;
+  accept({ name, sender, data }, unread) {
+    const peer = sender?.identity === this.user.name ? data : sender?.identity;
+    if (name !== "invite" || !peer || typeof peer !== "string") return;
     if (this.rooms.length >= INVITED_ROOMS_MAX || this.rooms.some((room) => room.peer === peer)) return;
     this.direct(peer).unread = unread;
     this.render();
@@ -79,7 +95,7 @@ class Chat {
   /** @param {string} peer */
   direct(peer) {
     let room = this.rooms.find((room) => room.peer === peer);
-    if (!room) this.rooms.push((room = new Room(this.connection, { peer }, () => this.render())));
+    if (!room) this.rooms.push((room = new Conversation(this, { peer })));
     return room;
   }
 
@@ -87,27 +103,35 @@ class Chat {
   async send(text) {
     const room = this.current;
     showNotice("");
-    const reply = await room.send(text);
-    if (!reply.ok) {
+    this.#typedAt = 0;
+    try {
+      room.retry();
+      await room.entered;
+      if (!room.name) throw new Error("the login server has not provided the room");
+      await this.client.publish(room.name, "chat", { text });
+    } catch (error) {
       if (room === this.current) input("say").value ||= text;
-      showNotice(explain("send this message", reply.error));
-    } else if (room.peer && !this.#invited.has(room)) {
-      const rooms = [`user:${room.peer}`, this.inbox];
-      const invited = await this.connection.request("publish", { rooms }, "invite", room.peer);
-      if (invited.ok) this.#invited.add(room);
-      else showNotice(explain(`invite ${room.peer}`, invited.error));
+      return showNotice(explain("send this message", error));
     }
+    if (!room.peer || this.#invited.has(room)) return;
+    await this.client.publish([`user:${room.peer}`, this.inbox], "invite", room.peer).then(
+      () => this.#invited.add(room),
+      (error) => showNotice(explain(`invite ${room.peer}`, error)),
+    );
   }
 
-  async setStatus() {
-    const reply = await this.connection.request("status", input("own-status").value.trim() || null);
-    if (!reply.ok) showNotice(explain("set your status", reply.error));
+  signalTyping() {
+    const { name } = this.current;
+    // The policy allows only `chat` in the announcements.
+    if (!name || name === "announcements" || Date.now() - this.#typedAt < TYPING_MS / 2) return;
+    this.#typedAt = Date.now();
+    this.client.signal(name, "typing");
   }
 
-  /** @param {Room} room */
+  /** @param {Conversation} room */
   open(room) {
     this.current = room;
-    if (room.problem) room.enter();
+    room.retry();
     showNotice("");
     this.render();
   }
@@ -116,10 +140,6 @@ class Chat {
     this.current.unread = 0;
     showRooms(this.rooms, this.current, (room) => this.open(room));
     showRoom(this.current, this.user);
-  }
-
-  renderMembers() {
-    showMembers(this.members, this.user, (peer) => this.open(this.direct(peer)));
   }
 }
 
@@ -135,19 +155,17 @@ function start(user) {
     byId("scroll").scrollTop = byId("scroll").scrollHeight;
     if (text) chat.send(text);
   });
-  byId("own-status").onchange = () => chat.setStatus();
+  byId("say").oninput = () => chat.signalTyping();
+  byId("own-status").onchange = () => chat.client.setStatus(input("own-status").value.trim() || null);
   byId("older").onclick = () => chat.current.loadOlder();
   byId("scroll").onscroll = () => byId("scroll").scrollTop < 40 && !chat.current.problem && chat.current.loadOlder();
   byId("sign-out").onclick = () => {
     sessionStorage.removeItem("user");
     location.reload();
   };
-  // A closed window leaves the member list immediately.
-  addEventListener("pagehide", () => chat.connection.socket.disconnect());
-  addEventListener("pageshow", (event) => event.persisted && location.reload());
 }
 
 const saved = sessionStorage.getItem("user");
 if (saved) start(JSON.parse(saved));
-input("name").value = new URLSearchParams(location.search).get("nick") ?? "";
+input("name").value = query.get("nick") ?? "";
 onSubmit("sign-in", () => start({ name: input("name").value.trim(), moderator: input("moderator").checked }));

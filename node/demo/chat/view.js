@@ -1,12 +1,18 @@
 // Draws the chat. Text from users only ever becomes text nodes.
 
-import { POLICY_HINT } from "./room.js";
-
 /**
- * @import {Sender, User} from "./connection.js"
- * @import {Members} from "./members.js"
- * @import {Message, Room} from "./room.js"
+ * @import {ConnectionState, PresenceState, RoomcastError, Sender} from "@roomcast/client"
+ * @import {Conversation, Message} from "./conversation.js"
+ * @import {Profile, User} from "./login.js"
  */
+
+const POLICY_HINT = "To restore the demo's policy, delete policy.toml in the data directory and restart.";
+
+/** @param {string} action @param {unknown} error */
+export function explain(action, error) {
+  const { code, message } = /** @type {RoomcastError} */ (error);
+  return code === "forbidden" ? `The policy does not let you ${action}. ${POLICY_HINT}` : `Cannot ${action}: ${message}.`;
+}
 
 /** @param {string} id */
 export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -39,19 +45,27 @@ function avatar(name) {
   return circle;
 }
 
-/** @param {Sender} [sender] */
+/** @param {Sender<Profile>} [sender] */
 const badge = (sender) => (sender?.data?.role === "moderator" ? element("span", "badge", "moderator") : "");
 
+/** Shows the server's time of a message, with the date unless that is today. @param {number} at */
+function time(at) {
+  const date = new Date(at);
+  const isToday = date.toDateString() === new Date().toDateString();
+  const text = date.toLocaleString([], { dateStyle: isToday ? undefined : "medium", timeStyle: "short" });
+  return Object.assign(element("time", "", text), { dateTime: date.toISOString() });
+}
+
 /** @param {Message} message */
-function messageItem({ sender, origin, text }) {
+function messageItem({ sender, origin, text, at }) {
   // These labels look different from a name, because a user could choose the name "server".
   const label = origin === "server" ? "server" : "unknown sender";
   const who = sender?.identity ? element("bdi", "who", sender.identity) : element("span", "who badge", label);
-  const body = element("div", "", element("p", "by", who, badge(sender)), element("p", "what", text));
+  const body = element("div", "", element("p", "by", who, badge(sender), time(at)), element("p", "what", text));
   return element("li", "", avatar(sender?.identity || "?"), body);
 }
 
-/** @type {{room?: Room, first?: Message, count: number}} */
+/** @type {{messages?: Message[], first?: Message, count: number}} */
 let shown = { count: 0 };
 
 // A hint or an on-screen keyboard shrinks the list. The newest visible message stays in view.
@@ -61,10 +75,10 @@ new ResizeObserver(([{ target }]) => {
   height = target.clientHeight;
 }).observe(byId("scroll"));
 
-/** Adds new messages at both ends, and keeps the reader's position. @param {Room} room */
+/** Adds new messages at both ends, and keeps the reader's position. @param {Conversation} room */
 function showMessages(room) {
   const [list, scroll, { messages }] = [byId("lines"), byId("scroll"), room];
-  if (shown.room !== room) {
+  if (shown.messages !== messages) {
     list.replaceChildren();
     shown = { count: 0 };
   }
@@ -79,13 +93,13 @@ function showMessages(room) {
   if (start > 0) scroll.scrollTop = scroll.scrollHeight - fromEnd;
   list.append(...messages.slice(start + shown.count).map(messageItem));
   if (following) scroll.scrollTop = scroll.scrollHeight;
-  shown = { room, first: messages[0], count: messages.length };
+  shown = { messages, first: messages[0], count: messages.length };
 }
 
-/** @param {Room} room */
+/** @param {Conversation} room */
 const title = (room) => (room.peer ? `@ ${room.peer}` : `# ${room.name}`);
 
-/** @param {Room} room @param {User} user */
+/** @param {Conversation} room @param {User} user */
 export function showRoom(room, user) {
   const moderated = room.name === "announcements";
   const topic = moderated ? "Everyone reads. Only moderators publish." : "Names come from the senders' tokens.";
@@ -99,10 +113,12 @@ export function showRoom(room, user) {
   const readOnly = moderated && !user.moderator;
   input("say").disabled = input("send").disabled = readOnly;
   input("say").placeholder = readOnly ? "Only moderators can publish here" : `Message ${title(room)}`;
+  const [typist, ...others] = room.typing.keys();
+  byId("typing").replaceChildren(...(typist ? [element("bdi", "", typist), others.length ? ` and ${others.length} more are typing…` : " is typing…"] : []));
   showMessages(room);
 }
 
-/** Rooms are only ever appended. @param {Room[]} rooms @param {Room} current @param {(room: Room) => void} open */
+/** Rooms are only ever appended. @param {Conversation[]} rooms @param {Conversation} current @param {(room: Conversation) => void} open */
 export function showRooms(rooms, current, open) {
   const list = byId("rooms");
   for (const room of rooms.slice(list.children.length)) {
@@ -116,10 +132,12 @@ export function showRooms(rooms, current, open) {
   });
 }
 
-/** @param {Members} members @param {User} user @param {(peer: string) => void} open */
-export function showMembers({ users, problem }, user, open) {
-  const items = users.map((member) => {
-    const { identity = "", state, status } = member;
+/** @param {PresenceState<Profile>} members @param {User} user @param {(peer: string) => void} open */
+export function showMembers({ users, error }, user, open) {
+  const sorted = [...users].sort((a, b) => (a.identity ?? "").localeCompare(b.identity ?? ""));
+  const items = sorted.flatMap((member) => {
+    const { identity, state, status } = member;
+    if (!identity) return [];
     const own = identity === user.name;
     const note = state === "away" ? "away" : typeof status === "string" ? status : own ? "you" : "";
     const by = element("span", "by", element("bdi", "name", identity), badge(member));
@@ -129,11 +147,22 @@ export function showMembers({ users, problem }, user, open) {
     return element("li", "", button);
   });
   byId("people").replaceChildren(...items);
-  byId("people-problem").textContent = problem;
+  byId("people-problem").textContent = error ? explain("see the members of lobby", error) : "";
 }
 
-/** @param {"live" | "away" | "failed"} state @param {string} text */
-export function showState(state, text) {
+/** The style and the text for each state of the client. */
+const STATES = {
+  idle: ["connecting", "Connecting…"],
+  connecting: ["connecting", "Connecting…"],
+  connected: ["live", "Connected"],
+  reconnecting: ["away", "Reconnecting…"],
+  failed: ["failed", "Disconnected"],
+};
+
+/** @param {ConnectionState} connection */
+export function showState({ status, error }) {
+  const [state, text] = STATES[status];
+  if (status === "failed") showNotice(`The session has ended (${error?.code}). Reload the page to connect again.`);
   byId("status").dataset.state = state;
   byId("status").replaceChildren(element("i", ""), text);
 }

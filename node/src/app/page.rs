@@ -24,16 +24,17 @@ const ASSETS: &[(&str, &str)] = &[
     ("view.js", include_str!("../../demo/view.js")),
     ("colours.css", include_str!("../../console/colours.css")),
     ("style.css", include_str!("../../demo/style.css")),
+    // `make generate` copies this bundle from `client-sdk/web`, so that a build needs no npm.
+    (
+        "roomcast.min.js",
+        include_str!("../../demo/roomcast.min.js"),
+    ),
     ("chat/app.js", include_str!("../../demo/chat/app.js")),
     (
-        "chat/connection.js",
-        include_str!("../../demo/chat/connection.js"),
+        "chat/conversation.js",
+        include_str!("../../demo/chat/conversation.js"),
     ),
-    (
-        "chat/members.js",
-        include_str!("../../demo/chat/members.js"),
-    ),
-    ("chat/room.js", include_str!("../../demo/chat/room.js")),
+    ("chat/login.js", include_str!("../../demo/chat/login.js")),
     ("chat/view.js", include_str!("../../demo/chat/view.js")),
     ("chat/style.css", include_str!("../../demo/chat/style.css")),
 ];

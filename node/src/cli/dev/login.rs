@@ -27,9 +27,9 @@ use crate::auth::tokens::{jwt_secrets, jwt_signing_secret};
 
 /// The audience of every token. The nodes require it with `strict`.
 pub(super) const AUDIENCE: &str = "roomcast-dev";
-/// The lifetime of a login token. The page requests a new one for each connect.
+/// The lifetime of a login token. The page requests a new one for each connect and renewal.
 const LOGIN_TTL: Duration = Duration::from_secs(600);
-/// The lifetime of a room token. The page requests a new one after half of this time.
+/// The lifetime of a room token. The page requests a new one after about half of this time.
 const ROOM_TTL: Duration = Duration::from_secs(300);
 
 /// Serves the chat page, `/login` and `/direct` until `stop`. The page connects to `cluster`.
