@@ -1,0 +1,276 @@
+// Plays the React example in Chromium against three members and a gateway. Each step continues from the previous one.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, before, describe, test } from "node:test";
+import { io } from "socket.io-client";
+import { startChromium } from "../../../../node/demo/browser.mjs";
+import { AUDIENCE, reservePorts, startCluster, until } from "../support/cluster.mjs";
+import { startProxy } from "../support/proxy.mjs";
+import { buildProject, EXAMPLE, serveProject } from "./project.mjs";
+import { openTab, PHONE } from "./tab.mjs";
+
+/** How long a node accepts a token, including the 30 seconds after `exp`. */
+const TOKEN_SECONDS = 8;
+const SHORT_TIMES = "--jwt-recheck 1s --resume-window 3s --retention 3s --retention-min 3s --ping-interval-ms 1000 --ping-timeout-ms 3000";
+const MESSAGES = "article p";
+const NOTICES = ".inbox li p";
+
+let cluster, proxy, chromium, stopServer, url;
+let ada, adaAgain, grace, hedy;
+const tabs = [];
+/** All messages of Acme's chat. */
+const said = [];
+/** The number of tokens that Hedy's tab has sent over each of its WebSockets. */
+const renewals = {};
+
+async function open(path) {
+  tabs.push(await openTab(chromium, url + path));
+  return tabs.at(-1);
+}
+
+async function signIn(user) {
+  const tab = await open(`/?user=${user}`);
+  await tab.shows(`#${user} small`, /Online/);
+  return tab;
+}
+
+async function say(tab, text) {
+  await tab.type(text);
+  await tab.click("form button");
+  said.push(text);
+}
+
+const allShowTheChat = () => Promise.all([ada, adaAgain, grace].map((tab) => tab.shows(MESSAGES, said)));
+
+/** Sends requests as a user who does not use the page. */
+async function withSocket(claims, action) {
+  const socket = io(cluster.nodes[0].url, { auth: { token: cluster.token(claims) }, transports: ["websocket"], forceNew: true });
+  await action((...args) => socket.timeout(60_000).emitWithAck(...args)).finally(() => socket.close());
+}
+
+let hasFailed = false;
+const step = (name, action) => test(name, async () => {
+  if (hasFailed) throw new Error("an earlier step has failed");
+  await action().catch((error) => {
+    hasFailed = true;
+    for (const index of cluster.nodes.keys()) console.error(`Node ${index + 1}: …${readFileSync(`${cluster.dir}/${index}.log`, "utf8").slice(-1000)}`);
+    throw error;
+  });
+});
+
+describe("the packed package in Chromium", () => {
+  before(async () => {
+    url = `http://127.0.0.1:${(await reservePorts())[0]}`;
+    proxy = await startProxy([]);
+    chromium = await startChromium();
+    const dir = await buildProject(proxy.url);
+    const flags = ["--config", `${EXAMPLE}/server/roomcast.toml`, "--groups", "1", "--cors-origins", url, ...SHORT_TIMES.split(" ")];
+    cluster = await startCluster({ policy: readFileSync(`${EXAMPLE}/server/policy.toml`), members: 3, gateways: 1, flags });
+    proxy.nodes = [cluster.nodes[0]];
+    stopServer = await serveProject(dir, url, {
+      API_URLS: cluster.nodes.map(({ api }) => `http://${api}`).join(),
+      API_TOKEN: cluster.apiToken,
+      JWT_SECRET: cluster.secret,
+      JWT_AUDIENCE: AUDIENCE,
+      JWT_SECONDS: TOKEN_SECONDS - 30,
+    });
+  });
+
+  after(async () => {
+    stopServer?.();
+    proxy?.close();
+    cluster?.stop();
+    await chromium?.stop();
+  });
+
+  test("the plumbing has at most ten lines", () => {
+    const lines = readFileSync(`${EXAMPLE}/src/roomcast.ts`, "utf8").split("\n").filter(Boolean);
+    assert.ok(lines.length <= 10 && lines.every((line) => line.length <= 120));
+  });
+
+  step("presence merges a user's tabs, with the status", async () => {
+    hedy = await signIn("hedy");
+    hedy.events.on("Network.webSocketFrameSent", ({ requestId, response }) => {
+      if (response.payloadData.includes('["token",')) renewals[requestId] = (renewals[requestId] ?? 0) + 1;
+    });
+    proxy.nodes = [cluster.nodes[3]];
+    [ada, adaAgain, grace] = [await signIn("ada"), await signIn("ada"), await signIn("grace")];
+    await grace.run(() => Object.assign(document.querySelector("select"), { value: "Busy" }).dispatchEvent(new Event("change", { bubbles: true })));
+    for (const tab of [ada, adaAgain, grace]) await tab.shows(".people small", ["Online · 2 tabs", "Busy", "Offline"]);
+  });
+
+  step("messages have verified names and times", async () => {
+    const start = Date.now();
+    const script = [
+      [ada, "Good morning! Is the release ready?"],
+      [grace, "Almost. I found one last bug, in relay 70."],
+      [adaAgain, "A real one?"],
+      [grace, "A moth. It is taped into the logbook now, and all tests pass again."],
+      [ada, "Then we ship today. I will kill a node first, to be sure."],
+      [grace, "Go ahead. I will keep typing."],
+    ];
+    for (const [tab, text] of script) {
+      await say(tab, text);
+      await allShowTheChat();
+    }
+    await ada.shows("article b", script.map(([tab]) => (tab === grace ? "Grace Hopper" : "Ada Lovelace")));
+    const at = await ada.run(() => Date.parse(document.querySelector("article time").dateTime));
+    assert.ok(start <= at && at <= Date.now());
+  });
+
+  step("notices, gauges and typing indicators arrive", async () => {
+    await grace.click("#ada [name=nudge]");
+    await ada.click("#alan [name=nudge]");
+    for (const tab of [ada, adaAgain]) await tab.shows(NOTICES, "Grace Hopper nudged you.");
+    await ada.shows(".gauge b", /^\d+%,\d+%$/);
+    // A signal may be dropped. The page trims the spaces from the next message.
+    await until(async () => {
+      await grace.type(" ");
+      return (await ada.texts(".typing"))[0] === "Grace Hopper is typing…";
+    });
+    await ada.view("wide");
+    await ada.view("phone", PHONE);
+  });
+
+  step("HTML stays text, and data of the wrong type is not rendered", async () => {
+    await withSocket({ sub: "alan", org: "acme" }, async (request) => {
+      const wrong = [{ text: {} }, null, Buffer.from("binary")].map((data) => ["publish", "chat:acme", "message", data]);
+      for (const args of [["status", { text: {} }], ["join", "chat:acme"], ...wrong]) assert.ok((await request(...args)).ok);
+      await ada.shows(".toast", /validate has rejected/);
+      await ada.shows("#alan small", "Online");
+    });
+    await say(grace, `<img src=x onerror="console.error('injected')"><b>${"w".repeat(100)}</b>`);
+    await allShowTheChat();
+    await ada.view("error", PHONE);
+  });
+
+  for (const [role, index] of [["gateway", 3], ["member", 1]]) {
+    step(`messages arrive once and in order through kill -9 of the tabs' ${role}`, async () => {
+      const node = cluster.nodes[index];
+      await until(() => [...proxy.pairs].filter((pair) => pair.node === node).length >= 3);
+      proxy.nodes = role === "gateway" ? [cluster.nodes[1]] : cluster.nodes;
+      for (let number = 0; number < 20; number++) {
+        await say(grace, `Message ${number} through a killed ${role}`);
+        if (number === 7) await node.kill();
+      }
+      await allShowTheChat();
+      await grace.shows(".pending, .problem", []);
+      await node.start();
+    });
+  }
+
+  step("an offline tab says so, and then catches up and sends its message", async () => {
+    const setOffline = (offline) => grace.call("Network.emulateNetworkConditions", { offline, latency: 0, downloadThroughput: -1, uploadThroughput: -1 });
+    await setOffline(true);
+    assert.deepEqual(await grace.run(async () => [navigator.onLine, await fetch("/").then(() => true, () => false)]), [false, false]);
+    await say(ada, "Are you still there?");
+    await ada.shows(MESSAGES, said);
+    await grace.shows(".connection", "reconnecting");
+    assert.deepEqual(await grace.texts(MESSAGES), said.slice(0, -1));
+    await say(grace, "I am in a tunnel.");
+    await grace.shows(".pending", /in a tunnel/);
+    await grace.view("reconnecting");
+    await setOffline(false);
+    await allShowTheChat();
+    await grace.shows(".pending, .problem", []);
+  });
+
+  step("a frozen tab outlasts its session and token, catches up, and shows a gap only where events have expired", async () => {
+    await ada.shows("#grace small", "Busy");
+    await grace.run(() => {
+      window.trace = [];
+      for (const name of ["freeze", "resume"]) document.addEventListener(name, () => window.trace.push(name));
+      setInterval(() => window.trace.push("tick"), 100);
+    });
+    await grace.call("Page.setWebLifecycleState", { state: "frozen" });
+    const expiry = Date.now() + TOKEN_SECONDS * 1000;
+    await say(ada, "Sent while the session exists");
+    await ada.shows("#grace small", /Away|Offline/);
+    // An inbox retains 50 notices.
+    const notices = Array.from({ length: 52 }, (_, number) => `Notice ${number}`);
+    for (const notice of notices) await cluster.publish("inbox:acme:grace", "notice", notice);
+    await ada.shows("#grace small", "Offline");
+    await say(ada, "Sent after the session has expired");
+    await until(async () => Date.now() > expiry && (await cluster.api("history?room=inbox:acme:grace")).events.length === 50);
+
+    await grace.call("Page.setWebLifecycleState", { state: "active" });
+    await allShowTheChat();
+    assert.match(await grace.run(() => window.trace.join()), /freeze,resume/);
+    await grace.shows(NOTICES, notices.slice(-50).reverse());
+    await grace.shows(".inbox .gap", /expired/);
+    await grace.shows(".chat .problem", []);
+    await ada.shows("#grace small", "Busy");
+    await ada.shows(".typing", "");
+    await grace.view("gap");
+  });
+
+  step("a reload keeps the inbox and the gauges, and scroll-back meets the live messages", async () => {
+    const [, disk] = await ada.texts(".gauge b");
+    await ada.reload();
+    await ada.shows(MESSAGES, said.slice(-30));
+    await ada.shows(NOTICES, "Grace Hopper nudged you.");
+    await ada.shows(".gauge b", new RegExp(`%,${disk}$`));
+    await Promise.all([say(grace, "Sent during the scroll-back"), ada.click(".older")]);
+    await allShowTheChat();
+    await ada.shows(".older", []);
+  });
+
+  step("an inbox has what arrived in its owner's absence, and a closed tab leaves presence", async () => {
+    const alan = await signIn("alan");
+    await alan.shows(NOTICES, "Ada Lovelace nudged you.");
+    await grace.shows(".people small", ["Online · 2 tabs", "Busy", "Online"]);
+    await Promise.all([alan.close(), adaAgain.close()]);
+    await grace.shows(".people small", ["Online", "Busy", "Offline"]);
+  });
+
+  step("tokens are renewed without a reconnect", async () => {
+    // A renewal is due after half of a token's time, so such a connection has outlasted its first token.
+    await until(() => Object.values(renewals).some((count) => count >= 4));
+  });
+
+  step("another organisation sees nothing", async () => {
+    await cluster.publish("chat:globex", "message", "Only for Globex");
+    await hedy.shows(`${MESSAGES}, ${NOTICES}`, "Only for Globex");
+    await withSocket({ sub: "hedy", org: "globex" }, async (request) => {
+      for (const room of ["chat:acme", "inbox:acme:ada", "gauge:acme:cpu", "inbox:globex:emmy"]) {
+        for (const [name, ...args] of [["join"], ["history"], ["presence"], ["publish", "message", "hello"]]) {
+          assert.equal((await request(name, room, ...args)).error?.code, "forbidden");
+        }
+      }
+    });
+    for (const user of ["hedy", "grace"]) assert.equal((await fetch(`${url}/api/kick?user=${user}&target=ada`, { method: "POST" })).status, 403);
+  });
+
+  step("a kicked user sees why, also after a reload", async () => {
+    await ada.click("#grace [name=kick]");
+    await grace.shows("h1", "You were signed out");
+    await until(async () => (await cluster.api("revocations")).revocations[0]?.identity === "grace");
+    await ada.shows("#grace small", "Offline");
+    await grace.reload();
+    await grace.shows("h1", "You were signed out");
+    await grace.view("kicked");
+  });
+
+  step("the script-tag bundle continues from each user's stored position", async () => {
+    const path = (user) => `/plain.html?user=${user}&url=${proxy.url}`;
+    const publish = (text) => cluster.publish("chat:globex", "message", text);
+    const tab = await open(path("emmy"));
+    await tab.shows("output, li", "ready");
+    await publish("one");
+    await tab.shows("li", "one");
+    await tab.reload();
+    await publish("two");
+    await tab.shows("output, li", ["ready", "two"]);
+    await tab.go("about:blank");
+    await publish("three");
+    await tab.go(url + path("hedy"));
+    await tab.shows("output, li", "ready");
+    await tab.go(url + path("emmy"));
+    await tab.shows("output, li", ["ready", "three"]);
+  });
+
+  test("the consoles have no errors, except for Chromium's own reports of the broken connections", () => {
+    const isOutage = (text) => /^WebSocket (connection to|is already in CLOSING)|^Failed to load resource: (net::ERR_|.*\/socket\.io\/\?)/.test(text);
+    assert.deepEqual(tabs.flatMap(({ errors }) => errors).filter((text) => !isOutage(text)), []);
+  });
+});
