@@ -43,7 +43,8 @@ OPTIMISED := $(TARGET)/optimised
 SIM_BIN := $(OPTIMISED)/debug/sim
 # The binary that tests start. Some stages of `make test-all` set TESTED to the optimised one.
 TESTED_BIN := $(abspath $(or $(TESTED),$(PREBUILT),$(BIN)))
-NPM_CI := npm ci --no-audit --no-fund --loglevel=error --cache "$(CURDIR)/.tools/npm-cache"
+NPM_CACHE := $(CURDIR)/.tools/npm-cache
+NPM_CI := npm ci --no-audit --no-fund --loglevel=error --cache "$(NPM_CACHE)"
 # What Cargo reported about the test programs that it built last.
 PROGRAMS_FILE := $(TARGET)/test-programs.json
 RUST_TESTS := ROOMCAST_BIN="$(TESTED_BIN)" node .ci/test/rust.mjs "$(PROGRAMS_FILE)"
@@ -63,6 +64,9 @@ PEER_RUST := cluster-tests/peers/socketioxide
 # Socket.IO applications in Node.js.
 NODE_BACKEND := client-sdk/node-backend
 WEB_CLIENT := client-sdk/web
+WEB_EXAMPLE := $(WEB_CLIENT)/example
+# The binary embeds a committed copy of this file, so that it builds without npm.
+WEB_BUNDLE := $(WEB_CLIENT)/dist/roomcast.min.js
 PYTHON_SDK := client-sdk/python
 WHEELS := .tools/wheels
 VENV := .tools/venv
@@ -75,7 +79,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill \
-	differential bench-node release-node python python-lint client-dependencies
+	differential bench-node release-node python python-lint client-dependencies web web-search web-lint page-web example-react
 
 include .ci/release.mk
 
@@ -100,6 +104,10 @@ example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when i
 	@echo "The address of the page follows; open it in two tabs. Ctrl-C stops everything."
 	@exec python3 -B $(STREAM)/start.py $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --data-dir roomcast-data/stream
+
+example-react: quick $(WEB_CLIENT)/dist/ready $(WEB_EXAMPLE)/node_modules ## Start a React application with chat, presence and an inbox (client-sdk/web/example)
+	@echo "The address of the page follows; open it in two tabs. Ctrl-C stops everything."
+	@cd $(WEB_EXAMPLE) && ROOMCAST_BIN=$(QUICK_BIN) PORT=$(PORT) DATA_DIR="$(CURDIR)/roomcast-data/react" exec node server/start.mjs
 
 # Each target installs what it needs into this one environment.
 $(VENV)/created:
@@ -142,9 +150,10 @@ test-all: ## Run all other tests and checks; STRICT=1 turns a skipped test into 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
 	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
 
-generate: build ## Rewrite the generated files: API listings, alert rules, the OpenAPI and chart schemas, and the generated reference pages
+generate: build $(WEB_CLIENT)/dist/ready ## Rewrite the generated files: API listings, alert rules, the OpenAPI and chart schemas, the reference pages and the demo's bundle
 	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- generated_pages api::the_documented
 	python3 -B helm/tests/keys.py $(BIN)
+	cmp -s $(WEB_BUNDLE) $(DEMO)/roomcast.min.js || cp $(WEB_BUNDLE) $(DEMO)/
 
 client-dependencies:
 	@set -e; tree=$$($(CARGO) tree -p roomcast-client --edges no-dev --prefix none); \
@@ -167,7 +176,7 @@ releases: build
 	@for release in "" b9a3b6e; do .ci/released $$release || [ $$? = 3 ] || exit 1; done
 
 # Only a build of the client alone compiles roomcast-proto without its feature `protobuf`.
-verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready ## Check formatting, lints and types in every language
+verify: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready ## Check formatting, lints and types in every language
 	$(CARGO) clippy $(SIM_PACKAGE) -- -D warnings
 	$(CARGO) check -p roomcast-client
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
@@ -185,6 +194,10 @@ verify: lint python-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules
 	$(VENV)/bin/mypy --strict --no-error-summary $(MUTANTS)
 	$(VENV)/bin/mypy --strict --no-error-summary --disable-error-code import-untyped helm/tests/chart.py
 	MYPYPATH=helm $(VENV)/bin/mypy --strict --no-error-summary helm/e2e
+
+web-lint: $(WEB_CLIENT)/dist/ready
+	cd $(WEB_CLIENT) && npm run --silent lint
+	@cmp $(WEB_BUNDLE) $(DEMO)/roomcast.min.js || { echo "$(DEMO)/roomcast.min.js is out of date; run: make generate" >&2; exit 1; }
 
 MYPY_SDK := $(abspath $(VENV))/bin/mypy --no-error-summary
 
@@ -258,6 +271,12 @@ cluster: test-programs releases interop ## Tests with real nodes, real clients a
 python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
 	ROOMCAST_BIN=$(TESTED_BIN) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
 
+web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client against real nodes
+	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node --test test/*.test.mjs
+
+web-search: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Run PROGRAMS=2000 random programs with @roomcast/client, from SEED
+	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) PROGRAMS=$(or $(PROGRAMS),2000) node test/search.test.mjs
+
 $(WHEELS)/ready: $(VENV)/ready $(PYTHON_SOURCE)
 	@rm -rf $(@D)
 	cd $(PYTHON_SDK) && $(abspath $(VENV))/bin/python -B -m hatchling build -t wheel -d $(abspath $(@D))
@@ -281,7 +300,7 @@ interop: packages rust-client balancers ## Install the third-party clients and l
 js-client: $(INTEROP)/node_modules
 
 packages: $(VENV)/installed $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready $(SOCKETIO_4)/ready \
-	$(addsuffix /node_modules,$(INTEROP) $(MANUAL) $(PEER_NODE) $(DEMO) $(SCRIPT_CHECKS))
+	$(addsuffix /node_modules,$(INTEROP) $(MANUAL) $(PEER_NODE) $(DEMO) $(SCRIPT_CHECKS) $(WEB_EXAMPLE))
 
 $(SOCKETIO_4)/ready: $(INTEROP)/python/requirements-v4.txt | $(VENV)/installed
 	@rm -rf $(@D)
@@ -296,7 +315,7 @@ $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts bac
 	@touch $@
 
 # The package @roomcast/client.
-$(WEB_CLIENT)/dist/ready: $(wildcard $(WEB_CLIENT)/src/*.ts) $(WEB_CLIENT)/build.mjs $(WEB_CLIENT)/node_modules
+$(WEB_CLIENT)/dist/ready: $(wildcard $(WEB_CLIENT)/src/*.ts) $(addprefix $(WEB_CLIENT)/,build.mjs tsconfig.json node_modules)
 	cd $(WEB_CLIENT) && npm run --silent build
 	@touch $@
 
@@ -323,6 +342,10 @@ page: page-kill ## Play the demo in headless Chromium: two windows, a killed nod
 page-kill: build $(DEMO)/node_modules
 	@.ci/need "chromium --version" chromium
 	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill
+
+page-web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready $(DEMO)/node_modules ## Build the React example from the packed @roomcast/client, and test it in Chromium
+	@.ci/need "chromium --version" chromium
+	ROOMCAST_BIN=$(TESTED_BIN) npm_config_cache="$(NPM_CACHE)" node --test-reporter=spec $(WEB_CLIENT)/test/browser/example.test.mjs
 
 page-console: build $(DEMO)/node_modules ## Try the operators' console in Chromium, with 1,000 clients and a killed node
 	@.ci/need "chromium --version" chromium

@@ -24,8 +24,10 @@ CRATES := -p roomcast-proto -p roomcast-client
 IMAGE_NAME = $(if $(REGISTRY),$(REGISTRY)/)roomcast
 IMAGE_ARCHIVE = $(DIST)/roomcast-$(VERSION)-image-$(ARCH).tar
 CHART_ARCHIVE = $(DIST)/roomcast-$(VERSION).tgz
+# The packages of the scope @roomcast that `publish-npm` uploads.
+NPM_PACKAGES ?= backend client
 # npm would read a path without a leading slash or dot as the name of a Git repository.
-NPM_ARCHIVE = $(abspath $(DIST))/roomcast-backend-$(VERSION).tgz
+NPM_ARCHIVES = $(NPM_PACKAGES:%=$(abspath $(DIST))/roomcast-%-$(VERSION).tgz)
 # Python writes the version 1.0.0-rc.1 as 1.0.0rc1.
 WHEEL = roomcast-$(shell sed -E 's/-(a|b|rc)[a-z]*\.?/\1/' <<< '$(VERSION)')-py3-none-any.whl
 RELEASE_FILES = $(sort $(shell ls -d $(DIST)/roomcast-*$(VERSION)* $(DIST)/$(WHEEL) 2>/dev/null))
@@ -33,7 +35,7 @@ RELEASE_FILES = $(sort $(shell ls -d $(DIST)/roomcast-*$(VERSION)* $(DIST)/$(WHE
 TAR := tar --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX
 PACKAGING_TESTS = ROOMCAST_BIN=$(abspath $(1)) python3 -B $(PACKAGING)/run.py
 
-.PHONY: static image-files image archive chart-archive crates npm-archive wheel sbom dist-platform dist-common checksums dist \
+.PHONY: static image-files image archive chart-archive crates npm-archive web-package wheel sbom dist-platform dist-common checksums dist \
 	packaging versions image-check rehearsal advisories registry registry-login publish-image publish-chart publish-crates \
 	publish-npm publish-pypi publish-release
 
@@ -85,6 +87,11 @@ npm-archive: $(NODE_BACKEND)/node_modules
 	@mkdir -p $(DIST)
 	@cd $(NODE_BACKEND) && npm pack --silent --pack-destination $(abspath $(DIST))
 
+# The script `prepack` would delete and rebuild files that other targets may be reading.
+web-package: $(WEB_CLIENT)/dist/ready ## Pack @roomcast/client into dist/
+	@mkdir -p $(DIST)
+	@cd $(WEB_CLIENT) && npm pack --silent --ignore-scripts --pack-destination $(abspath $(DIST))
+
 wheel: $(WHEELS)/ready ## Build the Python package into dist/
 	@mkdir -p $(DIST)
 	cp $(WHEELS)/$(WHEEL) $(DIST)/
@@ -96,7 +103,7 @@ sbom:
 
 dist-platform: archive image
 
-dist-common: chart-archive crates npm-archive wheel sbom
+dist-common: chart-archive crates npm-archive web-package wheel sbom
 
 checksums:
 	@cd $(DIST) && sha256sum $(or $(notdir $(RELEASE_FILES)),$(error $(DIST) has no files of version $(VERSION))) > SHA256SUMS && cat SHA256SUMS
@@ -117,7 +124,7 @@ versions:
 image-check: balancers
 	@IMAGE_ARCHIVE=$(abspath $(IMAGE_ARCHIVE)) python3 -B $(PACKAGING)/run.py test_containers
 
-rehearsal: $(NODE_BACKEND)/node_modules $(WHEELS)/ready $(VENV)/twine ## Run the publishing targets against registries on loopback
+rehearsal: $(NODE_BACKEND)/node_modules $(WEB_CLIENT)/dist/ready $(WHEELS)/ready $(VENV)/twine ## Run the publishing targets against registries on loopback
 	@python3 -B $(PACKAGING)/run.py test_publishing
 
 advisories: $(VENV)/ready npm ## Check the dependencies for security advisories; needs the internet
@@ -155,7 +162,9 @@ publish-crates:
 
 # npm rejects a pre-release without an explicit tag.
 publish-npm:
-	npm publish $(NPM_ARCHIVE) --access public $(if $(findstring -,$(VERSION)),--tag next) $(PUBLISH_FLAGS)
+	@ls $(NPM_ARCHIVES) >/dev/null
+	for archive in $(NPM_ARCHIVES); do \
+		npm publish $$archive --access public $(if $(findstring -,$(VERSION)),--tag next) $(PUBLISH_FLAGS) || exit 1; done
 
 publish-pypi: $(VENV)/twine
 	$(VENV)/bin/twine upload --non-interactive $(PUBLISH_FLAGS) $(DIST)/$(WHEEL)

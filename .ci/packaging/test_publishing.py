@@ -8,6 +8,7 @@ import platform
 import socket
 import subprocess
 import sys
+import tarfile
 import threading
 import unittest
 from typing import Any
@@ -71,7 +72,7 @@ class Publishing(unittest.TestCase):
         images = {line.strip() for line in rendered.splitlines() if line.strip().startswith("image:")}
         self.assertEqual(images, {f'image: "{image}"'})
 
-    def test_npm_receives_the_packed_file(self) -> None:
+    def test_npm_receives_the_packed_files(self) -> None:
         uploads: list[dict[str, Any]] = []
 
         class Registry(http.server.BaseHTTPRequestHandler):
@@ -92,12 +93,17 @@ class Publishing(unittest.TestCase):
         address = f"//127.0.0.1:{server.server_port}/"
         settings = [f"registry=http:{address}", f"{address}:_authToken=test", "update-notifier=false"]
         (self.folder / ".npmrc").write_text("\n".join(settings))
-        self.make("npm-archive", "publish-npm")
-        [upload] = uploads
-        self.assertEqual((upload["name"], upload["access"]), ("@roomcast/backend", "public"))
-        [attachment] = upload["_attachments"].values()
-        packed = self.dist / f"roomcast-backend-{VERSION}.tgz"
-        self.assertEqual(base64.b64decode(attachment["data"]), packed.read_bytes())
+        self.make("npm-archive", "web-package", "checksums", "publish-npm")
+        self.make("publish-npm", "NPM_PACKAGES=client")
+        for name, upload in zip(("backend", "client", "client"), uploads, strict=True):
+            self.assertEqual((upload["name"], upload["access"]), (f"@roomcast/{name}", "public"))
+            [attachment] = upload["_attachments"].values()
+            packed = self.dist / f"roomcast-{name}-{VERSION}.tgz"
+            self.assertEqual(base64.b64decode(attachment["data"]), packed.read_bytes())
+            self.assertIn(packed.name, (self.dist / "SHA256SUMS").read_text())
+        with tarfile.open(self.dist / f"roomcast-client-{VERSION}.tgz") as archive:
+            top = {name.split("/")[1] for name in archive.getnames()}
+        self.assertEqual(top, {"LICENSE", "README.md", "dist", "package.json"})
 
     def test_pypi_receives_the_wheel(self) -> None:
         uploads: list[bytes] = []

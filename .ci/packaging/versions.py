@@ -23,6 +23,7 @@ VERSIONS = {
     "client-sdk/Cargo.toml": r'^roomcast-proto = .*version = "([^"]+)"',
     "helm/Chart.yaml": r'^(?:version|appVersion): "?([^"\n]+)',
     "client-sdk/node-backend/package.json": r'^  "version": "([^"]+)"',
+    "client-sdk/web/package.json": r'^  "version": "([^"]+)"',
     "compose.yaml": r":-roomcast:([^}]+)}",
 }
 # Of these files, all code counts, because an encoding can change while its format number stays.

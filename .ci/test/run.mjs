@@ -18,7 +18,7 @@ const TAIL_LINES = 60;
  * Variables that the stages do not inherit. A filter must not shorten the run, Cargo counts the cores itself without
  * MAKEFLAGS, and this program applies STRICT.
  */
-const CLEARED = ["ONLY", "PAGES", "PREBUILT", "TESTED", "LOG", "SEEDS", "KINDS", "WRITE", "MAKEFLAGS", "MFLAGS", "STRICT"];
+const CLEARED = ["ONLY", "PAGES", "PREBUILT", "TESTED", "LOG", "SEEDS", "PROGRAMS", "KINDS", "WRITE", "MAKEFLAGS", "MFLAGS", "STRICT"];
 
 /** Runs a command, and prints the user and system time of it and of all processes that it waited for. */
 const TIMED = ["bash", "-c", 'TIMEFORMAT="CPU time: %0U + %0S s"; time "$@"', "bash"];

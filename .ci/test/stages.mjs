@@ -49,6 +49,8 @@ export const SUITES = {
       // Only unoptimised nodes check openraft's invariants.
       { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"] },
       optimised({ target: "python", about: "the Python package" }),
+      optimised({ target: "web", about: "the package for browsers" }),
+      optimised({ target: "page-web", about: "the React example in Chromium" }),
       optimised({ target: "cluster-suite", about: "the other cluster tests", after: ["rust-client"] }),
       optimised({ target: "examples", about: "the manual's examples", after: ["rust-client", "releases"] }),
       optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["releases"] }),

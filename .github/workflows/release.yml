@@ -116,6 +116,10 @@ jobs:
 
   npm:
     needs: registry
+    strategy:
+      fail-fast: false
+      matrix:
+        package: [backend, client]
     runs-on: ubuntu-24.04
     environment: release
     steps:
@@ -136,6 +140,7 @@ jobs:
           path: dist
       - run: make publish-npm
         env:
+          NPM_PACKAGES: ${{ matrix.package }}
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
 
   pypi:
