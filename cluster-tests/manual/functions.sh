@@ -23,6 +23,12 @@ await_ready() {
   for port; do eventually curl -sf -o /dev/null "127.0.0.1:$port/readyz"; done
 }
 
+# typecheck FILE...: checks TypeScript files as a strict browser project would.
+typecheck() {
+  "$REPOSITORY/cluster-tests/manual/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck --types react \
+    --target es2022 --module preserve --jsx react-jsx "$@"
+}
+
 # fails COMMAND...: succeeds if the command fails. `set -e` ignores a command that starts with `!`.
 fails() {
   if "$@"; then

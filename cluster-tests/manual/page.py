@@ -7,7 +7,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 # A block in one of these languages must be executed, or state why it is not.
-PROGRAMS = {"sh", "bash", "shell", "js", "javascript", "ts", "typescript", "python", "rust"}
+PROGRAMS = {"sh", "bash", "shell", "js", "javascript", "jsx", "ts", "tsx", "typescript", "python", "rust"}
+PROGRAM_SUFFIXES = {".js", ".mjs", ".jsx", ".ts", ".tsx", ".py", ".sh"}
 # These directives apply to the code block that follows them.
 BLOCK_DIRECTIVES = {"file", "append", "background", "output", "source", "skip"}
 
@@ -93,7 +94,7 @@ def _check_programs_are_used(found: list[Step]) -> None:
     """A saved program that no other step mentions would never run."""
     for step in found:
         name = Path(step.argument)
-        if step.kind in ("file", "append") and name.suffix in (".js", ".mjs", ".ts", ".py", ".sh"):
+        if step.kind in ("file", "append") and name.suffix in PROGRAM_SUFFIXES:
             uses = re.compile(rf"{re.escape(name.name)}|(import|from) {re.escape(name.stem)}\b")
             if not any(uses.search(other.text) for other in found if other.argument != step.argument):
                 raise PageError(f"{step.location}: no command runs {step.argument}")
