@@ -51,6 +51,9 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     [this.state, this.#setState] = createStore(IDLE, this.#report);
   }
 
+  /** Keeps Vue from wrapping the client in a proxy, which would lack the private fields. */
+  readonly [Symbol.toStringTag] = "Client";
+
   /** Joins the rooms, and calls a handler for each of their events. */
   subscribe(rooms: Rooms, options: SubscribeOptions<Events, Data>): Subscription<Events, Data> {
     const { onEvent, onGap, onError, last = 0 } = options;

@@ -124,6 +124,8 @@ export class Feed {
   #call(name: "onEvent" | "onSignal", entry: Entry): Promise<unknown> | undefined {
     const handler = this.#options[name];
     const event = handler && this.#connection.accept(entry, this.#rooms);
+    // `validate` may have ended the subscription. The event is then not handled.
+    if (name === "onEvent") this.scope.check();
     return event && guard(name, () => handler(event), this.#connection.report);
   }
 

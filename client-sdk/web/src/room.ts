@@ -61,9 +61,10 @@ export function roomStore(memberships: () => Memberships, rooms: string[], optio
     };
     // A list with a hole would look complete, so it is replaced.
     const onGap = (gap: Gap) => {
-      scope.end();
+      // The other steps call listeners. If one of them closed the client, `load` would open it again.
       load(parent);
       update({ gap, ready: false, loadingOlder: false });
+      scope.end();
     };
 
     const feed = new Feed(memberships(), rooms, { last, onEvent, onSignal, onGap });

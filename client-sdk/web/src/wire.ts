@@ -3,6 +3,9 @@
 import { RoomcastError } from "./errors.js";
 import type { RoomEvent, Rooms, Sender } from "./types.js";
 
+/** The server closes the connection for a packet with more. */
+const BINARY_VALUES_MAX = 10;
+
 /** A history entry, or a live event with its metadata. */
 export interface Entry {
   event: string;
@@ -68,8 +71,9 @@ export function snapshot(args: unknown[]): [args: unknown[], bytes: number] {
       const raw = this[key];
       return raw instanceof ArrayBuffer || raw instanceof Blob || ArrayBuffer.isView(raw) ? binary.push(raw) : value;
     });
-    return [binary.length ? args : (JSON.parse(json) as unknown[]), new Blob([json, ...(binary as BlobPart[])]).size];
+    if (binary.length <= BINARY_VALUES_MAX) return [binary.length ? args : (JSON.parse(json) as unknown[]), new Blob([json, ...(binary as BlobPart[])]).size];
   } catch (cause) {
     throw new RoomcastError("invalid", "the data cannot be written as JSON", cause);
   }
+  throw new RoomcastError("too_large", `a request can have at most ${BINARY_VALUES_MAX} binary values`);
 }
