@@ -1,0 +1,91 @@
+// Events that a client cannot get: dropped, unreadable, or undone by a restore.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { rmSync } from "node:fs";
+import { it } from "node:test";
+import { promisify } from "node:util";
+import { becomes, codesOf, dataOf, fail, follow, gate, memoryStorage, NO_RECOVERY, range, serially, startFixture, unique, until, watch } from "./fixture.mjs";
+
+const { cluster, user, fill, history } = await startFixture({ flags: ["--retention-count", "20"] });
+
+/** Publishes more events than the node retains. The last one is 39. */
+async function lose(room) {
+  await fill(room, range(0, 40));
+  await until(async () => (await history(room)).length <= 20);
+}
+
+serially("a gap", () => {
+  it("precedes the retained events, which wait until onGap succeeds", async (t) => {
+    const [storage, room, { open, opened }] = [memoryStorage(), unique(), gate()];
+    const ada = await user(t, { storage });
+    const attempts = [fail, async () => fail(), () => opened];
+    const seen = await follow(ada.client, room, { persist: "inbox", onGap: () => attempts.shift()() });
+    const position = [...storage.items];
+    await ada.offline(() => lose(room));
+    await until(() => !attempts.length);
+    const retained = await history(room);
+    await ada.client.publish(room, "n", "live");
+    assert.deepEqual([seen.events, [...storage.items]], [[], position]);
+    open();
+    await becomes(() => seen.log, ["gap", "gap", "gap", ...retained, "live"]);
+    assert.deepEqual(seen.gaps, Array(3).fill({ rooms: [room] }));
+    assert.deepEqual(codesOf(ada), ["callback_failed", "callback_failed"]);
+    assert.equal((await seen.loadOlder()).complete, false);
+  });
+
+  it("is reported again to the next page if onGap has never succeeded", async (t) => {
+    const [ada, room] = [await user(t, { storage: memoryStorage() }), unique()];
+    const first = await follow(ada.client, room, { persist: "inbox", onGap: fail });
+    await ada.offline(() => lose(room));
+    await until(() => first.gaps.length);
+    ada.client.close();
+    assert.deepEqual((await follow(ada.client, room, { persist: "inbox" })).log, ["gap", ...await history(room)]);
+  });
+
+  for (const [session, options, expected] of [["lost", NO_RECOVERY, ["gap", 2]], ["recovered", {}, [1, 2]]]) {
+    it(`${session === "lost" ? "follows" : "does not follow"} a ${session} session without the permission history`, async (t) => {
+      const [ada, room] = [await user(t, options), unique("live:")];
+      const { log } = await follow(ada.client, room);
+      await ada.offline(() => fill(room, [1]));
+      await ada.client.publish(room, "n", 2);
+      await becomes(() => log, expected);
+    });
+  }
+
+  it("replaces a room store's list, which never shows a hole", async (t) => {
+    const [ada, room] = [await user(t), unique()];
+    await fill(room, [1]);
+    const store = await watch(ada.client.room(room, { last: 2 }));
+    await ada.offline(() => lose(room));
+    await becomes(() => dataOf(store.get()), [38, 39]);
+    await store.loadOlder(1);
+    assert.deepEqual([...new Set(store.states.map((state) => dataOf(state).join()))], ["", "1", "38,39", "37,38,39"]);
+    assert.deepEqual([store.get().gap, store.get().ready, ada.sent("leave")], [{ rooms: [room] }, true, []]);
+  });
+
+  it("follows a restore from a backup, for open and for stored subscriptions", async (t) => {
+    const [ada, room, [node]] = [await user(t, { storage: memoryStorage() }), unique(), cluster.nodes];
+    const run = (...args) => promisify(execFile)(cluster.binary, args, { cwd: cluster.dir });
+    const open = await follow(ada.client, room);
+    const stored = await follow(ada.client, room, { persist: "inbox" });
+    const store = await watch(ada.client.room(room, { last: 10 }));
+    const presence = await watch(ada.client.presence(room));
+    await fill(room, ["saved"]);
+    await run("backup", "--api", node.api, "--token-file", "tokens", "--to", "backup");
+    for (const value of range(0, 3)) await fill(room, [value]);
+    await becomes(() => stored.log.at(-1), 2);
+    stored.unsubscribe();
+    await ada.offline(async () => {
+      await node.kill();
+      rmSync(`${cluster.dir}/data-0`, { recursive: true });
+      await run("restore", "--from", "backup", ...node.identity);
+      await node.start();
+      await fill(room, ["restored"]);
+    });
+    await ada.client.publish(room, "n", "live");
+    await becomes(() => open.log, ["saved", ...range(0, 3), "gap", "restored", "live"]);
+    await becomes(() => dataOf(store.get()), ["saved", "restored", "live"]);
+    await becomes(() => presence.get().members.filter(({ state }) => state === "connected").map(({ id }) => id), [ada.client.state.get().id]);
+    assert.deepEqual((await follow(ada.client, room, { persist: "inbox" })).log, ["gap", "restored", "live"]);
+  });
+});
