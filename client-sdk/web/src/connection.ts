@@ -31,6 +31,8 @@ export class Connection {
   #offset?: string;
   #clockSkew = 0;
   #renewal?: Scope;
+  /** Whether the server has closed the latest link because of a revocation. */
+  #isRevoked = false;
   readonly #setState: (state: ConnectionState) => void;
 
   constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, setState: (state: ConnectionState) => void) {
@@ -107,7 +109,7 @@ export class Connection {
       if (!this.link) this.#showOffline(error);
       this.report(error);
     });
-    if (this.token && !token) this.scope.end(new RoomcastError("token_missing", "getToken has returned no token"));
+    if (this.token && !token) this.scope.end(new RoomcastError(this.#isRevoked ? "token_revoked" : "token_missing", "getToken has returned no token"));
     if ((this.token ?? this.session) && token?.sub !== this.token?.sub) {
       this.scope.end(new RoomcastError("user_changed", "getToken has returned another user's token"));
     }
@@ -134,8 +136,10 @@ export class Connection {
     const own = rooms.filter((room) => room === this.session?.id);
     const isDirect = own.length === rooms.length;
     if (isDirect && origin === "server" && /^(roomcast:|left$|presence$)/.test(event)) {
+      const reason = (args[0] as { reason?: string } | undefined)?.reason;
+      if (reason === "token_revoked") this.#isRevoked = true;
       if (event === "roomcast:token_expiring" && this.token) this.#renew(link);
-      if (event === "roomcast:disconnect") link.dismiss((args[0] as { reason: string }).reason);
+      if (event === "roomcast:disconnect") link.dismiss(reason);
       for (const observer of this.observers) observer.notified?.(entry);
       return;
     }
@@ -149,6 +153,7 @@ export class Connection {
   #begin(link: Link, session: Session, at: number): void {
     this.link = link;
     this.session = session;
+    this.#isRevoked = false;
     this.#clockSkew = at - Date.now();
     for (const observer of [...this.observers]) observer.connected?.(session);
     this.wake();

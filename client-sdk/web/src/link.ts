@@ -34,7 +34,7 @@ export class Link {
       if (socket.active) lose(error.message);
       else scope.end(new RoomcastError(error.data?.code ?? "rejected", error.message, error));
     });
-    socket.on("disconnect", (reason) => (reason === "io server disconnect" ? this.dismiss("server_disconnect") : lose(reason)));
+    socket.on("disconnect", (reason) => (reason === "io server disconnect" ? this.dismiss() : lose(reason)));
     // A page that closes should leave the member lists at once.
     scope.listen(globalThis, "pagehide", () => socket.disconnect());
 
@@ -51,7 +51,7 @@ export class Link {
   }
 
   /** Ends the link because the server has disconnected this client. */
-  dismiss(code: string): void {
+  dismiss(code = "server_disconnect"): void {
     this.scope.end(new RoomcastError(code, `the server has disconnected this client (${code})`));
   }
 

@@ -1,5 +1,5 @@
 import type { Connection } from "./connection.js";
-import { hasCode, RoomcastError } from "./errors.js";
+import { guard, hasCode, RoomcastError } from "./errors.js";
 import { request } from "./request.js";
 import { ignore, Scope } from "./scope.js";
 import { fetchToken, retryStale } from "./tokens.js";
@@ -66,14 +66,7 @@ export class Membership {
       this.observer.joined(offset);
       this.connection.wake();
     };
-    for (const room of this.rooms) {
-      request(this.connection, term, "join", [room], { acknowledged })
-        .catch((error: RoomcastError) => {
-          if (!hasCode(error, "forbidden")) throw error;
-          return this.#holdToken(term, room, error, acknowledged);
-        })
-        .catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
-    }
+    for (const room of this.rooms) this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
   }
 
   /** Whether a room token may have expired. The event `left` can arrive after later events, or not at all. */
@@ -81,13 +74,20 @@ export class Membership {
     return Math.max(at, this.connection.now()) >= Math.min(...this.#deadlines.values());
   }
 
-  /** Joins with a room token, and again after half of each token's time. */
-  async #holdToken(term: Scope, room: string, denial: RoomcastError, joined: (reply: { offset: string }) => void): Promise<never> {
+  /** Joins one room. With a room token, it joins again after half of each token's time. */
+  async #enter(term: Scope, room: string, joined: (reply: { offset: string }) => void): Promise<unknown> {
     const { connection } = this;
+    let needsToken: boolean | undefined;
+    void guard("needsRoomToken", () => (needsToken = connection.options.needsRoomToken?.(room)), connection.report);
+    try {
+      if (!needsToken) return await request(connection, term, "join", [room], { acknowledged: joined });
+    } catch (error) {
+      if (!hasCode(error, "forbidden")) throw error;
+    }
     const join = async () => {
       const token = await fetchToken(connection.options, term, connection.report, room);
       // A callback that ignores `room` returns a login token.
-      if (!token?.room_grant) throw denial;
+      if (!token?.room_grant) throw new RoomcastError("forbidden", `no permission: join ${JSON.stringify(room)}`);
       const deadline = token.exp * 1000 + LEEWAY_MS;
       const acknowledged = (reply: { offset: string }) => {
         const isRenewal = this.#deadlines.has(room);
@@ -133,6 +133,7 @@ export class Memberships {
     this.#byRoom.delete(room);
     this.#leaving.set(room, scope);
     scope.onEnd(() => this.#leaving.delete(room));
+    scope.add(this.connection.observers, { connected: (session) => session.rooms?.includes(room) || scope.end() });
     // The policy can forbid the leave. The room's events then have no receiver.
     void request(this.connection, scope, "leave", [room]).catch(ignore).finally(scope.end);
   }

@@ -13,7 +13,7 @@ export interface Token {
   room_grant?: unknown;
 }
 
-/** Throws for any other text, such as the error page of a proxy. */
+/** Throws for any other text, such as the error page of a proxy, which can be empty. */
 function parse(text: string): Token {
   const payload = /^(?:Bearer )?[\w-]+\.([\w-]+)\.[\w-]+$/.exec(text)?.[1];
   if (!payload) throw new Error("the result is not a JWT");
@@ -29,7 +29,7 @@ export async function fetchToken({ getToken }: ClientOptions, scope: Scope, repo
         call.after(CALLBACK_TIMEOUT_MS, () => call.end(new RoomcastError("callback_failed", "getToken timed out")));
         try {
           const text = (await getToken?.({ room, signal: controller.signal }))?.trim();
-          resolve(text ? parse(text) : undefined);
+          resolve(text === undefined ? text : parse(text));
         } catch (cause) {
           call.end(callbackFailed("getToken", cause));
         }

@@ -57,8 +57,10 @@ export interface PositionStorage {
 }
 
 export interface ClientOptions<Events = AnyEvents, Data = unknown> {
-  /** Returns a JWT, or nothing if the user gets none. The client calls it again if it fails. */
+  /** Returns a JWT, or `null` if the user gets none. The client calls it again if it fails. */
   getToken?: (request: TokenRequest) => string | null | undefined | PromiseLike<string | null | undefined>;
+  /** Selects rooms that always get a room token. Other rooms get one only if the policy forbids the join. */
+  needsRoomToken?: (room: string) => boolean;
   /** Further fields of Socket.IO's `auth`, such as `identity` in development mode. */
   auth?: Record<string, unknown>;
   /** Decides whether an event has its declared type. The client skips and reports other events. */

@@ -26,7 +26,7 @@ concurrently("a client", () => {
   for (const [code, options] of Object.entries({
     token_expired: { getToken: () => cluster.token({ sub: "late" }, -100) },
     token_invalid: { claims: { aud: "other" } },
-    token_missing: { namespace: "/staff", getToken: () => "" },
+    token_missing: { namespace: "/staff", getToken: () => null },
     forbidden: { namespace: "/staff" },
   })) {
     it(`fails to connect with ${code}`, async (t) => {
@@ -39,6 +39,7 @@ concurrently("a client", () => {
   const foreign = () => cluster.token({ sub: unique("other") });
   for (const [code, cause, nextToken, act] of [
     ["token_revoked", "a revocation", same, ({ sub }) => cluster.api("revoke", { identity: sub })],
+    ["token_revoked", "a revocation without a new token", () => null, ({ sub }) => cluster.api("revoke", { identity: sub })],
     ["server_disconnect", "disconnect-sockets", same, ({ client }) => cluster.api("disconnect-sockets", { rooms: [client.state.get().id] })],
     ["too_many_sessions", "a newer session", same, async ({ sub }, t) => (await user(t, { sub })).connect()],
     ["user_changed", "a reconnect", foreign, ({ proxy }) => proxy.cut()],
@@ -119,7 +120,7 @@ concurrently("a client", () => {
     await ada.client.publish(unique(), "n");
   });
 
-  for (const garbage of ["<html>502</html>", "a.b.c", "undefined", { token: "a" }, 42, false]) {
+  for (const garbage of ["<html>502</html>", "", "a.b.c", "undefined", { token: "a" }, 42, false]) {
     it(`calls getToken again after the result ${JSON.stringify(garbage)}`, async (t) => {
       const results = [garbage, `Bearer ${cluster.token({ sub: unique("zoë???>>>") })}\n`];
       const ada = await user(t, { getToken: async () => results.shift() });
@@ -137,6 +138,25 @@ concurrently("a client", () => {
     await fill(other, [1]);
     await becomes(() => [kept.log, both.log], [[1], []]);
     assert.equal((await watch(client.presence(room))).get().members.length, 1);
+  });
+
+  it("adds a room token's permissions to those of the policy if needsRoomToken says so", async (t) => {
+    const [room, other] = [unique("live:"), unique("live:")];
+    const getToken = ({ room }) => cluster.token({ sub: ada.sub, ...grant(room) });
+    const ada = await user(t, { getToken, needsRoomToken: (name) => name === room });
+    await fill(room, [1]);
+    assert.deepEqual((await follow(ada.client, room, { last: 1 })).log, [1]);
+    await failsWith(follow(ada.client, other, { last: 1 }), "forbidden");
+  });
+
+  it("leaves only the rooms that its session is in after a reconnect", async (t) => {
+    const [ada, room] = [await user(t), unique()];
+    const joined = await follow(ada.client, room);
+    await ada.offline(() => {
+      for (const { unsubscribe } of [record(ada.client, unique()), joined]) unsubscribe();
+    });
+    await ada.client.publish(room, "n");
+    assert.deepEqual(ada.sent("leave"), [[room]]);
   });
 
   it("replaces a revoked room token, until getToken returns none", async (t) => {

@@ -35,6 +35,7 @@ export class Chat {
     /** @type {Client<Events, Profile>} */
     this.client = new Roomcast.Client(document.body.dataset.cluster ?? "", {
       getToken: ({ room }) => (room ? this.roomToken(room) : loginToken(user)),
+      needsRoomToken: (name) => this.rooms.some((room) => room.peer && room.name === name),
       // A message waits through an outage, but not beyond the five minutes for which the cluster remembers its key.
       timeout: 240_000,
       socket: { transports: (query.get("transports") ?? "websocket").split(",") },
