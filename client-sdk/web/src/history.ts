@@ -2,7 +2,6 @@
 
 import { hasCode } from "./errors.js";
 import type { Membership } from "./membership.js";
-import { request } from "./request.js";
 import type { Scope } from "./scope.js";
 import { compare, type Entry } from "./wire.js";
 
@@ -16,9 +15,7 @@ export interface HistoryPage {
   offset: string;
 }
 
-/** Waits for the join, because the permission can come from a room token. */
-const readPage = (membership: Membership, scope: Scope, room: string, query: object) =>
-  request<HistoryPage>(membership.connection, scope, "history", [room, query], { when: () => membership.isJoined });
+const readPage = (membership: Membership, scope: Scope, room: string, query: object) => membership.read<HistoryPage>(scope, "history", [room, query]);
 
 /** Sorts entries. An event for several rooms remains once. */
 const merge = (entries: Entry[]): Entry[] =>

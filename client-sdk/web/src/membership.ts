@@ -32,7 +32,7 @@ export class Membership {
       connected: (session) => {
         const lost = rooms.filter((room) => !session.rooms?.includes(room));
         if (!session.recovered || !this.isJoined) this.join();
-        else if (lost.length) this.join(lost);
+        else if (lost.length || this.#hasLapsed()) this.join(lost);
         else observer.resumed();
       },
       received: (entry) => {
@@ -67,6 +67,20 @@ export class Membership {
       this.connection.wake();
     };
     for (const room of this.rooms) this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
+  }
+
+  /** Sends a request whose permission can come from a room token. If that token has expired, the request waits for a new one. */
+  async read<Reply>(scope: Scope, name: string, args: unknown[], acknowledged?: (reply: Reply) => void): Promise<Reply> {
+    for (;;) {
+      const { term } = this;
+      try {
+        return await request(this.connection, scope, name, args, { acknowledged, when: () => this.isJoined });
+      } catch (error) {
+        if (!hasCode(error, "forbidden")) throw error;
+        if (this.#hasLapsed()) this.join();
+        if (!term.reason) throw error;
+      }
+    }
   }
 
   /** Whether a room token may have expired. The event `left` can arrive after later events, or not at all. */

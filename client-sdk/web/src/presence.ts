@@ -2,7 +2,6 @@
 
 import type { RoomcastError } from "./errors.js";
 import { Membership, type Memberships } from "./membership.js";
-import { request } from "./request.js";
 import { ignore, Scope } from "./scope.js";
 import { createStore } from "./store.js";
 import type { Member, PresenceState, Store, User } from "./types.js";
@@ -75,7 +74,7 @@ function watch(memberships: Memberships, scope: Scope, room: string, set: (state
       take(reply);
       if (reply.next) read(attempt, { page: reply.next });
     };
-    request(connection, attempt, "presence", [room, query], { acknowledged }).catch((error: RoomcastError) => attempt.reason ?? scope.end(error));
+    membership.read(attempt, "presence", [room, query], acknowledged).catch((error: RoomcastError) => attempt.reason ?? scope.end(error));
   };
   const subscribe = () => {
     isSubscribed = false;
