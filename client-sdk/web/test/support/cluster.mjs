@@ -3,9 +3,11 @@ import { spawn } from "node:child_process";
 import { createHmac, randomBytes, randomInt, randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { appendFileSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { request } from "node:http";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
 export const AUDIENCE = "tests";
@@ -70,7 +72,7 @@ export async function startCluster({ policy, members = 1, gateways = 0, flags = 
         node.process.stderr.on("data", (text) => node.process.killed || appendFileSync(log, text));
         await until(() => {
           if (node.process.exitCode !== null) throw new Error(`the node has exited:\n${readFileSync(log)}`);
-          return fetch(`${node.url}/readyz`).then(({ ok }) => ok, () => false);
+          return fetch(`${node.url}/readyz`).then(({ ok }) => ok, () => false).then((ok) => ok || sleep(50));
         });
       },
       kill: async () => node.process.kill("SIGKILL") && once(node.process, "exit"),
@@ -91,11 +93,14 @@ export async function startCluster({ policy, members = 1, gateways = 0, flags = 
     let attempt = 0;
     const headers = { authorization: `Bearer ${apiToken}`, "content-type": "application/json" };
     return until(async () => {
-      const request = { method: body ? "POST" : "GET", headers, body: JSON.stringify(body) };
-      const response = await fetch(`http://${nodes[attempt++ % members].api}/v1/${route}`, request).catch(() => null);
-      const reply = await response?.json().catch(() => null);
-      if (!reply || response.status === 429 || response.status > 500) return null;
-      if (!response.ok) throw new Error(`${route}: ${JSON.stringify(reply)}`);
+      // `fetch` needs more CPU time, which limits the search.
+      const response = await new Promise((resolve) => {
+        request(`http://${nodes[attempt++ % members].api}/v1/${route}`, { method: body ? "POST" : "GET", headers }, resolve)
+          .on("error", () => resolve(null)).end(JSON.stringify(body));
+      });
+      const reply = response && await json(response).catch(() => null);
+      if (!reply || response.statusCode === 429 || response.statusCode > 500) return null;
+      if (response.statusCode >= 300) throw new Error(`${route}: ${JSON.stringify(reply)}`);
       return reply;
     });
   }

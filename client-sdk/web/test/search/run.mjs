@@ -1,0 +1,196 @@
+// Executes one program in two tabs, with its own rooms, users and proxies.
+import { setTimeout as sleep } from "node:timers/promises";
+import { startProxy } from "../support/proxy.mjs";
+import { eventually, soon, soonEqual } from "./eventually.mjs";
+import { Ledger } from "./ledger.mjs";
+import { checkReader, hasHistory } from "./oracle.mjs";
+import { Page } from "./page.mjs";
+
+/** The runs share this many namespaces of each retention, which spreads them over the Raft groups. */
+const NAMESPACES = 8;
+
+const choose = (list, which) => list[which % list.length];
+
+/** Keeps a tab without a connection during some work. */
+async function offline(tab, work) {
+  tab.outages++;
+  tab.proxy.isOffline = true;
+  tab.proxy.cut();
+  await work();
+  tab.proxy.isOffline = --tab.outages > 0;
+}
+
+const openFeed = (run, { page }, step) => page.open({ ...step, last: step.rooms.every(hasHistory) ? step.last : 0 });
+
+/** The program does not wait for a step, so the following steps run during an outage or a request. */
+const STEPS = {
+  subscribe: openFeed,
+  store: openFeed,
+  presence: (run, { page }, step) => page.open({ ...step, rooms: [run.rooms[step.room]] }),
+  unsubscribe(run, { page }, { which, again }) {
+    const reader = choose(page.readers, which);
+    if (reader) page.unsubscribe(reader);
+    if (reader && again) page.open(reader.options);
+  },
+  publish: (run, { page }, { rooms, count, abortAfter }) =>
+    Promise.all(Array.from({ length: count }, (_, index) => page.publish(rooms, index % 2 ? undefined : abortAfter))),
+  backend: (run, tab, { batch }) => run.publish(batch),
+  async signal(run, tab, { rooms }) {
+    for (const ms of [0, 300, 1000]) {
+      await sleep(ms);
+      for (const { page } of run.tabs) page.signal(rooms);
+    }
+  },
+  loadOlder: (run, { page }, { which, count }) =>
+    choose(page.readers.filter(({ kind, rooms }) => kind !== "presence" && rooms.every(hasHistory)), which)?.loadOlder(count),
+  status: (run, { page }, { status }) => page.client.setStatus((page.status = status)),
+  reload(run, tab, { crashes, switchesUser, batch }) {
+    const { page } = tab;
+    const missed = crashes ? offline(tab, () => run.publish(batch)) : run.publish(batch);
+    page.close();
+    run.count(crashes ? "crashes" : "reloads");
+    tab.page = new Page(run, tab, switchesUser ? run.users.find((user) => user !== page.user) : page.user);
+    for (const { options } of page.readers) tab.page.open(options);
+    return missed;
+  },
+  cut: (run, { proxy }) => proxy.cut(),
+  async mute(run, { proxy }, { ms }) {
+    proxy.mute();
+    await sleep(ms);
+    proxy.cut();
+  },
+  outage: (run, tab, { ms, batch }) => offline(tab, () => Promise.all([run.publish(batch), sleep(ms)])),
+  loseSession: (run, tab, { batch }) => offline(tab, async () => {
+    const { page, page: { attempts } } = tab;
+    await run.publish(batch);
+    // Long-polling survives a cut between two requests, and the client would then hear of its disconnect.
+    await eventually(() => soon(page.isClosed || page.attempts > attempts, `${page.name} does not try to reconnect`));
+    if (page.id) await run.cluster.api("disconnect-sockets", { namespace: run.namespace, rooms: [page.id] });
+  }),
+  async failTokens(run, tab, { ms, only, batch }) {
+    for (const kind of only ? [only] : ["login", "room"]) tab.tokensFailUntil[kind] = performance.now() + ms;
+    await sleep(ms);
+    await run.publish(batch);
+  },
+  kill: (run, { proxy }) => run.world.kill([...proxy.pairs].at(-1)?.node ?? proxy.nodes[0]),
+};
+
+class Run {
+  ledger = new Ledger(this);
+  tabs = [];
+  /** The readers of all pages, including closed ones. */
+  readers = [];
+  trace = [];
+  #unfinished = new Set();
+  #began = performance.now();
+  #clock = 0;
+  #names = 0;
+  #error;
+
+  constructor(world, program) {
+    Object.assign(this, { world, program, cluster: world.cluster, count: world.count, id: `r${++world.runs}` });
+    this.namespace = `/${program.isBrief ? "brief" : "long"}-${world.runs % NAMESPACES}`;
+    this.rooms = program.rooms.map((room) => `${room}:${this.id}`);
+    this.users = [`ada-${this.id}`, `bob-${this.id}`];
+  }
+
+  now = () => ++this.#clock;
+  age = () => Math.round(performance.now() - this.#began);
+  name = (kind) => `${kind}#${++this.#names}`;
+  get = (route, query) => this.cluster.api(`${route}?${new URLSearchParams({ namespace: this.namespace, ...query })}`);
+  #roomsAt = (indexes) => indexes.map((index) => this.rooms[index]).sort();
+
+  fail = (error) => {
+    this.log(`FAILURE: ${error.message}`);
+    this.#error ??= error;
+  };
+
+  /** Returns the logical time. */
+  log(text) {
+    this.trace.push(`${this.age()} ms: ${text}`);
+    return this.now();
+  }
+
+  publish({ targets, size: { count, bytes } }) {
+    if (bytes || count > 500) this.count("batches above a history page");
+    return this.ledger.publish(Array.from({ length: count }, (_, index) => this.#roomsAt(choose(targets, index))), bytes);
+  }
+
+  async execute() {
+    const { firstNode, isOneUser, steps } = this.program;
+    for (const index of [0, 1]) {
+      const proxy = await startProxy(this.cluster.nodes.map((_, at, nodes) => choose(nodes, firstNode + index + at)));
+      const tab = { proxy, storage: new Map(), outages: 0, tokensFailUntil: { login: 0, room: 0 } };
+      tab.page = new Page(this, tab, this.users[isOneUser ? 0 : index]);
+      this.tabs.push(tab);
+    }
+    for (const step of steps) {
+      this.log(JSON.stringify(step));
+      this.count("steps");
+      if (step.name === "settle") await this.#settle();
+      else this.#begin(step);
+      if (step.pause) await sleep(step.pause);
+    }
+    // The readers must catch up without the help of a further event, and must then still receive from every room.
+    await this.#settle();
+    await this.ledger.publish(this.rooms.map((room) => [room]));
+    await this.#settle();
+    this.count("stored starts", this.readers.filter(({ hasStoredStart }) => hasStoredStart).length);
+  }
+
+  #begin(step) {
+    const work = STEPS[step.name](this, this.tabs[step.tab], { ...step, rooms: this.#roomsAt(step.rooms ?? []) });
+    this.#unfinished.add(step);
+    Promise.resolve(work).catch(this.fail).finally(() => this.#unfinished.delete(step));
+  }
+
+  /** Waits for all steps, and then until every rule holds. */
+  #settle() {
+    return eventually(async () => {
+      if (this.#error) throw this.#error;
+      soonEqual([...this.#unfinished], [], "unfinished steps");
+      for (const { page } of this.tabs) soon(page.isConnected, `${page.name} is not connected`);
+      await this.ledger.readHistory();
+      this.ledger.check();
+      for (const reader of this.readers) if (reader.kind !== "presence") checkReader(this, reader);
+      for (const { page } of this.tabs) await this.#checkSession(page);
+      if (this.#error) throw this.#error;
+    });
+  }
+
+  async #checkSession(page) {
+    const { sockets: [socket] } = await this.get("sockets", { room: page.id });
+    const wanted = new Set([page.id, `joined:${this.id}`, ...page.readers.flatMap(({ rooms }) => rooms)]);
+    soonEqual(socket?.rooms.toSorted(), [...wanted].sort(), `the rooms of ${page.name}`);
+
+    // The API does not show a status. That of an abandoned session is unknown.
+    const owner = (id) => this.tabs.find((tab) => tab.page.id === id)?.page;
+    const rows = (members) => members.map(({ id, identity, data, state, status }) => [id, identity, data, state, owner(id) && status]).sort();
+    for (const reader of page.readers.filter(({ kind }) => kind === "presence")) {
+      const { members } = await this.get("members", { room: reader.rooms[0], away: true });
+      const { name, state } = reader;
+      const expected = members.map((member) => ({ ...member, state: member.away ? "away" : "connected", status: owner(member.id)?.status ?? undefined }));
+      soonEqual(rows(state.members), rows(expected), `the members of ${name}`);
+      const identities = [...new Set(members.map(({ identity }) => identity))].sort();
+      const users = identities.map((user) => [user, members.filter(({ identity }) => identity === user).length]);
+      soonEqual(state.users.map(({ identity, sockets }) => [identity, sockets.length]), users, `the users of ${name}`);
+      this.count("member lists");
+    }
+  }
+}
+
+/** Returns nothing if the program passes. */
+export async function run(world, program) {
+  await world.admit();
+  const current = new Run(world, program);
+  try {
+    await current.execute();
+  } catch (error) {
+    return { program, error, trace: [...current.trace] };
+  } finally {
+    for (const { page, proxy } of current.tabs) {
+      page.close();
+      proxy.close();
+    }
+  }
+}
