@@ -98,6 +98,8 @@ export class Connection {
       const link: Link = new Link(scope, this.url, this.options.socket, auth, (entry) => this.#receive(link, entry));
       scope.onEnd((error) => {
         this.link = undefined;
+        // A recovered session would replay the unreadable packet forever.
+        if (error.message === "parse error" && this.session) this.session.pid = null;
         if (error.code === "unavailable") this.#showOffline(error);
       });
     });
@@ -111,7 +113,7 @@ export class Connection {
     });
     if (this.token && !token) this.scope.end(new RoomcastError(this.#isRevoked ? "token_revoked" : "token_missing", "getToken has returned no token"));
     if ((this.token ?? this.session) && token?.sub !== this.token?.sub) {
-      this.scope.end(new RoomcastError("user_changed", "getToken has returned another user's token"));
+      this.scope.end(new RoomcastError("user_changed", "the user has changed"));
     }
     scope.check();
     this.token = token;
@@ -129,7 +131,9 @@ export class Connection {
 
   #receive(link: Link, entry: Entry): void {
     const { event, args, rooms, origin, at } = entry;
-    if (!at) return link.scope.end(new RoomcastError("unavailable", "the server must run Roomcast 0.3 or later"));
+    if (!at || (!this.link && event !== "roomcast:session")) {
+      return link.scope.end(new RoomcastError("unavailable", "the server must run Roomcast 0.3 or later"));
+    }
     this.#offset = entry.resume ?? entry.offset;
     if (!this.link) return this.#begin(link, args[0] as Session, at);
 
@@ -151,6 +155,8 @@ export class Connection {
 
   /** Handles `roomcast:session`, which is the first event of a link. */
   #begin(link: Link, session: Session, at: number): void {
+    // The client cannot see the user of a token in a cookie.
+    if (session.reason === "other_identity") return this.scope.end(new RoomcastError("user_changed", "the user has changed"));
     this.link = link;
     this.session = session;
     this.#isRevoked = false;

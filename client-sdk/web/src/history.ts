@@ -23,25 +23,24 @@ const merge = (entries: Entry[]): Entry[] =>
 
 /** Yields the events after one offset and up to another in batches, each with the rooms that may lack events. */
 export async function* readForward(membership: Membership, scope: Scope, after: string, through: string): AsyncGenerator<[Entry[], string[]], void> {
-  const readers = membership.rooms.map((room) => ({ room, offset: after }));
-  let held: Entry[] = [];
+  const readers = membership.rooms.map((room) => ({ room, offset: after, events: [] as Entry[] }));
   for (let reached = after; reached !== through; ) {
     const incomplete: string[] = [];
-    const read = async (reader: { room: string; offset: string }) => {
+    const read = async (reader: (typeof readers)[number]) => {
       const page = await readPage(membership, scope, reader.room, { after: reader.offset }).catch((error: unknown) => {
         // The client may not read the history, or its stored position is damaged.
         if (hasCode(error, "forbidden", "invalid")) return { events: [], complete: false, offset: through };
         throw error;
       });
       if (!page.complete) incomplete.push(reader.room);
-      held.push(...page.events);
+      reader.events = page.events;
       reader.offset = page.offset;
     };
     await Promise.all(readers.filter(({ offset }) => offset === reached).map(read));
     reached = readers.reduce((min, { offset }) => (compare(offset, min) < 0 ? offset : min), through);
-    const isReached = ({ offset }: Entry) => compare(offset, reached) <= 0;
-    yield [merge(held.filter(isReached)), incomplete];
-    held = held.filter((entry) => !isReached(entry));
+    const batch: Entry[] = [];
+    for (const { events } of readers) while (events[0] && compare(events[0].offset, reached) <= 0) batch.push(events.shift() as Entry);
+    yield [merge(batch), incomplete];
   }
 }
 

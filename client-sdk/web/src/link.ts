@@ -8,6 +8,8 @@ import { type Entry, toEntry } from "./wire.js";
 const SILENCE_MS = 10_000;
 /** An upper bound for the packet's type and acknowledgement ID. */
 const HEADER_BYTES = 16;
+/** The parser's limits of 100 leave no room for an event's metadata, or for the history page around it. */
+const PARSER_LIMITS = { maxPayloadElements: 1000, maxBinaryDepth: 1000 };
 
 /**
  * One attempt to connect, and the resulting connection. Its scope ends with `unavailable` if another attempt can help.
@@ -24,10 +26,14 @@ export class Link {
     const own = { auth, autoConnect: true, forceNew: true, reconnection: false };
     const socket = (this.#socket = io(url, { transports: ["websocket", "polling"], tryAllTransports: true, ...options, ...own }));
     const lose = (message: string) => scope.end(new RoomcastError("unavailable", message));
+    let hasSession = false;
 
+    // `socket.io-client` has no option for these limits. Other parsers have no `opts`.
+    Object.assign((socket.io as unknown as { decoder: { opts?: object } }).decoder.opts ?? {}, PARSER_LIMITS);
     socket.io.engine.once("handshake", ({ maxPayload }) => (this.#bytesMax = maxPayload - url.length - HEADER_BYTES));
     socket.onAny((name: string, ...args: unknown[]) => {
       this.#isSilent = false;
+      hasSession = true;
       if (!scope.reason) receive(toEntry(name, args));
     });
     socket.on("connect_error", (error: Error & { data?: { code?: string } }) => {
@@ -40,7 +46,7 @@ export class Link {
 
     const watchdog = setInterval(() => {
       if (this.#isSilent) lose("the server does not respond");
-      this.#isSilent = this.#pending > 0 || !socket.connected;
+      this.#isSilent = this.#pending > 0 || !hasSession;
     }, SILENCE_MS);
     scope.onEnd(({ code }) => {
       clearInterval(watchdog);
@@ -57,7 +63,9 @@ export class Link {
 
   /** The server would close the connection for a larger request, and again for each retry. */
   checkSize(bytes: number): void {
-    if (bytes > this.#bytesMax) throw new RoomcastError("too_large", `a request can have at most ${this.#bytesMax} bytes`);
+    // Long-polling sends binary values and msgpack as base64.
+    const factor = this.#socket.io.engine.transport.name === "polling" ? 4 / 3 : 1;
+    if (bytes * factor > this.#bytesMax) throw new RoomcastError("too_large", "the request is too large");
   }
 
   /** Sends a request. Only the built-in handler is known to respond, so other requests are not `watched`. */

@@ -24,6 +24,7 @@ export interface Session {
   id: string;
   pid: string | null;
   recovered: boolean;
+  reason: string | null;
   rooms?: string[];
 }
 

@@ -1,0 +1,78 @@
+// Connections that stall, and packets at the limits of the parser and the transport.
+import assert from "node:assert/strict";
+import { it } from "node:test";
+import { NodeWebSocket } from "socket.io-client";
+import { becomes, codesOf, concurrently, failsWith, follow, range, record, startFixture, unique, until } from "./fixture.mjs";
+
+const { cluster, user, fill, history } = await startFixture({ flags: ["--jwt-cookie", "jwt"] });
+
+concurrently("a link", () => {
+  it("is replaced if it is half-open, and its publish is applied once", async (t) => {
+    const [ada, room] = [await user(t, { timeout: 120_000 }), unique()];
+    const { log } = await follow(ada.client, room);
+    const { id } = ada.client.state.get();
+    const reasons = [];
+    ada.client.state.subscribe(({ error }) => error && reasons.push(error.message));
+    ada.proxy.mute();
+    await ada.client.publish(room, "n", 1);
+    await fill(room, [2]);
+    await becomes(() => log, [1, 2]);
+    assert.deepEqual([reasons[0], ada.client.state.get().id], ["the server does not respond", id]);
+  });
+
+  // Version 0.1.0 sends no metadata, so an event's last object comes from its publisher.
+  for (const [what, packet] of [["nothing", "6"], ["another event", '42["n",{"id":"false"},{"at":1}]']]) {
+    it(`is replaced if the node sends ${what} instead of the session`, async (t) => {
+      let sessions = 0;
+      class OldNode extends NodeWebSocket {
+        onData(data) {
+          super.onData(data.includes("roomcast:session") && !sessions++ ? packet : data);
+        }
+      }
+      await (await user(t, { socket: { transports: [OldNode] } })).connect();
+      assert.equal(sessions, 2);
+    });
+  }
+
+  it("opens after a getToken that never returns", async (t) => {
+    const signals = [];
+    const ada = await user(t, { getToken: ({ signal }) => (signals.push(signal) > 1 ? cluster.token({ sub: "ada" }) : new Promise(() => {})) });
+    await ada.connect();
+    assert.deepEqual([signals.map(({ aborted }) => aborted), codesOf(ada)], [[true, false], ["callback_failed"]]);
+  });
+
+  for (const [count, connections] of [[98, 1], [200_000, 2]]) {
+    it(`passes an event with ${count} arguments`, async (t) => {
+      const [ada, room] = [await user(t), unique()];
+      const { log } = await follow(ada.client, room);
+      await cluster.publish(room, "n", 0, { args: Array(count).fill(0) });
+      await fill(room, [1]);
+      await until(() => log.length === 2 || ada.wire.connections > connections);
+      assert.deepEqual([log.length, log[1], ada.wire.connections], [2, 1, connections]);
+    });
+  }
+
+  it("reads a page with a deeply nested event and a binary one", async (t) => {
+    const [ada, room] = [await user(t), unique()];
+    const values = [range(0, 99).reduce((inner) => [inner], 1), Buffer.from("a")];
+    for (const value of values) await ada.client.publish(room, "n", value);
+    const { log } = record(ada.client, room, { last: 2 });
+    await until(() => log.length === 2 || ada.wire.connections > 1);
+    assert.deepEqual(log, values);
+  });
+
+  it("rejects binary data that is too large for long-polling", async (t) => {
+    const { client } = await user(t, { socket: { transports: ["polling"] } });
+    await failsWith(client.publish(unique(), "n", Buffer.alloc(850_000)), "too_large");
+    await client.publish(unique(), "n", Buffer.alloc(740_000));
+  });
+
+  it("does not publish a pending event with another user's cookie", async (t) => {
+    const [extraHeaders, room] = [{ cookie: `jwt=${cluster.token({ sub: "ada" })}` }, unique()];
+    const ada = await user(t, { getToken: undefined, socket: { extraHeaders } });
+    await ada.connect();
+    await ada.offline(() => (extraHeaders.cookie = `jwt=${cluster.token({ sub: "bob" })}`));
+    await failsWith(ada.client.publish(room, "n", 1), "user_changed");
+    assert.deepEqual(await history(room), []);
+  });
+});
