@@ -7,15 +7,19 @@ import { client } from "./roomcast.ts";
 import { Toast } from "./Toast.tsx";
 import type { User } from "./users.ts";
 
+const SIGN_OUT_REASONS: Record<string, string> = {
+  token_revoked: "An administrator has ended your session.",
+  token_missing: "Your session has ended.",
+};
+
 export function App({ me }: { me: User }) {
   const { status, error } = useConnection(client);
   if (status === "failed") {
-    // The server gives a kicked user no new token.
-    const isKicked = error?.code === "token_missing" || error?.code === "token_revoked";
+    const reason = error && SIGN_OUT_REASONS[error.code];
     return (
       <main className="card dialog" role="alert">
-        <h1>{isKicked ? "You were signed out" : "Cannot connect"}</h1>
-        <p className="muted">{isKicked ? "An administrator has ended your session." : error?.message}</p>
+        <h1>{reason ? "You were signed out" : "Cannot connect"}</h1>
+        <p className="muted">{reason ?? error?.message}</p>
         <a className="primary" href="/">Sign in again</a>
       </main>
     );

@@ -15,13 +15,33 @@ const SHORT_TIMES = "--jwt-recheck 1s --resume-window 3s --retention 3s --retent
 const MESSAGES = "article p";
 const NOTICES = ".inbox li p";
 
-let cluster, proxy, chromium, stopServer, url;
+let cluster, proxy, chromium, project, stopServer, url;
 let ada, adaAgain, grace, hedy;
 const tabs = [];
 /** All messages of Acme's chat. */
 const said = [];
 /** The number of tokens that Hedy's tab has sent over each of its WebSockets. */
 const renewals = {};
+
+/** Starts a cluster behind the proxy, and the example's server. They replace the previous ones. */
+async function deploy({ flags, tokenSeconds, ...size }) {
+  stopServer?.();
+  cluster?.stop();
+  url = `http://127.0.0.1:${(await reservePorts())[0]}`;
+  cluster = await startCluster({
+    ...size,
+    policy: readFileSync(`${EXAMPLE}/server/policy.toml`),
+    flags: ["--config", `${EXAMPLE}/server/roomcast.toml`, "--groups", "1", "--cors-origins", url, ...flags],
+  });
+  proxy.nodes = [cluster.nodes[0]];
+  stopServer = await serveProject(project, url, {
+    API_URLS: cluster.nodes.map(({ api }) => `http://${api}`).join(),
+    API_TOKEN: cluster.apiToken,
+    JWT_SECRET: cluster.secret,
+    JWT_AUDIENCE: AUDIENCE,
+    JWT_SECONDS: tokenSeconds - 30,
+  });
+}
 
 async function open(path) {
   tabs.push(await openTab(chromium, url + path));
@@ -60,20 +80,10 @@ const step = (name, action) => test(name, async () => {
 
 describe("the packed package in Chromium", () => {
   before(async () => {
-    url = `http://127.0.0.1:${(await reservePorts())[0]}`;
     proxy = await startProxy([]);
     chromium = await startChromium();
-    const dir = await buildProject(proxy.url);
-    const flags = ["--config", `${EXAMPLE}/server/roomcast.toml`, "--groups", "1", "--cors-origins", url, ...SHORT_TIMES.split(" ")];
-    cluster = await startCluster({ policy: readFileSync(`${EXAMPLE}/server/policy.toml`), members: 3, gateways: 1, flags });
-    proxy.nodes = [cluster.nodes[0]];
-    stopServer = await serveProject(dir, url, {
-      API_URLS: cluster.nodes.map(({ api }) => `http://${api}`).join(),
-      API_TOKEN: cluster.apiToken,
-      JWT_SECRET: cluster.secret,
-      JWT_AUDIENCE: AUDIENCE,
-      JWT_SECONDS: TOKEN_SECONDS - 30,
-    });
+    project = await buildProject(proxy.url);
+    await deploy({ members: 3, gateways: 1, flags: SHORT_TIMES.split(" "), tokenSeconds: TOKEN_SECONDS });
   });
 
   after(async () => {
@@ -241,16 +251,6 @@ describe("the packed package in Chromium", () => {
     for (const user of ["hedy", "grace"]) assert.equal((await fetch(`${url}/api/kick?user=${user}&target=ada`, { method: "POST" })).status, 403);
   });
 
-  step("a kicked user sees why, also after a reload", async () => {
-    await ada.click("#grace [name=kick]");
-    await grace.shows("h1", "You were signed out");
-    await until(async () => (await cluster.api("revocations")).revocations[0]?.identity === "grace");
-    await ada.shows("#grace small", "Offline");
-    await grace.reload();
-    await grace.shows("h1", "You were signed out");
-    await grace.view("kicked");
-  });
-
   step("the script-tag bundle continues from each user's stored position", async () => {
     const path = (user) => `/plain.html?user=${user}&url=${proxy.url}`;
     const publish = (text) => cluster.publish("chat:globex", "message", text);
@@ -267,6 +267,31 @@ describe("the packed package in Chromium", () => {
     await tab.shows("output, li", "ready");
     await tab.go(url + path("emmy"));
     await tab.shows("output, li", ["ready", "three"]);
+  });
+
+  step("a closed tab ends its session without waiting for the expiry", async () => {
+    await Promise.all(tabs.map((tab) => tab.close()));
+    // From here on, sessions and tokens outlast every wait, so that an expiry cannot make a step pass.
+    await deploy({ members: 1, flags: ["--resume-window", "5m"], tokenSeconds: 3600 });
+    const members = async (away) => (await cluster.api(`members?room=chat:acme&away=${away}`)).members;
+    // On a busy machine, Chromium can end a tab before its `pagehide` handler has run.
+    await until(async () => {
+      const tab = await signIn("alan");
+      const [{ id }] = await members(false);
+      await tab.close();
+      await until(async () => !(await members(false)).length);
+      return (await members(true)).every((member) => member.id !== id);
+    });
+  });
+
+  step("a kicked user sees why, and stays signed out after a reload", async () => {
+    [ada, grace] = [await signIn("ada"), await signIn("grace")];
+    await ada.click("#grace [name=kick]");
+    await grace.shows("h1, .muted", ["You were signed out", "An administrator has ended your session."]);
+    await grace.view("kicked");
+    await ada.shows("#grace small", /Away|Offline/);
+    await grace.reload();
+    await grace.shows("h1, .muted", ["You were signed out", "Your session has ended."]);
   });
 
   test("the consoles have no errors, except for Chromium's own reports of the broken connections", () => {
