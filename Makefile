@@ -78,7 +78,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	guard page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
-	js-client packages releases soak-program page-kill \
+	js-client packages releases soak-program page-kill page-chat \
 	differential bench-node release-node python python-lint client-dependencies web web-search web-lint page-web example-react
 
 include .ci/release.mk
@@ -272,7 +272,7 @@ python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel agai
 	ROOMCAST_BIN=$(TESTED_BIN) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
 
 web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client against real nodes
-	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node --test test/*.test.mjs
+	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node --test --test-concurrency=2 test/*.test.mjs
 
 web-search: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Run PROGRAMS=2000 random programs with @roomcast/client, from SEED
 	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) PROGRAMS=$(or $(PROGRAMS),2000) node test/search.test.mjs
@@ -336,8 +336,12 @@ chart: build $(VENV)/ready ## Check the Helm chart with a real Helm, against the
 e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE and OLD_IMAGE: upgrades, drains, lost pods (helm/e2e)
 	helm/e2e
 
-page: page-kill ## Play the demo in headless Chromium: two windows, a killed node, and the chat of production mode
-	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill --own && node chat.mjs --bin $(BIN) && node chat.mjs --bin $(BIN) --own
+page: page-kill page-chat ## Play the demo in headless Chromium: two windows, a killed node, and the chat of production mode
+	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill --own && node chat.mjs --bin $(BIN)
+
+page-chat: build $(DEMO)/node_modules
+	@.ci/need "chromium --version" chromium
+	cd $(DEMO) && node chat.mjs --bin $(TESTED_BIN) --own
 
 page-kill: build $(DEMO)/node_modules
 	@.ci/need "chromium --version" chromium

@@ -51,6 +51,7 @@ export const SUITES = {
       optimised({ target: "python", about: "the Python package" }),
       optimised({ target: "web", about: "the package for browsers" }),
       optimised({ target: "page-web", about: "the React example in Chromium" }),
+      optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),
       optimised({ target: "cluster-suite", about: "the other cluster tests", after: ["rust-client"] }),
       optimised({ target: "examples", about: "the manual's examples", after: ["rust-client", "releases"] }),
       optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["releases"] }),

@@ -32,7 +32,6 @@ const { code } = await minify(bundled.text, {
   ecma: 2020,
   compress: { passes: 3 },
   mangle: { properties: { regex: new RegExp(`^(${INTERNAL.join("|")})$`), builtins: true } },
-  format: { preamble: "// @roomcast/client, generated" },
 });
 writeFileSync(BUNDLE, `${code}\n`);
 copyFileSync("../LICENSE", "LICENSE"); // For `npm pack`.

@@ -1,5 +1,5 @@
 import { guard, hasCode, type Report, RoomcastError } from "./errors.js";
-import { Link } from "./link.js";
+import { Link, SILENT } from "./link.js";
 import { request } from "./request.js";
 import { backoff, CLOSED, Scope } from "./scope.js";
 import { fetchToken, retryStale, type Token } from "./tokens.js";
@@ -8,6 +8,7 @@ import { type Entry, type Session, toEvent } from "./wire.js";
 
 /** A connection that has lasted this long resets the delay between attempts. */
 const STABLE_MS = 5000;
+const SILENCE_MS = 10_000;
 
 export interface Observer {
   /** Runs before any event or request of the new link. */
@@ -30,6 +31,7 @@ export class Connection {
   token?: Token;
   #offset?: string;
   #clockSkew = 0;
+  #silenceMs = SILENCE_MS;
   #renewal?: Scope;
   /** Whether the server has closed the latest link because of a revocation. */
   #isRevoked = false;
@@ -95,11 +97,13 @@ export class Connection {
     const pid = this.session?.pid;
     const auth = { recovery: true, ...this.options.auth, ...(token && { token }), ...(pid && { pid, offset: this.#offset }), meta: true };
     return this.scope.wait((_, scope) => {
-      const link: Link = new Link(scope, this.url, this.options.socket, auth, (entry) => this.#receive(link, entry));
+      const link: Link = new Link(scope, this.url, this.options.socket, auth, this.#silenceMs, (entry) => this.#receive(link, entry));
       scope.onEnd((error) => {
         this.link = undefined;
         // A recovered session would replay the unreadable packet forever.
         if (error.message === "parse error" && this.session) this.session.pid = null;
+        // On a slow network, one large packet looks like silence. Socket.IO's ping timeout still applies.
+        if (error.message === SILENT) this.#silenceMs *= 2;
         if (error.code === "unavailable") this.#showOffline(error);
       });
     });

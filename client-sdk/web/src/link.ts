@@ -4,12 +4,11 @@ import type { Scope } from "./scope.js";
 import type { ClientOptions } from "./types.js";
 import { type Entry, toEntry } from "./wire.js";
 
-/** A connection counts as dead if nothing arrives for this long, or up to twice as long, while the server owes a response. */
-const SILENCE_MS = 10_000;
+export const SILENT = "the server does not respond";
 /** An upper bound for the packet's type and acknowledgement ID. */
 const HEADER_BYTES = 16;
-/** The parser's limits of 100 leave no room for an event's metadata, or for the history page around it. */
-const PARSER_LIMITS = { maxPayloadElements: 1000, maxBinaryDepth: 1000 };
+/** The parser's own limits are 100, but another user can publish 4,096 arguments, and a history page adds to their depth. */
+const PARSER_LIMITS = { maxPayloadElements: 5000, maxBinaryDepth: 5000 };
 
 /**
  * One attempt to connect, and the resulting connection. Its scope ends with `unavailable` if another attempt can help.
@@ -22,14 +21,15 @@ export class Link {
   #pending = 0;
   #isSilent = false;
 
-  constructor(readonly scope: Scope, url: string, options: ClientOptions["socket"], auth: object, receive: (entry: Entry) => void) {
+  /** The link ends if nothing arrives for `silenceMs`, or up to twice as long, while the server owes a response. */
+  constructor(readonly scope: Scope, url: string, options: ClientOptions["socket"], auth: object, silenceMs: number, receive: (entry: Entry) => void) {
     const own = { auth, autoConnect: true, forceNew: true, reconnection: false };
     const socket = (this.#socket = io(url, { transports: ["websocket", "polling"], tryAllTransports: true, ...options, ...own }));
     const lose = (message: string) => scope.end(new RoomcastError("unavailable", message));
     let hasSession = false;
 
     // `socket.io-client` has no option for these limits. Other parsers have no `opts`.
-    Object.assign((socket.io as unknown as { decoder: { opts?: object } }).decoder.opts ?? {}, PARSER_LIMITS);
+    Object.assign((socket.io as unknown as { decoder?: { opts?: object } }).decoder?.opts ?? {}, PARSER_LIMITS);
     socket.io.engine.once("handshake", ({ maxPayload }) => (this.#bytesMax = maxPayload - url.length - HEADER_BYTES));
     socket.onAny((name: string, ...args: unknown[]) => {
       this.#isSilent = false;
@@ -45,9 +45,9 @@ export class Link {
     scope.listen(globalThis, "pagehide", () => socket.disconnect());
 
     const watchdog = setInterval(() => {
-      if (this.#isSilent) lose("the server does not respond");
+      if (this.#isSilent) lose(SILENT);
       this.#isSilent = this.#pending > 0 || !hasSession;
-    }, SILENCE_MS);
+    }, silenceMs);
     scope.onEnd(({ code }) => {
       clearInterval(watchdog);
       // A closing transport sends no DISCONNECT packet, so the session stays recoverable.
@@ -58,7 +58,7 @@ export class Link {
 
   /** Ends the link because the server has disconnected this client. */
   dismiss(code = "server_disconnect"): void {
-    this.scope.end(new RoomcastError(code, `the server has disconnected this client (${code})`));
+    this.scope.end(new RoomcastError(code, "the server has disconnected this client"));
   }
 
   /** The server would close the connection for a larger request, and again for each retry. */

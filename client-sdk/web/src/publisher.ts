@@ -11,9 +11,8 @@ const PENDING_SIGNALS_MAX = 32;
 
 /** Sends events and signals. */
 export class Publisher {
-  /** The unfinished publishes of each room. Only the first one is sent, because a retry would arrive after later events. */
-  readonly #queues = new Map<string, object[]>();
-  #publishes = 0;
+  /** The rooms of each unfinished publish. Only a room's first one is sent, because a retry would arrive after later events. */
+  #pending: string[][] = [];
   #signals = 0;
 
   constructor(readonly memberships: Memberships) {
@@ -21,19 +20,18 @@ export class Publisher {
   }
 
   async publish(rooms: string[], event: unknown[], { key, except, signal }: PublishOptions): Promise<{ id: string }> {
-    if (this.#publishes >= PENDING_PUBLISHES_MAX) throw new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} publishes are already pending`);
+    if (this.#pending.length >= PENDING_PUBLISHES_MAX) throw new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} publishes are already pending`);
     const { memberships } = this;
     const { connection } = memberships;
     // `randomUUID` is missing on pages without TLS.
     const target = { rooms, except, key: key || crypto.getRandomValues(new Uint32Array(4)).join("-") };
     const deadline = Date.now() + (connection.options.timeout ?? TIMEOUT_MS);
     // A pending join can carry the permission, and its subscription should receive this event.
-    const when = () => rooms.every((room) => this.#queues.get(room)?.[0] === target && memberships.isSettled(room));
+    const when = () => rooms.every((room) => this.#pending.find((other) => other.includes(room)) === rooms && memberships.isSettled(room));
     // The server forgets a key while the device sleeps and its timers stop. A guest's keys end with the session.
     const canRepeat = (sessionId?: string) => Date.now() < deadline && (!!connection.token || sessionId === connection.session?.id);
 
-    this.#publishes++;
-    for (const room of rooms) this.#queues.set(room, [...(this.#queues.get(room) ?? []), target]);
+    this.#pending.push(rooms);
     try {
       const { offset } = await withTimeout(connection, connection.scope, (scope) => {
         scope.listen(signal, "abort", () => scope.end());
@@ -43,12 +41,7 @@ export class Publisher {
     } catch (error) {
       throw signal?.aborted ? signal.reason : error;
     } finally {
-      this.#publishes--;
-      for (const room of rooms) {
-        const rest = this.#queues.get(room)?.filter((other) => other !== target);
-        if (rest?.length) this.#queues.set(room, rest);
-        else this.#queues.delete(room);
-      }
+      this.#pending = this.#pending.filter((other) => other !== rooms);
       connection.wake();
     }
   }

@@ -161,14 +161,14 @@ concurrently("a client", () => {
 
   it("replaces a revoked room token, until getToken returns none", async (t) => {
     const [room, ids] = [unique("dm:"), ["first", "second"]];
-    const ada = await user(t, { getToken: ({ room }) => (room && !ids.length ? null : cluster.token({ sub: ada.sub, jti: room && ids.shift(), ...grant(room) })) });
+    const ada = await user(t, { getToken: ({ room }) => (room && !ids.length ? null : cluster.token({ sub: ada.sub, jti: room && ids[0], ...grant(room) })) });
     const seen = await follow(ada.client, room);
-    await cluster.api("revoke", { token: "first" });
+    await cluster.api("revoke", { token: ids.shift() });
     await fill(room, [1]);
-    await until(() => !ids.length);
+    await until(() => ada.sent("join").filter(([, options]) => options?.token).length > 1);
     await fill(room, [2]);
     await becomes(() => seen.log, [1, 2]);
-    await cluster.api("revoke", { token: "second" });
+    await cluster.api("revoke", { token: ids.shift() });
     await becomes(() => codesOf(seen), ["forbidden"]);
     await ada.reaches("connected");
   });

@@ -41,7 +41,7 @@ concurrently("a link", () => {
     assert.deepEqual([signals.map(({ aborted }) => aborted), codesOf(ada)], [[true, false], ["callback_failed"]]);
   });
 
-  for (const [count, connections] of [[98, 1], [200_000, 2]]) {
+  for (const [count, connections] of [[98, 1], [4096, 1], [200_000, 2]]) {
     it(`passes an event with ${count} arguments`, async (t) => {
       const [ada, room] = [await user(t), unique()];
       const { log } = await follow(ada.client, room);
