@@ -71,7 +71,9 @@ concurrently("a link", () => {
     const [extraHeaders, room] = [{ cookie: `jwt=${cluster.token({ sub: "ada" })}` }, unique()];
     const ada = await user(t, { getToken: undefined, socket: { extraHeaders } });
     await ada.connect();
-    await ada.offline(() => (extraHeaders.cookie = `jwt=${cluster.token({ sub: "bob" })}`));
+    // An attempt that starts while the client is offline can succeed afterwards, so the cookie changes first.
+    extraHeaders.cookie = `jwt=${cluster.token({ sub: "bob" })}`;
+    await ada.offline();
     await failsWith(ada.client.publish(room, "n", 1), "user_changed");
     assert.deepEqual(await history(room), []);
   });
