@@ -160,7 +160,9 @@ export class Connection {
   /** Handles `roomcast:session`, which is the first event of a link. */
   #begin(link: Link, session: Session, at: number): void {
     // The client cannot see the user of a token in a cookie.
-    if (session.reason === "other_identity") return this.scope.end(new RoomcastError("user_changed", "the user has changed"));
+    if (this.session && this.session.identity_hash !== session.identity_hash) {
+      return this.scope.end(new RoomcastError("user_changed", "the user has changed"));
+    }
     this.link = link;
     this.session = session;
     this.#isRevoked = false;

@@ -29,7 +29,7 @@ export class Publisher {
     // A pending join can carry the permission, and its subscription should receive this event.
     const when = () => rooms.every((room) => this.#pending.find((other) => other.includes(room)) === rooms && memberships.isSettled(room));
     // The server forgets a key while the device sleeps and its timers stop. A guest's keys end with the session.
-    const canRepeat = (sessionId?: string) => Date.now() < deadline && (!!connection.token || sessionId === connection.session?.id);
+    const canRepeat = (sessionId?: string) => Date.now() < deadline && (!!connection.session?.identity_hash || sessionId === connection.session?.id);
 
     this.#pending.push(rooms);
     try {

@@ -24,7 +24,7 @@ export interface Session {
   id: string;
   pid: string | null;
   recovered: boolean;
-  reason: string | null;
+  identity_hash?: string;
   rooms?: string[];
 }
 

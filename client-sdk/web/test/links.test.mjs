@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { NodeWebSocket } from "socket.io-client";
-import { becomes, codesOf, concurrently, failsWith, follow, range, record, startFixture, unique, until } from "./fixture.mjs";
+import { becomes, codesOf, concurrently, failsWith, follow, NO_RECOVERY, range, record, startFixture, unique, until } from "./fixture.mjs";
 
 const { cluster, user, fill, history } = await startFixture({ flags: ["--jwt-cookie", "jwt"] });
 
@@ -67,14 +67,29 @@ concurrently("a link", () => {
     await client.publish(unique(), "n", Buffer.alloc(740_000));
   });
 
-  it("does not publish a pending event with another user's cookie", async (t) => {
-    const [extraHeaders, room] = [{ cookie: `jwt=${cluster.token({ sub: "ada" })}` }, unique()];
-    const ada = await user(t, { getToken: undefined, socket: { extraHeaders } });
+  const cookie = (sub) => (sub === "a guest" ? "other=1" : `jwt=${cluster.token({ sub, jti: unique() })}`);
+  for (const [session, options] of [["recoverable", {}], ["lost", NO_RECOVERY]]) {
+    for (const [first, second] of [["ada", "bob"], ["ada", "a guest"], ["a guest", "bob"], ["ada", "ada"]]) {
+      it(`${first === second ? "publishes" : "rejects"} a pending event of ${first} with the cookie of ${second}, after a ${session} session`, async (t) => {
+        const [extraHeaders, room] = [{ cookie: cookie(first) }, unique()];
+        const tab = await user(t, { getToken: undefined, socket: { extraHeaders }, ...options });
+        await tab.connect();
+        // An attempt that starts while the client is offline can succeed afterwards, so the cookie changes first.
+        extraHeaders.cookie = cookie(second);
+        await tab.offline();
+        const result = tab.client.publish(room, "n", 1);
+        await (first === second ? result : failsWith(result, "user_changed"));
+        assert.deepEqual(await history(room), first === second ? [1] : []);
+      });
+    }
+  }
+
+  it("publishes a cookie user's event once after a lost acknowledgement and a lost session", async (t) => {
+    const [extraHeaders, room] = [{ cookie: cookie("ada") }, unique()];
+    const ada = await user(t, { getToken: undefined, socket: { extraHeaders }, ...NO_RECOVERY });
     await ada.connect();
-    // An attempt that starts while the client is offline can succeed afterwards, so the cookie changes first.
-    extraHeaders.cookie = `jwt=${cluster.token({ sub: "bob" })}`;
-    await ada.offline();
-    await failsWith(ada.client.publish(room, "n", 1), "user_changed");
-    assert.deepEqual(await history(room), []);
+    ada.proxy.mute();
+    await Promise.all([ada.client.publish(room, "n", 1), until(async () => (await history(room)).length).then(ada.proxy.cut)]);
+    assert.deepEqual(await history(room), [1]);
   });
 });

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ring::digest::{SHA256, digest};
 use roomcast_engine::{CloseReason, Frames, SessionHandle};
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge;
@@ -83,6 +84,9 @@ impl LocalSocket {
             "recovered": reason.is_none(),
             "reason": reason,
         });
+        if let Some(identity) = &self.identity {
+            session["identity_hash"] = identity_hash(identity).into();
+        }
         if reason.is_none() {
             session["rooms"] = self.shown_rooms(rooms).collect();
         }
@@ -171,6 +175,15 @@ impl LocalSocket {
             attachments: &[],
         }))
     }
+}
+
+/// Lets a client notice that its user has changed. The identity itself can be a backend's secret,
+/// such as a session ID. Clients compare hashes across nodes and releases, so it must not change.
+fn identity_hash(identity: &str) -> String {
+    let hash = digest(&SHA256, format!("roomcast:session {identity}").as_bytes());
+    let mut prefix = [0; 16];
+    prefix.copy_from_slice(&hash.as_ref()[..16]);
+    format!("{:032x}", u128::from_be_bytes(prefix))
 }
 
 /// The metadata of a notice has no offset: a client that stored one before its join would skip the

@@ -24,6 +24,20 @@ pub(super) async fn connect(node: &Node, auth: Value) -> (Wire, Value) {
 }
 
 #[tokio::test]
+async fn the_first_event_has_a_stable_hash_of_the_identity() {
+    let node = node().await;
+    let session = async |auth| next_json(&mut connect(&node, auth).await.0).await[1].take();
+    let first = session(json!({ "meta": true, "identity": "ada" })).await;
+    assert_eq!(first["identity_hash"], "ca451ba1730d0b4f23a9e527c1a976fa");
+    let resumed = session(json!({ "meta": true, "identity": "ada", "pid": first["pid"] })).await;
+    assert_eq!(resumed["recovered"], true);
+    assert_eq!(resumed["identity_hash"], first["identity_hash"]);
+    let guest = session(json!({ "meta": true })).await;
+    assert_eq!(guest.get("identity_hash"), None);
+    node.end().await;
+}
+
+#[tokio::test]
 async fn the_first_event_has_the_verdict() {
     let node = node().await;
     let verdict = async |auth| {
