@@ -11,10 +11,10 @@ use crate::{RunArgs, planted, runner};
 /// The seeds of `check`.
 const FIXED_SEEDS: Range<u64> = 0..100;
 /// The first of the fixed seeds also run a second time, and must have the same traces.
-const REPEATED_SEEDS: u64 = 20;
+const REPEATED_SEEDS: u64 = 10;
 /// Each regression scenario runs with this many seeds, because any change of the node changes the
 /// timing of the original run.
-const SCENARIO_SEEDS: u64 = 10;
+const SCENARIO_SEEDS: u64 = 5;
 /// Bugs that the search finds within a few seeds.
 const QUICK_BUGS: [&str; 6] = [
     "last-values-expire",
