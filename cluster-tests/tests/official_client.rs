@@ -100,7 +100,7 @@ async fn client_and_server_both_get_the_disconnect_reason() {
     let told = closes
         .wait_for("drained", SOON, |state| state.disconnects.len() == 2)
         .await;
-    assert_eq!(told.disconnects[1], "transport close");
+    assert_eq!(told.disconnects[1], "ping timeout");
     assert_eq!(node.seen(8).await[7], "/ gone: server shutting down");
     node.die().await;
 }

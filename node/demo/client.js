@@ -75,6 +75,12 @@ class Engine extends Emitter {
     if (packet.startsWith("0")) {
       const handshake = JSON.parse(packet.slice(1));
       this.#patience = handshake.pingInterval + handshake.pingTimeout;
+      // A second handshake with a deadline of zero asks this client to reconnect.
+      if (this.#patience === 0) {
+        this.socket.close();
+        this.#end("ping timeout");
+        return;
+      }
       this.tell("handshake", handshake);
     }
     this.#listen();

@@ -157,3 +157,14 @@ test("@roomcast/client gets the size limit, resumes its session, and gets a reje
   wires[1].say('44{"message":"no","data":{"code":"token_invalid"}}');
   await assert.rejects(client.publish("lobby", "chat"), { code: "token_invalid" });
 });
+
+test("the client reconnects when a draining node asks it to", async () => {
+  const { socket } = connect();
+  wires[0].open('{"sid":"s"}');
+  wires[0].say('0{"sid":"e","pingInterval":0,"pingTimeout":0}');
+  assert.equal(socket.connected, false);
+  assert.deepEqual(wires[0].sent, ["40{}"]);
+  await soon();
+  assert.equal(wires.length, 2);
+  socket.disconnect();
+});

@@ -153,6 +153,14 @@ impl CloseReason {
         )
     }
 
+    /// Whether the client has closed the connection, or the connection has broken.
+    pub(crate) const fn is_client_gone(self) -> bool {
+        matches!(
+            self,
+            Self::ClientClosed | Self::TransportClosed | Self::TransportError
+        )
+    }
+
     /// Whether the connection can still carry a close frame.
     #[must_use]
     pub(crate) const fn can_notify_client(self) -> bool {

@@ -72,7 +72,7 @@ impl Registry {
     ///
     /// Sessions that open meanwhile are closed too, so the caller should stop admitting them. With
     /// [`Draining`], each session first waits briefly until its client has no acknowledgement
-    /// outstanding.
+    /// outstanding, and then handles the client's last packets.
     ///
     /// [`Draining`]: CloseReason::Draining
     pub async fn drain(&self, pace: DrainPace, reason: CloseReason) {
@@ -142,7 +142,7 @@ impl Registry {
 /// session open.
 fn close_overdue(draining: &mut VecDeque<(Instant, SessionHandle)>, reason: CloseReason) {
     while let Some((since, session)) = draining.front()
-        && since.elapsed() > limits::PARTING_DEADLINE
+        && since.elapsed() > limits::PARTING_DEADLINE + limits::DRAIN_READ_DEADLINE
     {
         session.close(reason);
         draining.pop_front();

@@ -44,6 +44,8 @@ struct Shared {
     in_namespace: AtomicBool,
     /// Set when the node drains. The session closes as soon as the client loses nothing by it.
     draining: AtomicBool,
+    /// Whether the client was asked to close the connection.
+    asked_to_close: AtomicBool,
     /// The discriminant of the session's [`ClientKind`].
     client: AtomicU8,
     counters: Arc<Counters>,
@@ -92,6 +94,7 @@ impl SessionHandle {
             on_closed: Notify::new(),
             in_namespace: AtomicBool::new(false),
             draining: AtomicBool::new(false),
+            asked_to_close: AtomicBool::new(false),
             client: AtomicU8::new(ClientKind::Unjudged as u8),
             counters,
         }))
@@ -200,25 +203,30 @@ impl SessionHandle {
     }
 
     /// Makes the client reconnect, and keeps reading from it until it has left.
-    ///
-    /// A client loses what it sends between the server's close and the moment at which it notices
-    /// that. The JavaScript client is therefore made to close first: it gets a second OPEN packet,
-    /// whose heartbeat deadline has already passed. Other clients are drained.
     #[doc(hidden)]
     pub async fn request_reconnect(&self) {
-        if self.client().is_javascript() {
-            let (sid, max_payload) = (self.sid().reveal(), limits::MAX_PAYLOAD_BYTES);
-            let heartbeat = r#""pingInterval":0,"pingTimeout":0"#;
-            let open = format!(
-                r#"0{{"sid":"{sid}","upgrades":[],{heartbeat},"maxPayload":{max_payload}}}"#
-            );
-            if self.try_push(&Frames::text(open.into())).is_ok() {
-                timeout(limits::RECONNECT_DEADLINE, self.closed())
-                    .await
-                    .ok();
-            }
+        if self.ask_to_close() {
+            timeout(limits::RECONNECT_DEADLINE, self.closed())
+                .await
+                .ok();
         }
         self.request_drain();
+    }
+
+    /// Makes the JavaScript client close the connection. Returns false for any other client, and
+    /// for one that was already asked.
+    ///
+    /// A browser or a proxy drops what the client sends after a server's close. The client
+    /// therefore gets a second OPEN packet, whose heartbeat deadline has already passed.
+    pub(crate) fn ask_to_close(&self) -> bool {
+        if !self.client().is_javascript() || self.0.asked_to_close.swap(true, Relaxed) {
+            return false;
+        }
+        let (sid, max_payload) = (self.sid().reveal(), limits::MAX_PAYLOAD_BYTES);
+        let heartbeat = r#""pingInterval":0,"pingTimeout":0"#;
+        let open =
+            format!(r#"0{{"sid":"{sid}","upgrades":[],{heartbeat},"maxPayload":{max_payload}}}"#);
+        self.try_push(&Frames::text(open.into())).is_ok()
     }
 
     /// Whether the session uses WebSocket rather than long-polling.

@@ -2,6 +2,10 @@
 //!
 //! Reading, writing and the heartbeat run concurrently in this task, so that neither a slow client
 //! nor a busy handler blocks the other two.
+//!
+//! - `drain`: ends a session without losing its client's packets.
+
+mod drain;
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -16,7 +20,7 @@ use roomcast_platform::metrics;
 use roomcast_proto::engineio::Packet;
 use roomcast_types::limits;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
 use super::account::Part;
@@ -95,35 +99,38 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
                 }
                 reason = read(&mut reader) => reason,
             };
-            return Box::pin(self.close(reason, batch)).await;
+            return Box::pin(self.close(reason, batch, heartbeat)).await;
         }
     }
 
-    async fn close(&mut self, reason: CloseReason, mut batch: Batch) {
-        let reason = self.handle.begin_close(reason);
-        debug!(sid = ?self.handle.sid(), reason = reason.label(), "closing session");
-        let (outbox, counters) = (self.handle.outbox(), self.handle.counters());
-        let client = self.handle.client();
-        if !self.sink.flushes(reason) {
-            // A batch writer may have written part of a frame.
-            outbox.try_take(&mut batch, self.sink.boundary());
-            outbox.discard();
-            batch.truncate(self.sink.boundary());
-        }
-        let deadline = self.sink.close_deadline();
-        let (source, sink) = (&mut self.source, &mut self.sink);
-        let transport = async {
-            if !reason.can_notify_client() {
-                return;
-            }
-            let flush_and_close = async {
-                while !batch.is_empty() || outbox.try_take(&mut batch, 0) {
-                    let written = sink.write(&mut batch).await?;
-                    counters.written(written.frames, written.bytes);
-                }
-                sink.close(reason, client).await
+    async fn close(&mut self, cause: CloseReason, batch: Batch, heartbeat: &Mutex<Heartbeat>) {
+        let handle = &self.handle;
+        let is_drained = handle.is_draining() && !handle.is_closed();
+        // A client that closes first during a drain does so because of the drain.
+        let has_left = is_drained && cause.is_client_gone();
+        let reason = handle.begin_close(match has_left {
+            true => CloseReason::Draining,
+            false => cause,
+        });
+        debug!(sid = ?handle.sid(), reason = reason.label(), "closing session");
+        let transport_reason = if has_left { cause } else { reason };
+        let closing = close_sink(handle, &mut self.sink, batch, transport_reason);
+        if is_drained && transport_reason == CloseReason::Draining {
+            closing.await;
+            let mut reader = Reader {
+                handle,
+                source: &mut self.source,
+                handler: &mut *self.handler,
+                rate_limiter: self.rate_limiter.as_deref_mut(),
+                heartbeat,
+                has_received_packet: true,
             };
-            if let Ok(Ok(())) = timeout(deadline, flush_and_close).await {
+            Box::pin(reader.read_last_packets()).await;
+            return self.handler.on_close(reason).await;
+        }
+        let source = &mut self.source;
+        let transport = async {
+            if closing.await {
                 // A timeout here is as good as the client's end of stream.
                 timeout(limits::CLOSE_LINGER_DEADLINE, source.linger())
                     .await
@@ -132,6 +139,31 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
         };
         tokio::join!(transport, self.handler.on_close(reason));
     }
+}
+
+/// Closes the node's side of the transport. Returns whether the client was notified.
+async fn close_sink(
+    handle: &SessionHandle,
+    sink: &mut impl FrameSink,
+    mut batch: Batch,
+    reason: CloseReason,
+) -> bool {
+    let outbox = handle.outbox();
+    if !sink.flushes(reason) {
+        // A batch writer may have written part of a frame.
+        outbox.try_take(&mut batch, sink.boundary());
+        outbox.discard();
+        batch.truncate(sink.boundary());
+    }
+    let deadline = sink.close_deadline();
+    let flush_and_close = async {
+        while !batch.is_empty() || outbox.try_take(&mut batch, 0) {
+            let written = sink.write(&mut batch).await?;
+            handle.counters().written(written.frames, written.bytes);
+        }
+        sink.close(reason, handle.client()).await
+    };
+    reason.can_notify_client() && matches!(timeout(deadline, flush_and_close).await, Ok(Ok(())))
 }
 
 /// A guard that deregisters the session when its task ends, even if the handler panics.
@@ -251,7 +283,7 @@ async fn read<S: PacketSource>(reader: &mut Reader<'_, S>) -> CloseReason {
             packet = reader.source.next(handle.outbox()) => packet,
             // Setting the flag wakes the task. Boxed to keep every session's future small.
             () = poll_fn(|_| ready_if(handle.is_draining())) => {
-                return Box::pin(drain(reader)).await;
+                return Box::pin(reader.drain()).await;
             }
         };
         // Also boxed, because most sessions are idle.
@@ -267,39 +299,6 @@ fn ready_if(condition: bool) -> Poll<()> {
     match condition {
         true => Poll::Ready(()),
         false => Poll::Pending,
-    }
-}
-
-/// Drains the session: keeps reading until no input is pending and the client has no
-/// acknowledgement outstanding. If the client never becomes idle, stops reading after a while and
-/// waits for the last acknowledgements.
-async fn drain<S: PacketSource>(reader: &mut Reader<'_, S>) -> CloseReason {
-    let began = Instant::now();
-    let mut read_deadline = pin!(sleep_until(began + limits::PARTING_READS));
-    loop {
-        let packet = tokio::select! {
-            biased;
-            () = read_deadline.as_mut() => break,
-            packet = reader.source.next(reader.handle.outbox()) => packet,
-            () = wait_until_quiet(&mut *reader.handler) => return CloseReason::Draining,
-        };
-        if let Err(reason) = reader.handle_packet(packet).await {
-            return reason;
-        }
-    }
-    let answered = wait_until_quiet(&mut *reader.handler);
-    if timeout_at(began + limits::PARTING_DEADLINE, answered)
-        .await
-        .is_err()
-    {
-        debug!(sid = ?reader.handle.sid(), "drain deadline passed with work in flight");
-    }
-    CloseReason::Draining
-}
-
-async fn wait_until_quiet(handler: &mut dyn Handler) {
-    while !handler.is_quiet() {
-        sleep(limits::PARTING_STEP).await;
     }
 }
 

@@ -464,13 +464,14 @@ fn demo(config: &NodeConfig, permits: Option<Authorizer>) -> Demo {
 }
 
 /// Shuts the node down gracefully. It becomes unready, rejects new sessions, transfers leadership,
-/// closes sessions gradually, ends the backend streams, and stops Raft.
+/// closes sessions gradually, waits for their handlers, ends the backend streams, and stops Raft.
 async fn shut_down(
     config: &NodeConfig,
     cluster: &Arc<Cluster>,
-    port: &ClientPort,
+    client_side: &ClientSide,
     backends: Option<&Backends>,
 ) {
+    let port = &client_side.port;
     port.begin_drain();
     if let Some(backends) = backends {
         backends.begin_drain();
@@ -479,7 +480,11 @@ async fn shut_down(
     let pace = DrainPace {
         sessions_per_second: config.engine.drain_pace,
     };
-    if tokio::time::timeout(config.engine.drain_timeout, port.drain(pace))
+    let drained = async {
+        port.drain(pace).await;
+        client_side.client_acceptor.wait_for_handlers().await;
+    };
+    if tokio::time::timeout(config.engine.drain_timeout, drained)
         .await
         .is_err()
     {

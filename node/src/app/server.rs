@@ -475,19 +475,13 @@ impl Server {
 
     /// Shuts the node down gracefully. The node rejects new sessions, transfers leadership and
     /// closes sessions at the configured pace, so that clients recover on other nodes. Then it
-    /// waits for the operations that it has accepted.
+    /// waits for running handlers and for the operations that it has accepted.
     ///
     /// If a write, such as a large snapshot, needs more than two further seconds, this returns
     /// first. The data directory stays locked until that write has finished.
     pub async fn shutdown(self) {
         let backends = self.node.backends.backends();
-        shut_down(
-            &self.config,
-            &self.cluster,
-            &self.client_side.port,
-            backends,
-        )
-        .await;
+        shut_down(&self.config, &self.cluster, &self.client_side, backends).await;
         self.tasks.stop();
     }
 

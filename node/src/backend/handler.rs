@@ -114,6 +114,8 @@ impl BackendHandler {
                 },
             };
             match Box::pin(ask_to_admit(hub, &admitting.backend, attempt)).await {
+                // The backend reports a temporary failure.
+                Ok(from_backend::Message::Admission(reply)) if reply.decision.is_none() => break,
                 Ok(from_backend::Message::Admission(reply)) => {
                     if let Some(admission::Decision::Unread(_)) = reply.decision {
                         wait_until_gone(hub, &admitting).await;

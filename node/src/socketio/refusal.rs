@@ -44,6 +44,18 @@ pub enum Code {
 }
 
 impl Code {
+    /// Whether the code reports a decision, rather than a failure that a retry may not meet.
+    pub(crate) const fn is_deliberate(self) -> bool {
+        !matches!(
+            self,
+            Self::Overloaded
+                | Self::Unavailable
+                | Self::UnknownOutcome
+                | Self::Timeout
+                | Self::Internal
+        )
+    }
+
     /// Returns the code as it appears on the wire and in metrics.
     #[must_use]
     pub const fn word(self) -> &'static str {

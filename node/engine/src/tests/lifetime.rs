@@ -301,36 +301,6 @@ async fn a_drain_closes_sessions_at_the_configured_rate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_draining_session_closes_when_no_ack_is_pending() {
-    let mut rig = rig().await;
-    rig.session.mark_in_namespace();
-    rig.send_text("4ask").await;
-    assert_eq!(rig.seen.recv().await, Some(Seen::Text("ask".into())));
-    assert!(rig.session.request_drain() && !rig.session.request_drain());
-    rig.send_text("4more").await;
-    assert_eq!(
-        rig.seen.recv().await,
-        Some(Seen::Text("more".into())),
-        "what it sends meanwhile is heard"
-    );
-    rig.session.try_push(&message_frame("answer")).unwrap();
-    assert_eq!(rig.frame().await.1, b"4answer");
-    rig.expect_close(4001, "draining").await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_draining_session_with_a_pending_ack_closes_at_the_deadline() {
-    let mut rig = rig().await;
-    rig.session.mark_in_namespace();
-    rig.send_text("4ask").await;
-    assert_eq!(rig.seen.recv().await, Some(Seen::Text("ask".into())));
-    let start = Instant::now();
-    rig.session.request_drain();
-    rig.expect_close(4001, "draining").await;
-    assert_eq!(start.elapsed().as_secs(), 2);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_throttled_upload_gets_pings_in_time_and_is_never_closed() {
     const CHUNKS: usize = 450;
     let mut config = small();

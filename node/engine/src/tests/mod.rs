@@ -3,6 +3,7 @@
 mod batch_writers;
 mod costs;
 mod deflate;
+mod drain;
 mod eio3;
 #[path = "../../../../proto/tests/frames/mod.rs"]
 mod frames;

@@ -149,7 +149,7 @@ impl Handler for Webhook {
     }
 
     /// Closes the connection if the application does not respond. The client then reconnects
-    /// automatically and recovers its session.
+    /// automatically.
     async fn on_connect(&self, socket: &Socket) {
         let _permit = socket.call_permit().await;
         let message = Message::Connected {
@@ -182,7 +182,7 @@ impl Handler for Webhook {
                     "closed connections because the connected webhook or its operations failed"
                 );
             });
-            socket.close_for_retry();
+            socket.retry_connect();
         }
     }
 

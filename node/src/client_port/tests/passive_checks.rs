@@ -163,11 +163,11 @@ async fn a_filter_that_hangs_or_panics_on_one_handshake_causes_4xx() {
         }
     });
     let port = port_for(HttpSettings::standard(), Filtered(Door::behind(Some(gate))));
-    for (query, expected) in [("panic", b"HTTP/1.1 403"), ("hang", b"HTTP/1.1 429")] {
+    for query in ["panic", "hang"] {
         let request = format!("GET {POLLING}&{query} HTTP/1.1\r\nHost: a\r\n");
         let (mut stream, mut status) = (connect(&port, &request).await, [0; 12]);
         let reading = timeout(6 * limits::ALLOW_DEADLINE, stream.read_exact(&mut status));
         reading.await.unwrap().unwrap();
-        assert_eq!(&status, expected);
+        assert_eq!(&status, b"HTTP/1.1 429", "{query}");
     }
 }

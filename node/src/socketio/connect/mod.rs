@@ -436,7 +436,7 @@ impl Connecting {
         };
         let _share = self.admission_permit(claims).await?;
         let decided = catch_panic("admit", self.handler.admit(&attempt)).await;
-        let mut decision = decided.unwrap_or_else(|| Err(Rejection::internal().into()))?;
+        let mut decision = decided.unwrap_or(Err(Unadmitted::Later))?;
         if let Some(claims) = claims {
             let identity = &mut decision.admission.identity;
             *identity = identity.take().or(claims.subject().map(str::to_owned));

@@ -25,7 +25,8 @@ use roomcast_proto::socketio::{Assembled, Decoder, Limits, Packet, args, v2};
 use roomcast_types::limits;
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::TaskTracker;
 
 use super::capacity::{Capacity, CountedConnection};
 use super::cursor::AckAllowance;
@@ -60,6 +61,8 @@ pub struct Clients {
     /// Prioritizes resumes when many clients connect at once.
     connect_queue: Arc<ConnectQueue>,
     capacity: Arc<Capacity>,
+    /// The sockets whose last handler has not returned.
+    sockets: TaskTracker,
 }
 
 impl Clients {
@@ -85,6 +88,7 @@ impl Clients {
             event_bytes_max,
             connects,
             connect_queue: Arc::default(),
+            sockets: TaskTracker::new(),
         });
         let application: Arc<dyn Application> = Arc::<Self>::clone(&clients);
         let events = clients.cluster.server_events();
@@ -136,6 +140,19 @@ impl Door {
     /// Starts to accept clients.
     pub fn unlock(&self, clients: Arc<Clients>) {
         self.clients.set(clients);
+    }
+
+    /// Waits, with a timeout, until the handlers of all closed connections have returned.
+    pub(crate) async fn wait_for_handlers(&self) {
+        let Some(Clients { sockets, .. }) = self.clients.get().map(Arc::as_ref) else {
+            return;
+        };
+        sockets.close();
+        let waited = timeout(limits::DRAIN_HANDLERS_DEADLINE, sockets.wait()).await;
+        if waited.is_err() {
+            let sockets = sockets.len();
+            tracing::warn!(sockets, "the node stops before all handlers have returned");
+        }
     }
 }
 
@@ -289,6 +306,13 @@ impl Handler for Client {
     }
 
     async fn on_close(&mut self, reason: CloseReason) {
+        if reason == CloseReason::Draining {
+            // The disconnect would overtake the operations of queued events.
+            let deadline = Instant::now() + limits::DRAIN_HANDLERS_DEADLINE;
+            while self.slots.all().iter().any(|it| it.is_handling()) && Instant::now() < deadline {
+                Box::pin(sleep(limits::DRAIN_STEP)).await;
+            }
+        }
         for slot in self.slots.all() {
             slot.end(disconnection(reason), reason.disconnect_reason());
         }
@@ -522,7 +546,8 @@ impl Client {
         let namespace: Arc<str> = namespace.into();
         let pool = &self.session.account().memory().connections;
         let memory = pool.charge(&namespace, limits::SOCKET_BYTES);
-        let slot = Slot::connecting(Arc::clone(&handler), &self.slots, memory);
+        let alive = self.clients.sockets.token();
+        let slot = Slot::connecting(Arc::clone(&handler), &self.slots, memory, alive);
         self.slots.insert(Arc::clone(&namespace), Arc::clone(&slot));
         Connecting {
             cluster: Arc::clone(&self.clients.cluster),

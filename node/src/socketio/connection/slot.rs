@@ -19,6 +19,7 @@ use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::Notify;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::socketio::Answer;
 use crate::socketio::handler::Event;
@@ -75,6 +76,8 @@ pub(crate) struct Slot {
     siblings: Weak<Slots>,
     /// The socket's fixed cost.
     _memory: Reservation,
+    /// Makes a stopping node wait. A running handler keeps its slot alive.
+    _alive: TaskTrackerToken,
 }
 
 impl fmt::Debug for Slot {
@@ -146,6 +149,7 @@ impl Slot {
         handler: SharedCallbacks,
         siblings: &Arc<Slots>,
         memory: Reservation,
+        alive: TaskTrackerToken,
     ) -> Arc<Self> {
         let inner = Inner {
             queue: VecDeque::new(),
@@ -161,6 +165,7 @@ impl Slot {
             space: Notify::new(),
             siblings: Arc::downgrade(siblings),
             _memory: memory,
+            _alive: alive,
         })
     }
 
@@ -184,6 +189,12 @@ impl Slot {
     pub(crate) fn is_idle(&self) -> bool {
         let inner = self.inner.lock();
         !inner.busy && inner.queue.is_empty()
+    }
+
+    /// Whether a handler is running for a socket that is still connected.
+    pub(crate) fn is_handling(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.busy && inner.socket.as_ref().is_some_and(|it| !it.is_gone())
     }
 
     /// Returns the socket, after it has been attached.
@@ -211,8 +222,7 @@ impl Slot {
             .local
             .set_disconnect_listener(Arc::downgrade(&listener));
         if panicked("connect", self.handler.on_connect(&socket)).await {
-            // The handler's setup, such as joining rooms, may be incomplete.
-            self.disconnect();
+            socket.retry_connect();
         }
         socket.local.open_gate();
         self.drain(socket).await;
@@ -343,6 +353,18 @@ impl Slot {
 }
 
 impl Socket {
+    /// Makes the client reconnect after its connect handler has failed.
+    ///
+    /// A new session ends, because its setup may be incomplete and a handler may skip the setup of
+    /// a recovered session. A durable subscriber's session stays.
+    pub(crate) fn retry_connect(&self) {
+        if let Some(slot) = self.slot.upgrade().filter(|_| !self.recovered()) {
+            let reason = CloseReason::Overloaded.disconnect_reason();
+            slot.end(Disconnection::ByClient { reason }, reason);
+        }
+        self.close_for_retry();
+    }
+
     /// Returns copies of the next queued packets, up to the first one that the slot handles itself.
     /// Only the running handler may call this and [`Self::skip_queued`].
     pub(crate) fn peek_queued(&self) -> Vec<Incoming> {

@@ -36,17 +36,14 @@ impl Gate {
         Self(Arc::new(move |handshake| allow(handshake).boxed()))
     }
 
-    /// Runs the filter. A timeout is a temporary failure, and a panic rejects the client.
+    /// Runs the filter. A timeout or a panic is a temporary failure.
     pub(crate) async fn check(&self, handshake: &Handshake) -> Result<HeaderMap, Denied> {
         let verdict = catch_panic("allow", async { (self.0)(handshake.clone()).await });
         match timeout(limits::ALLOW_DEADLINE, verdict).await {
             Ok(Some(allowed)) => Ok(allowed?),
-            Ok(None) => Err(Denied::Forbidden(Forbidden {
-                message: "internal error".to_owned(),
-            })),
-            Err(_) => Err(Denied::Refused(Refused {
+            Ok(None) | Err(_) => Err(Denied::Refused(Refused {
                 retry_after_s: limits::RETRY_AFTER_S,
-                reason: "the application's handshake filter timed out".to_owned(),
+                reason: "the application's handshake filter failed or timed out".to_owned(),
             })),
         }
     }

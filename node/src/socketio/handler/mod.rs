@@ -283,8 +283,8 @@ impl Rejection {
     }
 }
 
-/// Unwraps a boxed [`Rejection`] from a `tower` layer. Any other error is logged, and the client
-/// gets "internal error".
+/// Unwraps a boxed [`Rejection`] from a `tower` layer. Any other error is logged. If a connect
+/// middleware fails with such an error, the client reconnects and does not see its text.
 impl From<tower::BoxError> for Rejection {
     fn from(error: tower::BoxError) -> Self {
         match error.downcast::<Self>() {

@@ -216,7 +216,8 @@ impl<T: IntoOutcome, E: Into<Refusal>> IntoOutcome for Result<T, E> {
 }
 
 /// A function that runs when a socket connects or [recovers](Socket::recovered): `async fn(Socket)
-/// -> R`, with `R` as for [`EventHandler`]. An error disconnects the socket.
+/// -> R`, with `R` as for [`EventHandler`]. An error disconnects the socket. The client
+/// reconnects after `overloaded`, `unavailable`, `unknown_outcome`, `timeout` and `internal`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid connect handler",
     note = "expected `|socket: Socket| async move {{}}` that returns `()` or `Result<(), E>`"

@@ -14,7 +14,7 @@ use super::call::{Call, Connect, Outcome};
 use super::handlers::{ConnectHandler, DisconnectHandler, ExpireHandler};
 use super::middleware::{ConnectService, EventService};
 use crate::socketio::handler::{
-    ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Unadmitted,
+    ConnectRequest, Decision, Event, ExpiredSession, Handler, Known, Rejection, Unadmitted,
 };
 use crate::socketio::io::Io;
 use crate::socketio::refusal::{Code, Refusal};
@@ -131,14 +131,21 @@ impl Handler for Routes {
         _: Known<'_>,
     ) -> Result<Decision, Unadmitted> {
         let admitted = self.connects.clone().oneshot(Connect::new(request));
-        Ok(admitted.await?.into())
+        match admitted.await {
+            // A middleware's error type cannot express a temporary failure in another way.
+            Err(rejection) if rejection == Rejection::internal() => Err(Unadmitted::Later),
+            admitted => Ok(admitted?.into()),
+        }
     }
 
     async fn on_connect(&self, socket: &Socket) {
         let Some(handler) = &self.connect else { return };
         if let Err(refusal) = handler.call(socket.clone()).await {
             tracing::warn!(socket = socket.id(), %refusal, "a connection handler failed");
-            socket.disconnect(false);
+            match refusal.code.is_deliberate() {
+                true => socket.disconnect(false),
+                false => socket.retry_connect(),
+            }
         }
     }
 

@@ -13,6 +13,9 @@ use crate::socketio::{
     Ack, Binary, Code, Event, Namespaces, OperationError, Recovery, Refusal, Rejection, Socket,
 };
 
+/// The close code after which a client reconnects.
+const RETRY: u16 = 4005;
+
 /// Serves a namespace as `/`. Recovery is off, so packets carry no offsets.
 async fn serve(namespace: Namespace) -> Node {
     let plain = from_fn(|mut connect: Connect, next: ConnectNext| {
@@ -365,11 +368,11 @@ async fn a_handler_panic_affects_only_its_own_socket() {
 
     let mut refused = node.client().await;
     refused.send(r#"40{"at":"admit"}"#).await;
-    assert_eq!(refused.next().await, r#"44{"message":"internal error"}"#);
+    assert_eq!(refused.closed().await.0, RETRY);
     let mut half = node.client().await;
     half.send(r#"40{"at":"connect"}"#).await;
     assert!(half.next().await.starts_with(r#"40{"sid":"#));
-    assert_eq!(half.next().await, "41", "half a connection is none");
+    assert_eq!(half.closed().await.0, RETRY);
     wire.send("41").await;
     node.until("both goodbyes", |_| gone.lock().len() == 2)
         .await;
@@ -386,6 +389,25 @@ async fn a_connection_handler_that_fails_disconnects_its_socket() {
     let node = serve(namespace).await;
     let mut wire = node.joined().await;
     assert_eq!(wire.next().await, "41");
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_middleware_timeout_or_a_failed_operation_makes_a_connecting_client_retry() {
+    let namespace = Namespace::new()
+        .connect_layer(TimeoutLayer::new(Duration::from_millis(1)))
+        .connect_layer(from_fn(|connect: Connect, next: ConnectNext| async move {
+            if connect.auth["hangs"] == true {
+                std::future::pending::<()>().await;
+            }
+            next.run(connect).await
+        }))
+        .on_connect(|_: Socket| async { Err::<(), _>(OperationError::Unavailable) });
+    let node = serve(namespace).await;
+    let mut hangs = node.client().await;
+    hangs.send(r#"40{"hangs":true}"#).await;
+    assert_eq!(hangs.closed().await.0, RETRY);
+    assert_eq!(node.joined().await.closed().await.0, RETRY);
     node.end().await;
 }
 

@@ -23,11 +23,17 @@ pub const HAND_OVER_DEADLINE: Duration = Duration::from_secs(1);
 /// Operations wait for the next leader, and no other node could serve them sooner.
 pub const READY_WITHOUT_LEADER: Duration = Duration::from_secs(2);
 /// How long a stopping node keeps serving a connection whose client is waiting for
-/// acknowledgements. After that, it stops reading from the connection.
+/// acknowledgements. After that, it pauses reading from the connection.
 pub const PARTING_READS: Duration = Duration::from_millis(500);
 /// The total time in which such a connection must send its last acknowledgements before it is
 /// closed.
 pub const PARTING_DEADLINE: Duration = Duration::from_secs(2);
+/// How long such a connection is still read after its client was told to leave. Later packets are
+/// dropped, and the connection is counted as `drain_read`.
+pub const DRAIN_READ_DEADLINE: Duration = Duration::from_secs(5);
+/// How long a drained connection's sockets stay connected for their queued events. After its last
+/// connection, a stopping node waits as long again for all handlers, and then logs a warning.
+pub const DRAIN_HANDLERS_DEADLINE: Duration = Duration::from_secs(5);
 /// How often a connection that is about to close is checked.
 pub const PARTING_STEP: Duration = Duration::from_millis(2);
 /// Clients per node whose CONNECT is waiting for the log. Above this, handshakes get 503 with
