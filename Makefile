@@ -54,6 +54,7 @@ FUZZ_TARGETS := frames payload query packet args assembler msgpack offset
 AUTOBAHN := $(INTEROP)/autobahn
 PYTHON2 ?= python2.7
 MANUAL := cluster-tests/manual
+BACKENDS := cluster-tests/backends
 SITE := .ci/site
 MUTANTS := .ci/mutants
 # This client needs OpenSSL, so it has its own workspace, lock file and target directory.
@@ -78,7 +79,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	guard page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
-	js-client packages releases soak-program page-kill page-chat \
+	js-client packages releases soak-program page-kill page-chat backends \
 	differential bench-node release-node python python-lint client-dependencies web web-search web-lint page-web example-react
 
 include .ci/release.mk
@@ -181,12 +182,12 @@ verify: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/nod
 	$(CARGO) check -p roomcast-client
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
-		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded .ci/test
+		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded .ci/test $(BACKENDS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p .ci/test
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) helm helm/e2e
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) $(BACKENDS) helm helm/e2e
 	$(VENV)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 	$(VENV)/bin/mypy --strict --no-error-summary $(SITE)
@@ -270,6 +271,10 @@ cluster: test-programs releases interop ## Tests with real nodes, real clients a
 
 python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
 	ROOMCAST_BIN=$(TESTED_BIN) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
+
+backends: test-programs $(VENV)/installed $(NODE_BACKEND)/dist/ready ## Test the backend contract with Node.js, Python, webhooks and embedded Rust; ONLY=python selects
+	ROOMCAST_BIN=$(TESTED_BIN) EMBEDDED_BIN=$(TARGET)/debug/examples/embedded-backend PYTHON=$(abspath $(VENV))/bin/python \
+		node --test-reporter=spec $(BACKENDS)/contract.test.mjs
 
 web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client against real nodes
 	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node --test --test-concurrency=2 test/*.test.mjs

@@ -49,6 +49,7 @@ export const SUITES = {
       // Only unoptimised nodes check openraft's invariants.
       { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"] },
       optimised({ target: "python", about: "the Python package" }),
+      optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
       optimised({ target: "web", about: "the package for browsers" }),
       optimised({ target: "page-web", about: "the React example in Chromium" }),
       optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),

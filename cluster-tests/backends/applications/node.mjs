@@ -1,0 +1,34 @@
+// The contract's application with the Node.js package.
+import console from "node:console";
+import { createServer } from "node:http";
+import process from "node:process";
+import { query } from "../database.mjs";
+import { Server, useRoomcast } from "../packages.mjs";
+
+// Socket.IO does not catch the errors of listeners.
+process.on("unhandledRejection", console.error);
+
+const http = createServer(), io = new Server(http, { connectionStateRecovery: {} });
+const roomcast = useRoomcast(io, { nodes: [process.env.NODE_API] });
+await query("start");
+
+io.engine.use((request, response, next) => {
+  query(`admit ${request._query.name}`).then((isWelcome) => {
+    request.isWelcome = isWelcome;
+    next();
+  }, next);
+});
+io.use((socket, next) => next(socket.request.isWelcome ? undefined : new Error("not welcome")));
+io.on("connection", async (socket) => {
+  socket.on("work", async (id, acknowledge) => {
+    await query(`work ${id}`);
+    await query(`finish ${id}`);
+    acknowledge?.(id);
+  });
+  await query("connect");
+});
+
+process.on("SIGTERM", () => io.close().then(() => process.exit()));
+http.listen(Number(process.env.PORT), "127.0.0.1");
+await roomcast.ready();
+await query(`ready ${process.env.PORT}`);

@@ -1,0 +1,42 @@
+"""The contract's application with the Python package."""
+
+import asyncio
+import os
+import signal
+
+from roomcast.backend import Backend, Refused
+
+
+async def query(step):
+    reader, writer = await asyncio.open_connection("127.0.0.1", os.environ["DATABASE_PORT"])
+    writer.write(f"{step}\n".encode())
+    response = (await reader.read()).decode()
+    writer.close()
+    if response not in ("ok", "refuse"):
+        raise ConnectionError(response)
+    return response == "ok"
+
+
+class Application(Backend):
+    async def admit(self, auth):
+        if not await query(f"admit {auth['name']}"):
+            raise Refused("forbidden", "not welcome")
+        return auth["name"]
+
+    async def connected(self, call, socket):
+        await query("connect")
+
+    async def on_work(self, call, socket, event_id):
+        await query(f"work {event_id}")
+        await query(f"finish {event_id}")
+        return event_id
+
+
+async def main():
+    await query("start")
+    application = Application()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, application.stop)
+    await asyncio.gather(application.run(os.environ["NODE_API"]), query(f"ready {os.environ['PORT']}"))
+
+
+asyncio.run(main())

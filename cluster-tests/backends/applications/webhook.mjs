@@ -1,0 +1,22 @@
+// The contract's application with webhooks.
+import { createServer } from "node:http";
+import process from "node:process";
+import { json } from "node:stream/consumers";
+import { query } from "../database.mjs";
+
+async function handle({ type, auth, args }) {
+  if (type === "connect" && !await query(`admit ${auth.name}`)) return { reject: { message: "not welcome" } };
+  if (type === "connected") await query("connect");
+  if (type !== "event") return {};
+  await query(`work ${args[0]}`);
+  await query(`finish ${args[0]}`);
+  return { answer: args };
+}
+
+await query("start");
+const server = createServer(async (request, response) => {
+  const [status, body] = await json(request).then(handle).then((it) => [200, JSON.stringify(it)], (error) => [500, error.stack]);
+  response.writeHead(status, { connection: server.listening ? "keep-alive" : "close" }).end(body);
+});
+process.on("SIGTERM", () => server.close(() => process.exit()));
+server.listen(Number(process.env.PORT), "127.0.0.1", () => query(`ready ${process.env.PORT}`));

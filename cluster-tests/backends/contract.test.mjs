@@ -1,0 +1,51 @@
+// Runs one table of scenarios against each kind of backend. ONLY=python selects a kind.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import process from "node:process";
+import { describe, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { SECRET } from "./database.mjs";
+import { Deployment } from "./deployment.mjs";
+import { SCENARIOS } from "./scenarios.mjs";
+
+const { ROOMCAST_BIN, EMBEDDED_BIN, PYTHON, ONLY } = process.env;
+assert.ok(ROOMCAST_BIN && EMBEDDED_BIN && PYTHON, "run these tests with `make backends`");
+
+const path = (name) => fileURLToPath(new URL(name, import.meta.url));
+const waitingNode = () => [ROOMCAST_BIN, "serve", "--backend-policies", "/=wait"];
+
+/** The commands of each kind. As in Socket.IO, a socket stays connected if its `connection` listener fails in Node.js. */
+const KINDS = {
+  node: { node: waitingNode, application: [process.execPath, path("applications/node.mjs")], keepsFailedSocket: true },
+  python: { node: waitingNode, application: [PYTHON, "-B", path("applications/python.py")] },
+  webhook: {
+    node: (hooks) => [ROOMCAST_BIN, "serve", "--webhooks", `/=http://${hooks}/`],
+    application: [process.execPath, path("applications/webhook.mjs")],
+  },
+  embedded: { node: () => [EMBEDDED_BIN] },
+};
+assert.ok(!ONLY || ONLY in KINDS, `ONLY must be one of: ${Object.keys(KINDS).join(", ")}`);
+
+test("the manual's contract lists the tested scenarios", () => {
+  const rows = readFileSync(path("../../docs/concepts/backends.md"), "utf8").matchAll(/^\| \*\*(.+?)\*\*/gm);
+  assert.deepEqual([...rows].map(([, name]) => name), Object.keys(SCENARIOS));
+});
+
+describe("the backend contract", { concurrency: true }, () => {
+  for (const name of ONLY ? [ONLY] : Object.keys(KINDS)) {
+    test(name, async (context) => {
+      const it = await Deployment.create(KINDS[name]);
+      context.after(() => it.stop());
+      for (const [title, scenario] of Object.entries(SCENARIOS)) {
+        let hasPassed = false;
+        await context.test(title, { timeout: 180_000 }, async () => {
+          await scenario(it);
+          assert.ok(!JSON.stringify(it.sockets.map(({ seen }) => seen)).includes(SECRET), "a client has seen an internal error");
+          hasPassed = true;
+        });
+        for (const socket of it.sockets.splice(0)) socket.disconnect();
+        assert.ok(hasPassed, `the later scenarios cannot run; the end of the log:\n${it.log.slice(-4000)}`);
+      }
+    });
+  }
+});
