@@ -31,6 +31,7 @@ use tokio_util::task::TaskTracker;
 use super::capacity::{Capacity, CountedConnection};
 use super::cursor::AckAllowance;
 use super::slot::{Incoming, Slot, Slots};
+use super::wrong_parser;
 use crate::auth::namespace_query;
 use crate::socketio::Answer;
 use crate::socketio::connect::Connecting;
@@ -230,6 +231,9 @@ impl Handler for Client {
     async fn on_message(&mut self, message: Message) -> Result<(), CloseReason> {
         let message_bytes = message.len();
         let was_pending = self.decoder.is_pending();
+        if !was_pending && !self.session.is_in_namespace() {
+            wrong_parser::reject(&self.session, self.clients.cluster.parser(), &message);
+        }
         let assembled = match message {
             Message::Text(text) if self.session.sid().is_eio3() => {
                 v2::request(text).and_then(|text| self.decoder.text(text))

@@ -7,6 +7,7 @@
 //! - `cursor`: the built-in `ack` event.
 //! - `token_renewal`: token expiry, and the built-in `token` event.
 //! - `moving`: moves a connection's sockets to another node.
+//! - `wrong_parser`: rejects a client that uses another parser.
 
 pub(super) mod capacity;
 pub(super) mod client;
@@ -15,3 +16,4 @@ pub(super) mod implicit_connect;
 pub(super) mod moving;
 pub(super) mod slot;
 pub(super) mod token_renewal;
+mod wrong_parser;

@@ -234,7 +234,26 @@ async fn an_invalid_msgpack_packet_closes_the_connection() {
         );
     }
     let mut wire = node.client().await;
-    wire.send("40").await;
+    wire.send("40/chat,").await;
+    let error = wire.next().await;
+    assert!(
+        error.starts_with("44/chat,") && error.contains("uses the msgpack parser"),
+        "{error}"
+    );
+    assert_eq!(wire.closed().await, (1002, "protocol violation".into()));
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_json_node_names_its_parser_to_a_msgpack_client() {
+    let node = Node::start(Namespaces::closed().open("/", Echo)).await;
+    let mut wire = node.client().await;
+    wire.send_binary(CONNECT).await;
+    let error = wire.next_binary().await;
+    assert!(
+        String::from_utf8_lossy(&error).contains("uses the json parser"),
+        "{error:?}"
+    );
     assert_eq!(wire.closed().await, (1002, "protocol violation".into()));
     node.end().await;
 }
