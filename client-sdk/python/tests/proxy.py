@@ -5,7 +5,7 @@ import contextlib
 import itertools
 import sys
 from collections.abc import Callable, Iterator
-from typing import Self
+from typing import Self, cast
 
 
 class Proxy:
@@ -41,6 +41,11 @@ class Proxy:
         self._cut()
         yield
         self._online.set()
+
+    def hang(self) -> None:
+        """Stops forwarding on the present connections, without closing them."""
+        for writer in self._writers:
+            cast(asyncio.Transport, writer.transport).pause_reading()
 
     def _cut(self) -> None:
         while self._writers:

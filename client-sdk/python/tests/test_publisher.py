@@ -1,11 +1,13 @@
 """The publisher's retries, credentials and errors."""
 
 import asyncio
+import os
 import pickle
 import ssl
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trustme
@@ -80,6 +82,32 @@ async def test_a_silent_node_is_skipped(
                 nodes, namespace=namespace, token=cluster.api_token, attempt_timeout=1
             ) as publisher:
                 assert (await publisher.publish("room", "n", key=failure.value.key)).offset
+
+
+async def test_a_hung_connection_to_the_only_address_is_replaced(cluster: Cluster, namespace: str) -> None:
+    options: Any = {"namespace": namespace, "token": cluster.api_token, "timeout": 50}
+    async with Proxy(cluster.api_ports) as proxy, AsyncPublisher(proxy.address, **options) as publisher:
+        with Publisher(proxy.address, **options) as blocking:
+            for _ in range(2):
+                in_thread = asyncio.to_thread(blocking.publish, "room", "n")
+                await asyncio.gather(publisher.publish("room", "n"), in_thread)
+                proxy.hang()
+
+
+def test_a_publish_blocks_no_other_greenlet(cluster: Cluster, namespace: str) -> None:
+    worker = str(Path(__file__).with_name("green_worker.py"))
+    library = os.environ.get("GREEN_LIBRARY", "gevent")
+    command = [sys.executable, worker, library, str(cluster.api_ports[0]), namespace, cluster.api_token]
+    assert subprocess.check_output(command, text=True, timeout=DEADLINE_S) == "50 key_reused\n"
+
+
+async def test_text_is_sent_as_utf_8(cluster: Cluster, namespace: str, publisher: AsyncPublisher) -> None:
+    text = "я" * 200_000 + "😀\\\ud83d"
+    async with Listener(cluster, namespace) as client:
+        await client.join("room")
+        await publisher.publish("room", "n", text)
+        await client.publish("room", "n", [text])
+        await client.expect(text, [text])
 
 
 def test_permanent_failures_are_raised(cluster: Cluster, namespace: str) -> None:

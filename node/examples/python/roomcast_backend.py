@@ -1,14 +1,14 @@
 """The released name of `roomcast.backend`, for programs that also use their own generated stubs."""
 
-import json
 from typing import Any
 
 import api_pb2 as api
 import backend_pb2 as backend
 from roomcast.backend import REDIAL_PAUSE_S, Backend, Refused
+from roomcast.backend import event as _event
 
 __all__ = ["REDIAL_PAUSE_S", "Backend", "Refused", "api", "backend", "event"]
 
 
 def event(name: str, *args: object) -> Any:
-    return api.Event(name=name, args=json.dumps(args))
+    return api.Event.FromString(_event(name, *args).SerializeToString())

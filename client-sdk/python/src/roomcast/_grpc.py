@@ -13,14 +13,23 @@ from . import _checks
 ApiToken = str | Callable[[], str] | None
 
 MESSAGE_BYTES_MAX = 8 << 20
+# A hung node is noticed after at most one interval and one timeout.
+PING_INTERVAL_MS = 5000
+RESPONSE_TIMEOUT_MS = 5000
 _OPTIONS = (
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
     ("grpc.use_local_subchannel_pool", 1),
     # By default, gRPC ignores a restarted node for up to two minutes.
     ("grpc.initial_reconnect_backoff_ms", 200),
     ("grpc.max_reconnect_backoff_ms", 1000),
-    # Pings detect a silent network during a backend's stream.
-    ("grpc.keepalive_time_ms", 10_000),
+    # Despite its name, this option limits a connect. The kernel of a hung node still accepts connections.
+    ("grpc.min_reconnect_backoff_ms", RESPONSE_TIMEOUT_MS),
+    ("grpc.keepalive_time_ms", PING_INTERVAL_MS),
+    # The version of gRPC decides which of these two options applies.
+    ("grpc.keepalive_timeout_ms", RESPONSE_TIMEOUT_MS),
+    ("grpc.http2.ping_timeout_ms", RESPONSE_TIMEOUT_MS),
+    # A publisher has no call between its attempts.
+    ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
 )
 

@@ -5,6 +5,12 @@ from collections.abc import Sequence
 from typing import Any
 
 
+def dumps(value: object, **options: Any) -> str:
+    """Writes JSON without escaping non-ASCII text, except for lone surrogates, which UTF-8 cannot hold."""
+    text = json.dumps(value, ensure_ascii=False, **options)
+    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
+
+
 def encode(args: Sequence[object]) -> dict[str, Any]:
     """Returns the fields `args` and `attachments`."""
     attachments: list[bytes] = []
@@ -15,7 +21,7 @@ def encode(args: Sequence[object]) -> dict[str, Any]:
         attachments.append(bytes(value))
         return {"_placeholder": True, "num": len(attachments) - 1}
 
-    return {"args": json.dumps(args, default=placeholder, separators=(",", ":")), "attachments": attachments}
+    return {"args": dumps(args, default=placeholder, separators=(",", ":")), "attachments": attachments}
 
 
 def decode(args: str, attachments: Sequence[bytes]) -> list[Any]:

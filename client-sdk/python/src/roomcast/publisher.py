@@ -7,11 +7,12 @@ import random
 import time
 import uuid
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, Final, Generic, Self, TypeVar
 
 import grpc
 
-from . import _checks, _payload, _retry
+from . import _checks, _green, _payload, _retry
 from ._grpc import MESSAGE_BYTES_MAX, ApiToken, Endpoints, Tls
 from ._proto import api_pb2 as api
 from ._results import Published, PublishError, RoomcastError
@@ -111,13 +112,13 @@ class _Base(Generic[_Channel]):
         if self._node == failed:
             self._node = nodes[(nodes.index(failed) + 1) % len(nodes)]
 
-    def _call(self, channel: Any, attempts: _Attempts) -> Any:
+    def _call(self, channel: Any, attempts: _Attempts, metadata: object) -> Any:
         method = channel.unary_unary(_METHOD, response_deserializer=api.PublishResponse.FromString)
-        return method(attempts.request, metadata=self._endpoints.metadata(), timeout=attempts.timeout())
+        return method(attempts.request, metadata=metadata, timeout=attempts.timeout())
 
 
-class Publisher(_Base[grpc.Channel]):
-    """A blocking publisher. Threads can share it, and it can be created before a fork."""
+class Publisher(_Base[list[grpc.Channel]]):
+    """A blocking publisher. Threads and greenlets can share it, and it can be created before a fork."""
 
     def publish(
         self,
@@ -130,19 +131,35 @@ class Publisher(_Base[grpc.Channel]):
         """Publishes the event once, or raises `PublishError`. The default key is random."""
         attempts = self._attempts(rooms, event, args, exclude, key)
         while True:
-            node, channels = self._node, self._channels
-            channel = channels.get(node) or channels.setdefault(node, self._endpoints.channel(node))
+            node = self._node
             try:
-                response = self._call(channel, attempts)
+                response = _green.call(partial(self.__attempt, node, attempts, self._endpoints.metadata()))
                 return Published(response.offset, response.duplicate)
             except grpc.RpcError as error:
                 self._rotate(node)
                 time.sleep(attempts.delay_after(node, error))
 
+    def __attempt(self, node: str, attempts: _Attempts, metadata: object) -> Any:
+        """Threads share one channel per node. A greenlet borrows a channel, as `_green` requires."""
+        channels = self._channels.setdefault(node, [])
+        if not _green.library():
+            if not channels:
+                channels.append(self._endpoints.channel(node))
+            return self._call(channels[0], attempts, metadata)
+        try:
+            channel = channels.pop()
+        except IndexError:
+            channel = self._endpoints.channel(node)
+        try:
+            return self._call(channel, attempts, metadata)
+        finally:
+            channels.append(channel)
+
     def close(self) -> None:
         """Closes the connections. A later publish opens them again."""
         while self._channels:
-            self._channels.popitem()[1].close()
+            for channel in self._channels.popitem()[1]:
+                channel.close()
 
     def __enter__(self) -> Self:
         return self
@@ -168,7 +185,7 @@ class AsyncPublisher(_Base[grpc.aio.Channel]):
             node, channels = self._node, self._channels
             channel = channels.get(node) or channels.setdefault(node, self._endpoints.async_channel(node))
             try:
-                response = await self._call(channel, attempts)
+                response = await self._call(channel, attempts, self._endpoints.metadata())
                 return Published(response.offset, response.duplicate)
             except grpc.RpcError as error:
                 self._rotate(node)

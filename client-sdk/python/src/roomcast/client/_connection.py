@@ -19,7 +19,7 @@ import aiohttp
 import engineio
 from socketio import packet
 
-from .. import _retry
+from .. import _payload, _retry
 from .._results import Disconnected, RoomcastError
 
 MESSAGE_BYTES_MAX = 8 << 20
@@ -41,7 +41,7 @@ def _integer(text: str) -> float:
 
 
 class _Packet(packet.Packet):  # type: ignore[misc]
-    json = SimpleNamespace(dumps=json.dumps, loads=partial(json.loads, parse_int=_integer))
+    json = SimpleNamespace(dumps=_payload.dumps, loads=partial(json.loads, parse_int=_integer))
 
 
 @dataclass(frozen=True)
@@ -147,7 +147,8 @@ class Connection:
         ack_id = next(self._ids)
         frames = self._encode(packet.EVENT, list(data), ack_id)
         result = asyncio.get_running_loop().create_future()
-        self._requests[ack_id] = _Request(result, on_ack, sum(map(len, frames)))
+        size = sum(len(frame.encode() if isinstance(frame, str) else frame) for frame in frames)
+        self._requests[ack_id] = _Request(result, on_ack, size)
         try:
             await self._send(frames)
             return await result

@@ -1,0 +1,58 @@
+"""green_worker.py LIBRARY PORT NAMESPACE TOKEN: publishes in a worker that is patched after its fork.
+
+The worker reaches the node through its own greenlets, so a publish that blocks them cannot succeed.
+"""
+
+import importlib
+import os
+import socket
+import sys
+import threading
+from typing import Any
+
+from roomcast import Publisher, PublishError
+
+library, port, namespace, secret = sys.argv[1:]
+native_thread = threading.get_native_id
+
+
+def token() -> str:
+    assert native_thread() == main_thread
+    return secret
+
+
+def copy(source: socket.socket, target: socket.socket) -> None:
+    while data := source.recv(1 << 16):
+        target.sendall(data)
+
+
+def forward(listener: socket.socket) -> None:
+    while True:
+        near, far = listener.accept()[0], socket.create_connection(("127.0.0.1", int(port)))
+        green.spawn(copy, near, far)
+        green.spawn(copy, far, near)
+
+
+def publish(number: int) -> str:
+    try:
+        return publisher.publish("room", "n", number, key=str(number % 50)).offset
+    except PublishError as error:
+        return error.code
+
+
+server = socket.create_server(("127.0.0.1", 0))
+publisher = Publisher(f"127.0.0.1:{server.getsockname()[1]}", namespace=namespace, token=token)
+if os.fork():
+    sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
+
+main_thread = native_thread()
+green: Any = importlib.import_module(library)
+if library == "gevent":
+    importlib.import_module("gevent.monkey").patch_all()
+    pool = importlib.import_module("gevent.pool").Pool()
+else:
+    green.monkey_patch()
+    pool = green.GreenPool()
+green.spawn(forward, socket.socket(fileno=server.detach()))
+with publisher:
+    print(len(set(pool.imap(publish, range(50)))), publish(50))
