@@ -16,7 +16,7 @@ import pytest
 from cluster import ROOT, Cluster, until
 from listener import Listener
 from proxy import Proxy
-from roomcast import Backend, Disconnected, Gap, Refused, RoomcastError
+from roomcast import ALL, Ack, Backend, Disconnected, Gap, Handshake, Refused, RoomcastError, on
 
 # It mixes the module's messages with those of its own stubs.
 RELEASED_PROGRAM = """
@@ -50,8 +50,6 @@ class Application(Backend):
             raise Refused("banned", "this user is banned")
         if auth.get("truncated"):
             raise Refused("banned", "\ud83d")
-        if "fail" in auth:
-            raise ConnectionError(auth["fail"])
         return "ada"
 
     async def connected(self, call: int, socket: Any) -> None:
@@ -175,18 +173,103 @@ async def test_an_error_with_a_lone_surrogate_reaches_the_client(cluster: Cluste
 async def test_the_text_of_an_exception_stays_in_the_backend(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with serving(cluster, cluster.apis) as backend:
-        async with Listener(cluster, backend.namespace) as client:
-            with pytest.raises(RoomcastError, match=r"^internal: the handler failed$"):
-                await client.call("fail", "first secret")
-            with pytest.raises(RoomcastError, match=r"^internal: the handler failed$"):
-                await client.call("repeat", "a", "not a number")
-            with pytest.raises(RoomcastError, match=r"^invalid: the event has the wrong number"):
-                await client.call("repeat")
-        with pytest.raises(Disconnected, match=r"internal: the backend failed to check the client$"):
-            await Listener(cluster, backend.namespace, auth={"fail": "second secret"}).__aenter__()
-    assert "first secret" in caplog.text
-    assert "second secret" in caplog.text
+    async with serving(cluster, cluster.apis) as backend, Listener(cluster, backend.namespace) as client:
+        with pytest.raises(RoomcastError, match=r"^internal: the handler failed$"):
+            await client.call("fail", "secret")
+        with pytest.raises(RoomcastError, match=r"^internal: the handler failed$"):
+            await client.call("repeat", "a", "not a number")
+        with pytest.raises(RoomcastError, match=r"^invalid: the event has the wrong number"):
+            await client.call("repeat")
+    assert "secret" in caplog.text
+
+
+async def test_admit_sees_the_handshake_and_keeps_the_verified_identity(cluster: Cluster) -> None:
+    seen: list[Any] = []
+
+    class Inspecting(Application):
+        async def admit(self, auth: Any, handshake: Handshake) -> None:  # type: ignore[override]
+            seen.append(handshake)
+
+        async def connected(self, call: int, socket: Any) -> None:
+            await self.emit(call, "n", socket.identity)
+
+    options = {
+        "urls": f"{cluster.urls[0]}?shop=a%20b",
+        "token": cluster.token(sub="bob", role="admin"),
+        "headers": {"X-Shop": "7", "Cookie": 'odd={"a": 1}; flag; session="a\\054b"; session=second'},
+    }
+    async with (
+        serving(cluster, cluster.apis, Inspecting) as backend,
+        Listener(cluster, backend.namespace, **options) as client,
+    ):
+        await client.expect("bob")
+    assert (seen[0].headers["x-shop"], seen[0].query["shop"], seen[0].claims["role"]) == ("7", "a b", "admin")
+    assert seen[0].cookies == {"odd": '{"a": 1}', "session": "a,b"}
+
+
+class Named(Application):
+    @on("my event")
+    @on("my:event")
+    def on_mine(self, call: int, socket: str, *args: object) -> Ack:
+        return Ack(*args)
+
+    async def on_quit(self, call: int, socket: str) -> None:
+        await self.emit(call, "n", "for the others", to=ALL, exclude=socket)
+        await self.emit(call, "n", b"bye")
+        await self.disconnect(call)
+
+
+class CatchAll(Named):
+    @on("*")
+    def on_any(self, call: int, socket: str, name: str, *args: object) -> object:
+        return name, *args
+
+
+@pytest.mark.parametrize("kind", [Named, CatchAll])
+async def test_a_backend_handles_any_name_and_emits(cluster: Cluster, kind: type[Named]) -> None:
+    async with (
+        serving(cluster, cluster.apis, kind) as backend,
+        Listener(cluster, backend.namespace) as client,
+        Listener(cluster, backend.namespace) as other,
+    ):
+        assert await client.call("my event", 1, b"2") == (1, b"2")
+        assert await client.call("my:event") is None
+        for name in ("mine", "any", "*"):
+            if kind is CatchAll:
+                # A tuple is one argument.
+                assert await client.call(name, 1) == [name, 1]
+            else:
+                with pytest.raises(RoomcastError, match=r"^unknown_event"):
+                    await client.call(name)
+        await client.emit("quit")
+        with pytest.raises(Disconnected, match=r"^server_disconnect"):
+            await client.wait()
+        assert client.values == [b"bye"]
+        await other.expect("for the others")
+        with pytest.raises(ValueError, match="expected to="):
+            await backend.emit(0, "n")
+
+
+async def test_a_subclass_may_use_the_names_of_later_methods(cluster: Cluster) -> None:
+    class Mixin:
+        emit: Any = "own"
+
+    class Released(Application, Mixin):
+        stop: Any = None
+        leave: Any = None
+        disconnect: Any = None
+
+        async def admit(self, auth: Any, identity: str = "ada") -> str:
+            return identity
+
+        def on_name(self, call: int, socket: str) -> object:
+            return self.emit
+
+    async with (
+        serving(cluster, cluster.apis, Released) as backend,
+        Listener(cluster, backend.namespace) as client,
+    ):
+        assert await client.call("name") == "own"
 
 
 async def test_an_oversized_acknowledgement_fails_only_its_call(cluster: Cluster) -> None:

@@ -9,11 +9,12 @@ names a file whose first line is one. The package `roomcast` is in client-sdk/py
 
 import asyncio
 import re
+import signal
 import sys
 from typing import Any
 
 import grpc
-from roomcast.backend import Backend, Refused, event
+from roomcast.backend import Backend, Handshake, Refused, event
 
 NAME = re.compile(r"[\w .-]{1,24}")
 
@@ -26,7 +27,9 @@ class Chat(Backend):
         super().__init__()
         self.identities: dict[str, str] = {}  # By socket; told anew when sockets are bound to us.
 
-    def admit(self, auth: Any) -> str:
+    def admit(self, auth: Any, handshake: Handshake) -> str | None:
+        if handshake.claims:
+            return None  # The client keeps the identity of its verified token.
         name = auth.get("identity")
         if isinstance(name, str) and NAME.fullmatch(name):
             return name
@@ -51,17 +54,19 @@ class Chat(Backend):
         if line["room"].startswith("@"):
             raise Refused("forbidden", "whisper to one person")
         line = {**line, "nick": self.identities[socket]}  # Nobody speaks for somebody else.
+        # Unlike with emit(), this key belongs to the client's identity.
         emit = {"target": {"rooms": [line["room"]]}, "event": event("chat", line), "key": key}
         return {"ok": True, "offset": await self.operate(call, emit=emit)}
 
     async def on_whisper(self, call: int, socket: str, name: str, text: str) -> object:
-        said = event("whisper", {"from": self.identities[socket], "text": text})
-        emit = {"target": {"rooms": [f"@{name}"]}, "event": said}
-        return {"ok": True, "offset": await self.operate(call, emit=emit)}
+        said = {"from": self.identities[socket], "text": text}
+        return {"ok": True, "offset": await self.emit(call, "whisper", said, to=f"@{name}")}
 
 
 if __name__ == "__main__":
+    chat = Chat()
+    signal.signal(signal.SIGTERM, chat.stop)
     try:
-        asyncio.run(Chat().run(sys.argv[1:] or ["127.0.0.1:4001"]))
+        asyncio.run(chat.run(sys.argv[1:] or ["127.0.0.1:4001"]))
     except grpc.aio.AioRpcError as error:
         sys.exit(f"chat.py: {error.details()}; ROOMCAST_API_TOKEN_FILE has to name a file with a token")

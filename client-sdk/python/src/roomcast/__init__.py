@@ -7,12 +7,13 @@
 
 from ._grpc import Tls
 from ._results import Disconnected, Published, PublishError, RoomcastError
-from .backend import Backend, Refused
+from .backend import Ack, Backend, Handshake, Refused, on
 from .client import Client, Event, FileStore, Gap, Store
 from .publisher import ALL, AsyncPublisher, Publisher
 
 __all__ = [
     "ALL",
+    "Ack",
     "AsyncPublisher",
     "Backend",
     "Client",
@@ -20,6 +21,7 @@ __all__ = [
     "Event",
     "FileStore",
     "Gap",
+    "Handshake",
     "PublishError",
     "Published",
     "Publisher",
@@ -27,4 +29,5 @@ __all__ = [
     "RoomcastError",
     "Store",
     "Tls",
+    "on",
 ]

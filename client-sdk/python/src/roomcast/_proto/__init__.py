@@ -24,7 +24,7 @@ def message_classes(file: str) -> dict[str, type[Message]]:
 
 def adopt(value: Any) -> Any:
     """Converts the messages of an application's own stubs, also inside dictionaries."""
-    if isinstance(value, Message):
+    if isinstance(value, Message) and value.DESCRIPTOR.file.pool is not _POOL:
         own = GetMessageClass(_POOL.FindMessageTypeByName(value.DESCRIPTOR.full_name))
         return own.FromString(value.SerializeToString())
     if isinstance(value, dict):

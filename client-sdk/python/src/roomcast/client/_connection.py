@@ -86,7 +86,12 @@ class Connection:
             logger=_transport_log,
             handle_sigint=False,
             request_timeout=CLOSE_TIMEOUT_S,
-            websocket_extra_options={"ssl": transport.ssl_context or True, "max_msg_size": MESSAGE_BYTES_MAX},
+            websocket_extra_options={
+                "ssl": transport.ssl_context or True,
+                "max_msg_size": MESSAGE_BYTES_MAX,
+                # The library's own parameter would parse the cookies, and drop them all if one is unusual.
+                "headers": dict(transport.headers),
+            },
         )
         # The library starts a task per message. They run in order because `_receive` never waits.
         self._engine.on("message", self._receive)
@@ -94,9 +99,7 @@ class Connection:
 
     async def open(self, url: str, auth: Mapping[str, object]) -> None:
         try:
-            await self._engine.connect(
-                url, dict(self._transport.headers), ["websocket"], self._transport.path
-            )
+            await self._engine.connect(url, {}, ["websocket"], self._transport.path)
         except engineio.exceptions.ConnectionError as error:
             headers = getattr(error.__context__, "headers", None) or {}
             if retry_after := _retry.seconds(headers.get("Retry-After"), per_second=1):

@@ -1,0 +1,142 @@
+"""The class from which an application derives its backend."""
+
+import enum
+import inspect
+from collections.abc import Awaitable, Iterable
+from typing import Any
+
+from .. import _checks
+from .._grpc import ApiToken, Endpoints, Tls
+from .._proto import adopt
+from .._proto import api_pb2 as api
+from .._proto import backend_pb2 as protocol
+from ..publisher import ALL, _Target
+from ._link import Link
+from ._operations import Operations, detach
+from ._values import Joined, event
+
+# A subclass for version 0.2 may use these names for its own purposes, so the package never calls them.
+_LATER_METHODS = ("disconnect", "emit", "leave", "stop")
+
+
+class _Default(enum.Enum):
+    ABSENT = enum.auto()
+
+
+class Backend:
+    """Serves one namespace.
+
+    The method `on_NAME(call, socket, *args)` handles the event NAME, and returns its acknowledgement.
+    Every method that the backend calls may be a plain function or a coroutine function.
+    Clients see the text of `Refused`. Any other exception is only logged.
+    """
+
+    namespace = "/"
+    name = "python"
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        """Keeps the later methods from hiding those of a mixin, as in `class Shop(Backend, Emitter)`."""
+        super().__init_subclass__(**options)
+        for name in _LATER_METHODS:
+            others = [vars(base)[name] for base in cls.__mro__ if base is not Backend and name in vars(base)]
+            if others and inspect.getattr_static(cls, name) is vars(Backend)[name]:
+                setattr(cls, name, others[0])
+
+    def __init__(self) -> None:
+        self.__link = Link(self)
+        self.__operations = Operations(self.__link, lambda operation: self._send(operation=operation))
+
+    def admit(self, *args: Any, **kwargs: Any) -> str | Awaitable[str | None] | None:
+        """Override it as `admit(self, auth)` or `admit(self, auth, handshake)`; see `Handshake`.
+
+        Returns the client's identity, or None to keep that of its token. Raises `Refused` to reject the
+        client. After any other exception, the client retries.
+        """
+        raise NotImplementedError("a backend must override admit()")
+
+    async def connected(self, call: int, socket: api.RemoteSocket) -> None:
+        """Called whenever a socket is bound to this backend, so possibly several times per socket."""
+
+    def disconnected(self, socket: str) -> Awaitable[None] | None:
+        """Called when a socket disconnects, and when its session expires."""
+
+    async def join(
+        self, call: int, rooms: str | Iterable[str], *, after: str | _Default | None = _Default.ABSENT
+    ) -> Joined:
+        """Joins the call's socket to rooms, and replays their retained events after the offset `after`.
+
+        With `after=None`, nothing is replayed and `complete` is false.
+        """
+        join: dict[str, object] = {"rooms": _checks.names("rooms", rooms)}
+        if after is _Default.ABSENT:
+            return {"ok": True, "offset": await self.operate(call, join=join)}
+        done = await self.__operations.run(protocol.Operation(call=call, join={**join, "after": after or ""}))
+        # A client may store this offset before the replay arrives, so it must not be that of the join.
+        return {"ok": True, "offset": after or done.offset, "complete": done.complete}
+
+    async def leave(self, call: int, rooms: str | Iterable[str]) -> None:
+        """Removes the call's socket from rooms."""
+        await self.operate(call, leave={"rooms": _checks.names("rooms", rooms)})
+
+    async def emit(
+        self,
+        call: int,
+        name: str,
+        *args: object,
+        to: str | Iterable[str] | _Target | _Default = _Default.ABSENT,
+        exclude: str | Iterable[str] = (),
+        key: str | None = None,
+    ) -> str:
+        """Emits an event once, to the call's socket or to the rooms `to`, and returns its offset.
+
+        Outside a handler, `call` is 0. A `key` is valid in the whole namespace, as a publisher's is.
+        """
+        running = self.__operations.call(call) if call else None
+        if to is _Default.ABSENT:
+            if not running:
+                raise ValueError("an emit with the call 0 has no socket; expected to=ROOMS or to=ALL")
+            to = running.socket
+        if not running and "*" in self.namespace:
+            raise ValueError(f"an emit with the call 0 needs one namespace, not the pattern {self.namespace}")
+        target = {
+            "rooms": [] if to is ALL else _checks.names("to", to),
+            "except": _checks.names("exclude", exclude, may_be_empty=True),
+        }
+        emit = protocol.Operation.Emit(target=target, event=event(name, *args), key=key)
+        # Only an emit on behalf of the server can be repeated safely through another stream.
+        operation = protocol.Operation(namespace=running.namespace if running else self.namespace, emit=emit)
+        done = await self.__operations.run_for_server(operation)
+        if running and not (done.duplicate and key and running.emitted):
+            running.emitted = done.offset
+        return done.offset
+
+    async def disconnect(self, call: int) -> None:
+        """Ends the session of the call's socket, after the earlier emits. The client does not reconnect."""
+        operation = detach(protocol.Operation(disconnect={}), self.__operations.call(call))
+        await self.__operations.run_for_server(operation)
+
+    async def operate(self, call: int, **what: Any) -> str:
+        """Runs an `Operation` of backend.proto for the call's socket, and returns its offset."""
+        return (await self.__operations.run(protocol.Operation(call=call, **adopt(what)))).offset
+
+    async def run(
+        self,
+        nodes: str | Iterable[str],
+        *,
+        token: ApiToken = None,
+        tls: Tls | None = None,
+        grace_period: float = 20,
+    ) -> None:
+        """Serves until `stop` or a cancellation. Raises gRPC's error if the token or namespace is rejected.
+
+        In each case, the started handlers first get `grace_period` seconds. A cancellation ends that wait.
+        """
+        await self.__link.run(Endpoints(nodes, token, tls), _checks.positive("grace_period", grace_period))
+
+    def stop(self, *_: object) -> None:
+        """Makes `run` return after the started handlers. Signal handlers and other threads may call it."""
+        self.__link.stop()
+
+    def _send(self, **message: Any) -> None:
+        if stream := self.__link.stream:
+            stream.send(protocol.FromBackend(**adopt(message)))
