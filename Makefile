@@ -282,9 +282,14 @@ web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client 
 web-search: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Run PROGRAMS=2000 random programs with @roomcast/client, from SEED
 	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) PROGRAMS=$(or $(PROGRAMS),2000) node test/search.test.mjs
 
+HATCH := $(abspath $(VENV))/bin/python -B -m hatchling build -d $(abspath $(WHEELS))
+
+# The wheel is built from the source distribution. The type check needs the generated stubs in the checkout too.
 $(WHEELS)/ready: $(VENV)/ready $(PYTHON_SOURCE)
 	@rm -rf $(@D)
-	cd $(PYTHON_SDK) && $(abspath $(VENV))/bin/python -B -m hatchling build -t wheel -d $(abspath $(@D))
+	cd $(PYTHON_SDK) && $(HATCH) -t wheel --hooks-only && $(HATCH) -t sdist
+	cd $(@D) && tar -xzf *.tar.gz && cd roomcast-*/ && $(HATCH) -t wheel
+	@rm -rf $(@D)/roomcast-*/
 	@touch $@
 
 $(VENV)/installed: $(WHEELS)/ready

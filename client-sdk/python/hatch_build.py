@@ -15,7 +15,10 @@ MODULE = 'from . import message_classes\n\nglobals().update(message_classes("{}.
 class Stubs(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         root = Path(self.root)
-        for name, content in generate(root.parents[1] / "proto/proto").items():
+        # The source distribution has copies of the repository's files.
+        repository = root if (root / "PKG-INFO").exists() else root.parents[1]
+        build_data["force_include"][str(repository / "LICENSE")] = "roomcast/LICENSE"
+        for name, content in generate(repository / "proto/proto").items():
             target = root / "src/roomcast/_proto" / name
             # A type check may be reading the file.
             if not target.exists() or target.read_bytes() != content:
