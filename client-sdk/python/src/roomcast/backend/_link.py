@@ -71,7 +71,8 @@ class Link:
     async def run(self, endpoints: Endpoints, grace_period: float) -> None:
         if self._loop:
             # The application may start the next run without waiting for the one that it has cancelled.
-            if not self._stopping:
+            await asyncio.sleep(0)
+            if self._loop and not self._stopping:
                 raise RuntimeError("this backend is already running; create another one")
             await self._until(lambda: not self._loop)
         self._changed, self._loop = asyncio.Event(), asyncio.get_running_loop()

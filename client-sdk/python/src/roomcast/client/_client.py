@@ -158,14 +158,13 @@ class Client:
         key = uuid.uuid4().hex if key is None else key
         excluded = _checks.names("exclude", exclude, may_be_empty=True)
         target = {"rooms": _checks.names("rooms", rooms), "except": excluded, "key": key}
-        sessions: set[str | None] = set()
+        key_scopes: set[int] = set()
         may_be_applied = False
 
         async def attempt(connection: Connection) -> Any:
             nonlocal may_be_applied
-            sessions.add(self._session.id)
-            # Without an identity, a key is valid only in its session.
-            if len(sessions) > 1 and not self._session.has_identity:
+            key_scopes.add(self._session.user.key_scope)
+            if len(key_scopes) > 1:
                 return None
             try:
                 return await connection.request("publish", target, event, *args)

@@ -5,6 +5,7 @@ events instead, without advancing its position. Once it is empty, the client rec
 """
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
@@ -12,10 +13,14 @@ from typing import NamedTuple
 from .._callbacks import resolve
 from ._events import Event, Gap
 from ._position import Position
-from ._store import Store
+from ._store import Store, save
 
 # The approximate memory of a queued event in addition to its payload.
 EVENT_OVERHEAD_BYTES = 1024
+# After a slower handler or store, the connection may read ahead.
+SLOW_STEP_S = 0.002
+# The connection is idle if it has read no event in this many iterations of the event loop.
+IDLE_ITERATIONS = 8
 
 Reply = Callable[[object], Awaitable[None]]
 
@@ -39,6 +44,7 @@ class Inbox:
         self._store = store
         self._bytes_free = bytes_max
         self._queue = asyncio.Queue[_Item]()
+        self._idle_iterations = 0
         self._stopping = False
         self._runs_handlers = True
 
@@ -56,6 +62,7 @@ class Inbox:
         self._put(_Item(position, partial(self._on_gap, gap) if gap else None))
 
     def add(self, event: Event, resume: str | None, reply: Reply | None, size: int) -> None:
+        self._idle_iterations = 0
         self.discarding |= self._bytes_free <= 0
         if self.discarding:
             return
@@ -87,12 +94,13 @@ class Inbox:
     async def run(self) -> None:
         while True:
             item = await self._queue.get()
+            start = time.monotonic()
             if item.handle:
                 if not self._runs_handlers:
                     return
                 await resolve(item.handle())
             if self._store is not None:
-                await resolve(self._store.save(item.position.encode(self._namespace)))
+                await save(self._store, item.position.encode(self._namespace))
             self.handled = item.position
             self._bytes_free += item.size
             if self._queue.empty():
@@ -100,7 +108,20 @@ class Inbox:
                     return
                 if self.discarding:
                     self.drained.set()
-            # A backlog must not starve the connection's heartbeat.
+            await self._let_connection_read(time.monotonic() - start)
+
+    async def _let_connection_read(self, step_s: float) -> None:
+        """Gives the connection as much time as the last step, which may have blocked the event loop.
+
+        Reading one packet takes several iterations of the loop. With a blocking step in each iteration,
+        acknowledgements and heartbeats would wait until the whole backlog is handled.
+        """
+        await asyncio.sleep(0)
+        deadline, self._idle_iterations = time.monotonic() + step_s, 0
+        while (
+            step_s > SLOW_STEP_S and self._idle_iterations < IDLE_ITERATIONS and time.monotonic() < deadline
+        ):
+            self._idle_iterations += 1
             await asyncio.sleep(0)
 
     def _put(self, item: _Item) -> None:

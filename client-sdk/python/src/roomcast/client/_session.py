@@ -19,12 +19,17 @@ from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import epoch_of, is_offset
 from ._rooms import Rooms
+from ._user import User
 
 CONNECT_TIMEOUT_S = 10
 FINISH_TIMEOUT_S = 5
 ACK_INTERVAL_S = 1
 ACK_TIMEOUT_S = 5
 RENEWAL_INTERVAL_S = 1
+# A shorter connection without events counts as a failed attempt, as when a backend's connect handler fails.
+STABLE_S = 1
+
+_MSGPACK = "the node cannot read the connect and probably uses msgpack; expected a node with --parser json"
 
 Token = str | Callable[[], str | Awaitable[str]] | None
 
@@ -49,6 +54,7 @@ class Session:
         self.error: Disconnected | None = None
         self.last_failure = "no node has responded"
         self.changed = asyncio.Event()
+        self.user = User()
         self._urls = urls
         self._transport = transport
         self._inbox = inbox
@@ -66,23 +72,28 @@ class Session:
         """The open connection, once it has a session with all rooms."""
         return self._ready if self._ready and not self._ready.ended.is_set() else None
 
-    @property
-    def has_identity(self) -> bool:
-        return bool(self._auth.get("token") or self._auth.get("identity"))
-
     async def run(self) -> Disconnected:
         """Connects to one node after the other, until the server rejects or disconnects the client."""
         delays = _retry.delays()
         urls = itertools.cycle(random.sample(self._urls, len(self._urls)))
         # A draining node names a retry time too, which must not delay the move to another node.
         retry_at: dict[str, float] = {}
+        unusable: set[str] = set()
         while True:
             if (url := next(urls)) in retry_at:
                 await asyncio.sleep(retry_at.pop(url) - time.monotonic())
             connection = Connection(self._transport, self._receive)
+            start, resume = time.monotonic(), self._inbox.received.resume
             try:
                 await _first(self._serve(connection, url), connection.ended.wait())
                 self.last_failure = f"{url}: the connection was lost"
+                if connection.rejects_json:
+                    self.last_failure = f"{url}: {_MSGPACK}"
+                    unusable.add(url)
+                    if unusable.issuperset(self._urls):
+                        connection.error = Disconnected("unsupported_parser", self.last_failure)
+                else:
+                    unusable.discard(url)
             except Exception as error:  # noqa: BLE001 - the token callbacks can raise anything
                 self.last_failure = f"{url}: {error!r}"
                 if isinstance(error, RoomcastError):
@@ -101,7 +112,8 @@ class Session:
                     self._inbox.stop()
                 return connection.error
             _logger.log(logging.INFO if connection is self._ready else logging.WARNING, self.last_failure)
-            if connection is self._ready:
+            was_useful = time.monotonic() - start > STABLE_S or self._inbox.received.resume != resume
+            if connection is self._ready and was_useful:
                 delays = _retry.delays()
             await asyncio.sleep(next(delays))
 
@@ -111,7 +123,9 @@ class Session:
         self._token_expiring.clear()
         self._inbox.resume()
         async with asyncio.timeout(self._timeout):
-            await self._fetch_token()
+            if not await self._fetch_token(connection):
+                return
+        self.user.connects_with(self._auth, self._transport.headers)
         position = self._inbox.received
         resume = {"pid": position.pid, "offset": position.resume} if position.pid else {}
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
@@ -132,9 +146,16 @@ class Session:
         self.changed.set()
         await _first(self._inbox.drained.wait(), self._renew(connection), self._report_progress(connection))
 
-    async def _fetch_token(self) -> None:
+    async def _fetch_token(self, connection: Connection) -> bool:
+        """Ends the connection and returns False if the token is that of another user."""
         if self._token is not None:
             self._auth["token"] = await resolve(self._token()) if callable(self._token) else self._token
+        try:
+            self.user.check_token(self._auth.get("token"))
+        except Disconnected as error:
+            connection.end(error)
+            return False
+        return True
 
     async def _renew(self, connection: Connection) -> None:
         """Retries until the node accepts a new token or closes the connection."""
@@ -143,7 +164,8 @@ class Session:
             self._token_expiring.clear()
             retry_after = None
             try:
-                await self._fetch_token()
+                if not await self._fetch_token(connection):
+                    return
                 if (token := self._auth.get("token")) == accepted:
                     # The application may cache its token.
                     self._token_expiring.set()
@@ -195,6 +217,7 @@ class Session:
         # A durable subscriber's events end with an offset after the metadata.
         name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
         if name == "roomcast:session":
+            self.user.begin_session(args[0], meta)
             self._begin_session(args[0], meta["resume"])
         elif name == "roomcast:token_expiring":
             self._token_expiring.set()

@@ -1,9 +1,12 @@
 """Keeps a client's position across restarts of its process."""
 
+import asyncio
 import os
 from collections.abc import Awaitable
 from pathlib import Path
 from typing import Protocol
+
+from .._callbacks import resolve
 
 
 class Store(Protocol):
@@ -41,3 +44,16 @@ class FileStore:
                 file.flush()
                 os.fsync(file.fileno())
         os.replace(temporary, self._path)
+
+
+async def save(store: Store, position: str) -> None:
+    """An application's store stays on the event loop, where it can share a transaction with the handler."""
+    if type(store) is not FileStore:
+        return await resolve(store.save(position))
+    saving = asyncio.get_running_loop().run_in_executor(None, store.save, position)
+    try:
+        await asyncio.shield(saving)
+    except asyncio.CancelledError:
+        # The next client must find the position, and no other writer.
+        await saving
+        raise
