@@ -17,7 +17,7 @@ const waitingNode = () => [ROOMCAST_BIN, "serve", "--backend-policies", "/=wait"
 /** The commands of each kind. As in Socket.IO, a socket stays connected if its `connection` listener fails in Node.js. */
 const KINDS = {
   node: { node: waitingNode, application: [process.execPath, path("applications/node.mjs")], keepsFailedSocket: true },
-  python: { node: waitingNode, application: [PYTHON, "-B", path("applications/python.py")] },
+  python: { node: waitingNode, application: [PYTHON, "-B", path("applications/python.py")], hidesRecovery: true },
   webhook: {
     node: (hooks) => [ROOMCAST_BIN, "serve", "--webhooks", `/=http://${hooks}/`],
     application: [process.execPath, path("applications/webhook.mjs")],

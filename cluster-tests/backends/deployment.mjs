@@ -52,7 +52,7 @@ export class Deployment {
     return this.nodes.find(({ isUp }) => isUp);
   }
 
-  /** The node of the application's stream, if it has one. */
+  /** The node of the application's stream. Webhooks and embedded handlers have no stream, so any node will do. */
   get applicationNode() {
     return this.nodes.find(({ api }) => api === this.api.lastTarget) ?? this.firstNode;
   }
@@ -95,9 +95,9 @@ export class Deployment {
   }
 
   /** Returns an unmodified client. `seen` has everything that it received. */
-  client(name, node = undefined) {
+  client(name, node = undefined, options = {}) {
     const socket = io(`http://${at(node?.client ?? this.front.port)}`, {
-      auth: { name }, query: { name }, forceNew: true, transports: ["websocket"], reconnectionDelayMax: 1000,
+      auth: { name }, query: { name }, forceNew: true, transports: ["websocket"], reconnectionDelayMax: 1000, ...options,
     });
     socket.seen = [];
     socket.io.on("packet", (packet) => socket.seen.push(packet));

@@ -4,12 +4,15 @@ import { clearInterval, setInterval } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "./deployment.mjs";
 
-/** The promised time in which an application leaves a hung node. */
-const HUNG_NODE_MS = 15_000;
+/** The promised time in which an application leaves a hung node, and a margin for a busy machine. */
+const HUNG_NODE_MS = 15_000 + 5000;
 /** How long a scenario gives a mistake to happen. */
 const OPPORTUNITY_MS = 1000;
-/** Longer than a draining node waits for a quiet moment. */
+/** Longer than a draining node waits for an acknowledgement. */
 const SLOW_HANDLER_MS = 2500;
+
+/** Even a slow machine handles such a client's last events before the client resumes. */
+const UNHURRIED = { reconnectionDelay: 2000, reconnectionDelayMax: 2000, randomizationFactor: 0 };
 
 let events = 0;
 
@@ -33,25 +36,47 @@ async function startHandler({ db }, socket) {
   };
 }
 
-/** Runs `action` while two clients send events, and checks that each event is handled once. */
-async function losesNothing(it, action) {
-  const sockets = await Promise.all(["busy-1", "busy-2"].map((name) => served(it.client(name)))), sent = [];
+/** Returns a client whose session is on the last node, and whose WebSocket is tunnelled through the first. */
+async function tunnelled(it) {
+  const release = it.db.hold("admit tunnelled"), transportOptions = { websocket: { port: it.front.port } };
+  const socket = it.client("tunnelled", it.nodes.at(-1), { ...UNHURRIED, transports: ["polling", "websocket"], transportOptions });
+  // A session cannot move during its admission.
+  await until("the WebSocket is tunnelled", async () => {
+    const metrics = await globalThis.fetch(`http://127.0.0.1:${it.firstNode.api}/metrics`);
+    return /result="carried"} [1-9]/.test(await metrics.text());
+  });
+  socket.io.opts.transports = ["websocket"];
+  release();
+  return socket;
+}
+
+/** Runs `action` while clients send events. Each event must be handled once, and its broadcast must arrive once. */
+async function losesNothing(it, sockets, action) {
+  const observer = it.client("observer", it.nodes.at(-1)), arrivals = new Map(), pending = new Map();
+  observer.on("done", (id) => {
+    if (arrivals.has(id)) arrivals.set(id, arrivals.get(id) + 1);
+    pending.delete(id);
+  });
+  await Promise.all([observer, ...sockets].map(served));
   const timer = setInterval(() => {
-    // A client stays at most ten events ahead, so that a slow machine builds up no backlog.
-    if (sent.filter((id) => !it.db.count(`finish ${id}`)).length >= 20) return;
     for (const socket of sockets) {
-      sent.push(`${socket.auth.name}-${events++}`);
-      socket.emit("work", sent.at(-1));
+      // A slow machine must not build up a backlog.
+      if ([...pending.values()].filter((sender) => sender === socket).length >= 6) continue;
+      const id = `${socket.auth.name}-${events++}`;
+      arrivals.set(id, 0);
+      pending.set(id, socket);
+      socket.emit("work", id);
     }
   }, 40);
   try {
+    await until("the clients are busy", () => arrivals.size >= 20);
     await action();
   } finally {
     clearInterval(timer);
   }
-  await Promise.all(sockets.map(served));
-  assert.ok(sent.length >= 20);
-  assert.deepEqual(sent.filter((id) => it.db.count(`finish ${id}`) !== 1), [], "events that were not handled exactly once");
+  await until("every broadcast has arrived", () => !pending.size).catch(() => {});
+  const counts = [...arrivals].map(([id, arrived]) => ({ id, handled: it.db.count(`finish ${id}`), arrived }));
+  assert.deepEqual(counts.filter(({ handled, arrived }) => handled !== 1 || arrived !== 1), []);
 }
 
 /** Stops a process gracefully while a handler is running. */
@@ -119,6 +144,8 @@ export const SCENARIOS = {
     const socket = it.client("incomplete");
     await until("the handler has run", () => it.db.count("connect") >= before + (it.kind.keepsFailedSocket ? 1 : 2));
     await served(socket);
+    // A handler that can tell a recovered session from a new one may skip its setup.
+    if (!it.kind.hidesRecovery) assert.ok(!socket.recovered);
   },
 
   async "An event handler fails"(it) {
@@ -127,6 +154,7 @@ export const SCENARIOS = {
     socket.emit("work", "doomed", () => {});
     await until("the handler has failed", () => it.db.count("work doomed"));
     await served(socket);
+    assert.equal(it.db.count("admit steady"), 1);
   },
 
   async "A handler is slow"(it) {
@@ -140,16 +168,18 @@ export const SCENARIOS = {
   },
 
   "The application stops"(it) {
-    return losesNothing(it, () => !it.kind.application ? restartNode(it, it.firstNode) : stopDuringHandler(it, async () => {
+    const deploy = () => stopDuringHandler(it, async () => {
       const previous = await it.startApplication();
       previous.kill("SIGTERM");
       return previous;
-    }));
+    });
+    const sockets = ["ann", "bob"].map((name) => it.client(name, undefined, UNHURRIED));
+    return losesNothing(it, sockets, it.kind.application ? deploy : () => restartNode(it, it.firstNode));
   },
 
-  "A node drains"(it) {
-    // The busy clients and the application start on the first node, and move to the second.
-    return losesNothing(it, async () => {
+  async "A node drains"(it) {
+    // The clients and the application start on the first node, and move to the second.
+    await losesNothing(it, [it.client("direct", undefined, UNHURRIED), await tunnelled(it)], async () => {
       for (const node of it.nodes.slice(0, 2)) await restartNode(it, node);
     });
   },

@@ -34,9 +34,10 @@ async fn admit(connect: Connect, next: ConnectNext) -> Result<Admission, Rejecti
     next.run(connect).await
 }
 
-async fn work(_: Socket, id: String) -> Result<Reply<String>, Refusal> {
+async fn work(socket: Socket, id: String) -> Result<Reply<String>, Refusal> {
     query(&format!("work {id}")).await?;
     query(&format!("finish {id}")).await?;
+    socket.broadcast().emit("done", &id).await?;
     Ok(Reply(id))
 }
 

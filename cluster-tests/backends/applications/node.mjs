@@ -23,6 +23,7 @@ io.on("connection", async (socket) => {
   socket.on("work", async (id, acknowledge) => {
     await query(`work ${id}`);
     await query(`finish ${id}`);
+    socket.broadcast.emit("done", id);
     acknowledge?.(id);
   });
   await query("connect");

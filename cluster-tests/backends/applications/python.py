@@ -4,7 +4,7 @@ import asyncio
 import os
 import signal
 
-from roomcast.backend import Backend, Refused
+from roomcast import ALL, Backend, Refused
 
 
 async def query(step):
@@ -29,6 +29,7 @@ class Application(Backend):
     async def on_work(self, call, socket, event_id):
         await query(f"work {event_id}")
         await query(f"finish {event_id}")
+        await self.emit(call, "done", event_id, to=ALL)
         return event_id
 
 

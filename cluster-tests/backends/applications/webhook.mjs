@@ -10,7 +10,7 @@ async function handle({ type, auth, args }) {
   if (type !== "event") return {};
   await query(`work ${args[0]}`);
   await query(`finish ${args[0]}`);
-  return { answer: args };
+  return { operations: [{ emit: { rooms: [], event: "done", args } }], answer: args };
 }
 
 await query("start");

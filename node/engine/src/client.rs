@@ -29,7 +29,7 @@ static BARE_ORDER: [HeaderName; 3] = [HOST, SEC_WEBSOCKET_VERSION, SEC_WEBSOCKET
 #[repr(u8)]
 pub enum ClientKind {
     /// Not detected: the session was not opened on a client port, it was opened by an older node,
-    /// or offsets are enabled for all clients.
+    /// or offsets are enabled for all clients and it is not the JavaScript library.
     #[default]
     Unjudged = 0,
     /// A client that sends `roomcast=1`, as `roomcast-client` does.
@@ -87,7 +87,8 @@ impl ClientKind {
     }
 
     /// Whether the client is the JavaScript library.
-    pub(crate) const fn is_javascript(self) -> bool {
+    #[doc(hidden)]
+    pub const fn is_javascript(self) -> bool {
         matches!(
             self,
             Self::ScriptPolling

@@ -80,6 +80,12 @@ pub trait Handler: Send {
         true
     }
 
+    /// Whether messages that `on_message` has accepted are still being handled.
+    #[doc(hidden)]
+    fn has_backlog(&self) -> bool {
+        false
+    }
+
     /// Called exactly once, as the last call, while the transport is flushed and closed. Must
     /// return eventually, because the session task waits for it.
     async fn on_close(&mut self, reason: CloseReason);

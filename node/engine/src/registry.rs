@@ -3,9 +3,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_types::limits;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::close::CloseReason;
@@ -14,6 +17,9 @@ use super::sid::Sid;
 
 /// The locks are held briefly, but every handshake and every close takes one.
 const SHARD_COUNT: usize = 64;
+/// The time after which a draining session is closed regardless.
+const OVERDUE: Duration =
+    limits::DRAIN_BACKLOG_DEADLINE.saturating_add(limits::DRAIN_READ_DEADLINE);
 
 /// The open sessions of a node.
 #[derive(Debug)]
@@ -25,6 +31,8 @@ pub struct Registry {
     /// Sessions that moved to other nodes, oldest first. Distinguishes a late request for a moved
     /// session from a request for an unknown one.
     moved: Mutex<VecDeque<Sid>>,
+    /// Whether the node drains. Each tunnel to another node's session has a receiver.
+    tunnels: watch::Sender<bool>,
 }
 
 /// The rate at which a drain closes sessions, so that reconnects do not overload other nodes.
@@ -43,6 +51,7 @@ impl Registry {
             shards,
             count: AtomicUsize::new(0),
             moved: Mutex::default(),
+            tunnels: watch::Sender::new(false),
         }
     }
 
@@ -80,7 +89,8 @@ impl Registry {
         let per_second = u128::from(pace.sessions_per_second.max(1));
         let mut started: u128 = 0;
         let mut draining = VecDeque::new();
-        while self.count() > 0 {
+        self.tunnels.send_replace(true);
+        while self.count() > 0 || !self.tunnels.is_closed() {
             for session in self.sessions() {
                 if session.is_closed() || session.is_draining() {
                     continue;
@@ -98,6 +108,22 @@ impl Registry {
             }
             close_overdue(&mut draining, reason);
             tokio::time::sleep(limits::DRAIN_STEP).await;
+        }
+    }
+
+    /// Runs a tunnel to another node's session. A drain sends `request` and waits for the tunnel.
+    pub(crate) async fn run_tunnel(&self, tunnel: BoxFuture<'_, ()>, request: BoxFuture<'_, ()>) {
+        let mut is_draining = self.tunnels.subscribe();
+        let overdue = async {
+            is_draining.wait_for(|it| *it).await.ok();
+            let deadline = Instant::now() + OVERDUE;
+            tokio::time::timeout_at(deadline, request).await.ok();
+            tokio::time::sleep_until(deadline).await;
+        };
+        tokio::select! {
+            biased;
+            () = tunnel => {}
+            () = overdue => {}
         }
     }
 
@@ -142,7 +168,7 @@ impl Registry {
 /// session open.
 fn close_overdue(draining: &mut VecDeque<(Instant, SessionHandle)>, reason: CloseReason) {
     while let Some((since, session)) = draining.front()
-        && since.elapsed() > limits::PARTING_DEADLINE + limits::DRAIN_READ_DEADLINE
+        && since.elapsed() > OVERDUE
     {
         session.close(reason);
         draining.pop_front();

@@ -488,7 +488,7 @@ async fn shut_down(
         .await
         .is_err()
     {
-        tracing::warn!("draining timed out; closing the remaining connections");
+        tracing::warn!("draining timed out; ending the remaining connections and handlers");
     }
     if let Some(backends) = backends
         && tokio::time::timeout(BACKENDS_TIMEOUT, backends.drain())

@@ -194,7 +194,7 @@ fn parse_query(shared: &Shared, uri: &Uri) -> Result<Query, HandshakeError> {
 fn client_kind<B>(shared: &Shared, request: &Request<B>, transport: Transport) -> ClientKind {
     let query = request.uri().query().unwrap_or_default();
     let kind = ClientKind::detect(query, request.headers(), transport, SystemTime::now());
-    if shared.http.offsets_to_all && !kind.takes_codes() {
+    if shared.http.offsets_to_all && !kind.takes_codes() && !kind.is_javascript() {
         return ClientKind::Unjudged;
     }
     kind

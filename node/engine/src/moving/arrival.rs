@@ -71,7 +71,10 @@ impl Engine {
                     write: Box::new(write),
                     received,
                 };
-                owner.carry(client).await;
+                let request = owner.drain_request();
+                self.registry()
+                    .run_tunnel(owner.carry(client), request)
+                    .await;
             }
             Err(OwnerLost) => {
                 debug!(?sid, "upgrade abandoned");

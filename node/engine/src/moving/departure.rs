@@ -78,6 +78,15 @@ impl RemoteProbe {
         }
     }
 
+    /// Returns a function that drains the session, for the time when the tunnel's node stops.
+    #[doc(hidden)]
+    pub fn drainer(&self) -> impl Fn() + Send + use<> {
+        let session = self.polling().session().clone();
+        move || {
+            session.request_drain();
+        }
+    }
+
     /// Continues the session over a stream that tunnels its WebSocket.
     pub async fn carry<R, W>(self, read: R, write: W)
     where

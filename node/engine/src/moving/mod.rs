@@ -17,6 +17,7 @@ use std::fmt;
 use async_trait::async_trait;
 use bytes::Bytes;
 pub use departure::{Confirmed, RemoteProbe};
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use super::handler::Adopted;
@@ -50,6 +51,12 @@ pub trait RemoteSession: Send {
 
     /// Tells the old owner that the session is established on this node.
     async fn in_place(self: Box<Self>);
+
+    /// Returns a future that asks the owner of a tunnelled session to drain it.
+    #[doc(hidden)]
+    fn drain_request(&self) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
 
     /// Tunnels the WebSocket to the owner, starting with `received`, until either side closes.
     async fn carry(self: Box<Self>, client: Carried);

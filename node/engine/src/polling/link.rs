@@ -187,6 +187,11 @@ impl PollingLink {
         free
     }
 
+    /// Whether a WebSocket is probing. The client may have paused polling and buffers its packets.
+    pub(crate) fn is_upgrading(&self) -> bool {
+        matches!(self.0.lock().transport, ActiveTransport::Probed)
+    }
+
     /// Ends a failed probe. The session stays on polling.
     pub(super) fn end_probe(&self) {
         let mut state = self.0.lock();

@@ -14,16 +14,27 @@ use tracing::debug;
 use super::Reader;
 use crate::close::CloseReason;
 use crate::handler::Handler;
+use crate::session::SessionHandle;
 use crate::transport::PacketSource;
+
+type Condition = fn(&dyn Handler) -> bool;
 
 impl<S: PacketSource> Reader<'_, S> {
     /// Returns `Draining` if the node must close the transport, and otherwise how it has ended.
     pub(super) async fn drain(&mut self) -> CloseReason {
-        let mut served = self.serve_until_quiet().await;
-        if served.is_ok() && self.handle.ask_to_close() {
-            served = self.read_until_silent(limits::RECONNECT_DEADLINE).await;
-        }
-        served.err().unwrap_or(CloseReason::Draining)
+        let draining = async {
+            let began = Instant::now();
+            self.wait_for_acks(began).await?;
+            // The client's next connection would overtake the backlog.
+            let deadline = began + limits::DRAIN_BACKLOG_DEADLINE;
+            self.serve_until(deadline, |handler| !handler.has_backlog())
+                .await?;
+            if self.handle.ask_to_close() {
+                self.read_until_silent(limits::RECONNECT_DEADLINE).await?;
+            }
+            Ok(())
+        };
+        draining.await.err().unwrap_or(CloseReason::Draining)
     }
 
     /// Handles the packets that were in flight when the node closed its side of the transport.
@@ -36,21 +47,13 @@ impl<S: PacketSource> Reader<'_, S> {
         self.read_until_silent(silence).await.ok();
     }
 
-    /// Keeps reading until no input is pending and the client has no acknowledgement outstanding.
-    /// If the client never becomes idle, stops reading and waits for the last acknowledgements.
-    async fn serve_until_quiet(&mut self) -> Result<(), CloseReason> {
-        let began = Instant::now();
-        let mut read_deadline = pin!(sleep_until(began + limits::PARTING_READS));
-        loop {
-            let packet = tokio::select! {
-                biased;
-                () = read_deadline.as_mut() => break,
-                packet = self.source.next(self.handle.outbox()) => packet,
-                () = wait_until_quiet(&mut *self.handler) => return Ok(()),
-            };
-            self.handle_packet(packet).await?;
-        }
-        let answered = wait_until_quiet(&mut *self.handler);
+    /// Waits until the client has no acknowledgement outstanding. Pauses reading from a client
+    /// that is never idle.
+    async fn wait_for_acks(&mut self, began: Instant) -> Result<(), CloseReason> {
+        let is_quiet: Condition = |handler| handler.is_quiet();
+        self.serve_until(began + limits::PARTING_READS, is_quiet)
+            .await?;
+        let answered = wait_until(self.handle, &mut *self.handler, is_quiet);
         if timeout_at(began + limits::PARTING_DEADLINE, answered)
             .await
             .is_err()
@@ -58,6 +61,26 @@ impl<S: PacketSource> Reader<'_, S> {
             debug!(sid = ?self.handle.sid(), "drain deadline passed with work in flight");
         }
         Ok(())
+    }
+
+    /// Handles packets until none is pending and `condition` holds, or until the deadline.
+    async fn serve_until(
+        &mut self,
+        deadline: Instant,
+        condition: Condition,
+    ) -> Result<(), CloseReason> {
+        let mut deadline = pin!(sleep_until(deadline));
+        loop {
+            let packet = tokio::select! {
+                biased;
+                () = deadline.as_mut() => return Ok(()),
+                packet = self.source.next(self.handle.outbox()) => packet,
+                () = wait_until(self.handle, &mut *self.handler, condition) => return Ok(()),
+            };
+            self.handle_packet(packet).await?;
+            // After the task has used up its budget, the source would look empty.
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Handles packets until none arrives for `silence`, or fails with the end of the transport.
@@ -78,8 +101,11 @@ impl<S: PacketSource> Reader<'_, S> {
     }
 }
 
-async fn wait_until_quiet(handler: &mut dyn Handler) {
-    while !handler.is_quiet() {
-        sleep(limits::PARTING_STEP).await;
+/// Waits until `condition` holds and no upgrade is in progress.
+async fn wait_until(session: &SessionHandle, handler: &mut dyn Handler, condition: Condition) {
+    let mut step = limits::PARTING_STEP;
+    while !condition(handler) || session.link().is_some_and(|link| link.is_upgrading()) {
+        sleep(step).await;
+        step = limits::DRAIN_STEP.min(step + step / 8);
     }
 }

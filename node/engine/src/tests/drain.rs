@@ -84,3 +84,19 @@ async fn a_draining_session_with_a_pending_ack_closes_at_the_deadline() {
     rig.expect_close(4001, "draining").await;
     assert_eq!(start.elapsed().as_secs(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_is_told_to_leave_after_its_backlog_or_at_the_deadline() {
+    for (messages, expected) in [(1, seconds(4)), (4, limits::DRAIN_BACKLOG_DEADLINE)] {
+        let (mut rig, start) = (rig().await, Instant::now());
+        rig.session.mark_in_namespace();
+        rig.send_text("4slow").await;
+        rig.session.request_drain();
+        for _ in 1..messages {
+            sleep(seconds(3)).await;
+            rig.send_text("4slow").await;
+        }
+        rig.expect_close(4001, "draining").await;
+        assert_eq!(start.elapsed().as_secs(), expected.as_secs());
+    }
+}

@@ -25,6 +25,7 @@ use roomcast_types::ids::Entropy;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use super::{
     Acceptor, CloseReason, Engine, EngineConfig, Frames, Handler, Handshake, Message, Refused,
@@ -49,6 +50,8 @@ struct Upper {
     session: SessionHandle,
     /// The handler is quiet once this many messages have been pushed to the client.
     owed: u64,
+    /// The message `slow` keeps the handler busy for four seconds.
+    busy_until: Option<Instant>,
 }
 
 #[async_trait]
@@ -67,6 +70,7 @@ impl Handler for Upper {
         match text.as_str() {
             "block" => self.release.notified().await,
             "ask" => self.owed = self.session.pushed_count() + 1,
+            "slow" => self.busy_until = Some(Instant::now() + seconds(4)),
             "fail" => return Err(CloseReason::Overloaded),
             text if text.starts_with("echo") => {
                 self.session.try_push(&message_frame(text)).unwrap();
@@ -83,6 +87,10 @@ impl Handler for Upper {
 
     fn is_quiet(&self) -> bool {
         self.session.pushed_count() >= self.owed
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.busy_until.is_some_and(|until| Instant::now() < until)
     }
 
     async fn on_close(&mut self, reason: CloseReason) {
@@ -109,6 +117,7 @@ impl Acceptor for Opener {
             release,
             session,
             owed: 0,
+            busy_until: None,
         })
     }
 }

@@ -403,7 +403,7 @@ impl Connecting {
     }
 
     /// Authenticates the client, if tokens are configured, and then calls the handler. A panic in
-    /// the handler rejects the client.
+    /// the handler makes the client retry.
     async fn admit(
         &self,
         auth: &Value,

@@ -71,7 +71,7 @@ async fn connect(
             Arc::clone(&handler),
             &Arc::new(Slots::default()),
             node.cluster.memory().connections.charge("/", 0),
-            tokio_util::task::TaskTracker::new().token(),
+            crate::socketio::connection::unfinished::UnfinishedSockets::default().add(),
         ),
         handler,
         connect_queue: Arc::default(),

@@ -25,12 +25,12 @@ use roomcast_proto::socketio::{Assembled, Decoder, Limits, Packet, args, v2};
 use roomcast_types::limits;
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout};
-use tokio_util::task::TaskTracker;
+use tokio::time::{Instant, sleep};
 
 use super::capacity::{Capacity, CountedConnection};
 use super::cursor::AckAllowance;
 use super::slot::{Incoming, Slot, Slots};
+use super::unfinished::UnfinishedSockets;
 use super::wrong_parser;
 use crate::auth::namespace_query;
 use crate::socketio::Answer;
@@ -62,8 +62,7 @@ pub struct Clients {
     /// Prioritizes resumes when many clients connect at once.
     connect_queue: Arc<ConnectQueue>,
     capacity: Arc<Capacity>,
-    /// The sockets whose last handler has not returned.
-    sockets: TaskTracker,
+    unfinished: UnfinishedSockets,
 }
 
 impl Clients {
@@ -89,7 +88,7 @@ impl Clients {
             event_bytes_max,
             connects,
             connect_queue: Arc::default(),
-            sockets: TaskTracker::new(),
+            unfinished: UnfinishedSockets::default(),
         });
         let application: Arc<dyn Application> = Arc::<Self>::clone(&clients);
         let events = clients.cluster.server_events();
@@ -143,16 +142,10 @@ impl Door {
         self.clients.set(clients);
     }
 
-    /// Waits, with a timeout, until the handlers of all closed connections have returned.
+    /// Waits for the handlers of all closed connections. The caller limits the time.
     pub(crate) async fn wait_for_handlers(&self) {
-        let Some(Clients { sockets, .. }) = self.clients.get().map(Arc::as_ref) else {
-            return;
-        };
-        sockets.close();
-        let waited = timeout(limits::DRAIN_HANDLERS_DEADLINE, sockets.wait()).await;
-        if waited.is_err() {
-            let sockets = sockets.len();
-            tracing::warn!(sockets, "the node stops before all handlers have returned");
+        if let Some(clients) = self.clients.get() {
+            clients.unfinished.wait().await;
         }
     }
 }
@@ -309,11 +302,15 @@ impl Handler for Client {
         self.is_quiescent()
     }
 
+    fn has_backlog(&self) -> bool {
+        self.slots.all().iter().any(|slot| slot.is_handling())
+    }
+
     async fn on_close(&mut self, reason: CloseReason) {
         if reason == CloseReason::Draining {
             // The disconnect would overtake the operations of queued events.
             let deadline = Instant::now() + limits::DRAIN_HANDLERS_DEADLINE;
-            while self.slots.all().iter().any(|it| it.is_handling()) && Instant::now() < deadline {
+            while self.has_backlog() && Instant::now() < deadline {
                 Box::pin(sleep(limits::DRAIN_STEP)).await;
             }
         }
@@ -550,8 +547,8 @@ impl Client {
         let namespace: Arc<str> = namespace.into();
         let pool = &self.session.account().memory().connections;
         let memory = pool.charge(&namespace, limits::SOCKET_BYTES);
-        let alive = self.clients.sockets.token();
-        let slot = Slot::connecting(Arc::clone(&handler), &self.slots, memory, alive);
+        let unfinished = self.clients.unfinished.add();
+        let slot = Slot::connecting(Arc::clone(&handler), &self.slots, memory, unfinished);
         self.slots.insert(Arc::clone(&namespace), Arc::clone(&slot));
         Connecting {
             cluster: Arc::clone(&self.clients.cluster),

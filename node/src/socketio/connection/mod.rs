@@ -4,6 +4,7 @@
 //! - `capacity`: divides the connections of a node between customers.
 //! - `implicit_connect`: connects a Socket.IO 2 client to the main namespace.
 //! - `slot`: passes one socket's events to its handler, in order.
+//! - `unfinished`: counts the sockets whose handlers a stopping node waits for.
 //! - `cursor`: the built-in `ack` event.
 //! - `token_renewal`: token expiry, and the built-in `token` event.
 //! - `moving`: moves a connection's sockets to another node.
@@ -16,4 +17,5 @@ pub(super) mod implicit_connect;
 pub(super) mod moving;
 pub(super) mod slot;
 pub(super) mod token_renewal;
+pub(super) mod unfinished;
 mod wrong_parser;

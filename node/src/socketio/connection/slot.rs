@@ -19,8 +19,8 @@ use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::Notify;
-use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use super::unfinished::Unfinished;
 use crate::socketio::Answer;
 use crate::socketio::handler::Event;
 use crate::socketio::handler::callbacks::SharedCallbacks;
@@ -76,8 +76,6 @@ pub(crate) struct Slot {
     siblings: Weak<Slots>,
     /// The socket's fixed cost.
     _memory: Reservation,
-    /// Makes a stopping node wait. A running handler keeps its slot alive.
-    _alive: TaskTrackerToken,
 }
 
 impl fmt::Debug for Slot {
@@ -118,6 +116,8 @@ struct Inner {
     failed: bool,
     /// How the socket ended, if it has. It can end before it is attached.
     ended: Option<Disconnection>,
+    /// A running handler keeps its slot alive, and thereby this count.
+    unfinished: Unfinished,
 }
 
 impl Inner {
@@ -139,6 +139,9 @@ impl Inner {
     fn pop(&mut self) -> Option<Queued> {
         let next = self.queue.pop_front()?;
         self.queued_bytes -= next.0.bytes();
+        if let Incoming::Disconnected { .. } = next.0 {
+            self.unfinished.finish_events();
+        }
         Some(next)
     }
 }
@@ -149,7 +152,7 @@ impl Slot {
         handler: SharedCallbacks,
         siblings: &Arc<Slots>,
         memory: Reservation,
-        alive: TaskTrackerToken,
+        unfinished: Unfinished,
     ) -> Arc<Self> {
         let inner = Inner {
             queue: VecDeque::new(),
@@ -158,6 +161,7 @@ impl Slot {
             socket: None,
             failed: false,
             ended: None,
+            unfinished,
         };
         Arc::new(Self {
             handler,
@@ -165,7 +169,6 @@ impl Slot {
             space: Notify::new(),
             siblings: Arc::downgrade(siblings),
             _memory: memory,
-            _alive: alive,
         })
     }
 
@@ -288,8 +291,9 @@ impl Slot {
             return;
         }
         metrics::disconnects(reason).increment(1);
-        if let Some(socket) = &inner.socket {
-            stop(socket, &how);
+        match &inner.socket {
+            Some(socket) => stop(socket, &how),
+            None => inner.unfinished.finish_events(),
         }
         inner.ended = Some(how);
         inner

@@ -25,14 +25,15 @@ pub const READY_WITHOUT_LEADER: Duration = Duration::from_secs(2);
 /// How long a stopping node keeps serving a connection whose client is waiting for
 /// acknowledgements. After that, it pauses reading from the connection.
 pub const PARTING_READS: Duration = Duration::from_millis(500);
-/// The total time in which such a connection must send its last acknowledgements before it is
-/// closed.
+/// The total time for which such a connection waits for its last acknowledgements.
 pub const PARTING_DEADLINE: Duration = Duration::from_secs(2);
+/// The total time in which it may work off its client's backlog before the client is told to leave.
+pub const DRAIN_BACKLOG_DEADLINE: Duration = Duration::from_secs(10);
 /// How long such a connection is still read after its client was told to leave. Later packets are
 /// dropped, and the connection is counted as `drain_read`.
 pub const DRAIN_READ_DEADLINE: Duration = Duration::from_secs(5);
-/// How long a drained connection's sockets stay connected for their queued events. After its last
-/// connection, a stopping node waits as long again for all handlers, and then logs a warning.
+/// How long a drained connection's sockets stay connected for their queued events. After the last
+/// event, a stopping node waits as long again for disconnect handlers, and then logs a warning.
 pub const DRAIN_HANDLERS_DEADLINE: Duration = Duration::from_secs(5);
 /// How often a connection that is about to close is checked.
 pub const PARTING_STEP: Duration = Duration::from_millis(2);

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use roomcast_engine::moving::{Carried, OwnerLost, RemoteSession, Taken};
 use roomcast_engine::wire::Deflate;
 use roomcast_engine::{RequestError, Sid};
@@ -133,6 +134,17 @@ impl RemoteSession for Upgrade {
         if let Ok(Some(_)) = responses.message().await {
             tracing::debug!("unexpected message from the previous owner of a moved session");
         }
+    }
+
+    fn drain_request(&self) -> BoxFuture<'static, ()> {
+        // A strong sender would keep the stream open after the client has left.
+        let steps = self.steps.downgrade();
+        Box::pin(async move {
+            if let Some(steps) = steps.upgrade() {
+                let empty = upgrade_request::Step::Data(Bytes::new());
+                steps.send(request(empty)).await.ok();
+            }
+        })
     }
 
     async fn carry(self: Box<Self>, client: Carried) {

@@ -114,11 +114,17 @@ async fn carry(probe: RemoteProbe, steps: Steps, responses: Responses) {
     }
     let (ours, theirs) = tokio::io::duplex(limits::CARRY_CHUNK_BYTES);
     let (read, write) = tokio::io::split(ours);
+    let drain = probe.drainer();
     probe.carry(read, write).await;
     let (read, write) = tokio::io::split(theirs);
     let data = |bytes| Ok(response(upgrade_response::Step::Data(bytes)));
-    let pieces = tokio_stream::StreamExt::map_while(steps, |step| match step.ok()?.step? {
-        upgrade_request::Step::Data(bytes) => Some(bytes),
+    let pieces = tokio_stream::StreamExt::map_while(steps, move |step| match step.ok()?.step? {
+        upgrade_request::Step::Data(bytes) => {
+            if bytes.is_empty() {
+                drain();
+            }
+            Some(bytes)
+        }
         _ => None,
     });
     let from_client = write_bytes(write, pieces);
