@@ -2,11 +2,13 @@
 //! for each connect.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use roomcast_proto::engineio::base64;
 use serde_json::{Map, Value};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -15,7 +17,7 @@ use crate::backoff::BackoffOptions;
 /// Fetches credentials from the application. The error is a human-readable message.
 pub(crate) type Provider = Arc<dyn Fn() -> BoxFuture<'static, Result<Value, String>> + Send + Sync>;
 
-/// A socket's credentials, for [`Client::socket_as`](crate::Client::socket_as).
+/// A socket's credentials, for [`SubscriptionBuilder::auth`](crate::SubscriptionBuilder::auth).
 ///
 /// ```
 /// use roomcast_client::Auth;
@@ -47,7 +49,8 @@ impl Auth {
     /// Calls `provider` for each connect and sends its result as `{"token": …}`.
     ///
     /// If the provider fails or takes longer than `connect_timeout`, it is retried with `backoff`.
-    /// Each failure is reported as a [`Notice::AuthFailed`](crate::Notice::AuthFailed).
+    /// [`Socket::state`](crate::Socket::state) shows the failure. The token of another user ends
+    /// the socket with [`DisconnectReason::UserChanged`](crate::DisconnectReason::UserChanged).
     pub fn fresh_token<P, F, E>(provider: P) -> Self
     where
         P: Fn() -> F + Send + Sync + 'static,
@@ -102,6 +105,28 @@ impl fmt::Debug for Auth {
 fn token_payload(token: String) -> Value {
     let members = [("token".to_owned(), Value::String(token))];
     Value::Object(Map::from_iter(members))
+}
+
+/// Reads a claim of a JWT without verifying the token.
+pub(crate) fn claim(token: &str, name: &str) -> Option<Value> {
+    let json = base64::decode_loose(token.split('.').nth(1)?.as_bytes());
+    serde_json::from_slice::<Map<_, _>>(&json)
+        .ok()?
+        .remove(name)
+}
+
+/// Calls a provider once. Catches panics, which would leave the socket waiting forever.
+pub(crate) async fn call_provider<T>(
+    call: impl Future<Output = Result<T, String>>,
+    deadline: Duration,
+) -> Result<T, String> {
+    match tokio::time::timeout(deadline, AssertUnwindSafe(call).catch_unwind()).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(_panic)) => Err("the auth provider panicked".to_owned()),
+        Err(_elapsed) => Err(format!(
+            "the auth provider did not return within {deadline:?}"
+        )),
+    }
 }
 
 /// The timeout and the backoff for calls to an auth provider.

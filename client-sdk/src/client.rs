@@ -24,8 +24,8 @@ const COMMANDS_MAX: usize = 16;
 /// A connection to a cluster, on which namespaces are multiplexed.
 ///
 /// The connection opens when the first socket is created and reconnects automatically. Dropping the
-/// client and all of its sockets and inboxes closes the connection, but the sessions remain and can
-/// be resumed with their tokens. [`Client::close`] ends the sessions.
+/// client and all of its sockets and subscriptions closes the connection, but the sessions remain
+/// and can be resumed from a checkpoint. [`Client::close`] ends the sessions.
 #[derive(Debug, Clone)]
 pub struct Client {
     /// Shared with sockets and inboxes.
@@ -64,7 +64,7 @@ impl ClientBuilder {
     /// Creates the client, without connecting yet. This must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// See [`Client::new`].
+    /// [`ClientError::NoEndpoint`], [`ClientError::Endpoint`].
     pub fn build(self) -> Result<Client, ClientError> {
         let Self {
             endpoints,
@@ -105,13 +105,11 @@ impl ClientBuilder {
 }
 
 impl Client {
-    /// Creates a client for the cluster at `endpoints`, without connecting yet.
-    ///
-    /// An endpoint is any node or load balancer, as `wss://host:port[/path/]` or, without TLS,
-    /// `ws://`. This must be called inside a tokio runtime.
+    /// Short for [`Client::builder`] with `options`.
     ///
     /// # Errors
     /// [`ClientError::NoEndpoint`], [`ClientError::Endpoint`].
+    #[doc(hidden)]
     pub fn new<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
@@ -123,6 +121,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::new`].
+    #[doc(hidden)]
     pub fn with_tls<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
@@ -131,7 +130,8 @@ impl Client {
         Self::builder(endpoints).options(options).tls(tls).build()
     }
 
-    /// Starts to configure a client. See [`Client::new`] for the endpoints.
+    /// Starts to configure a client. An endpoint is any node or load balancer, as
+    /// `wss://host:port[/path/]` or, without TLS, `ws://`.
     pub fn builder<E: AsRef<str>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         let owned = |endpoint: E| endpoint.as_ref().to_owned();
         ClientBuilder {
@@ -150,6 +150,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::Namespace`], [`ClientError::NamespaceInUse`], [`ClientError::AuthNotObject`],
     /// [`ClientError::Closed`].
+    #[doc(hidden)]
     pub fn socket(
         &self,
         namespace: &str,
@@ -163,6 +164,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::socket`].
+    #[doc(hidden)]
     pub fn socket_as(
         &self,
         auth: Auth,
@@ -219,7 +221,7 @@ impl Client {
     }
 
     /// Sends queued packets, ends the sessions in all namespaces and closes the connection, within
-    /// 2 s. Each inbox ends after its remaining notices.
+    /// 2 s. Each subscription ends after its remaining items.
     pub async fn close(&self) {
         self.command(Action::Close).await;
     }
@@ -238,6 +240,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::Endpoint`].
+    #[doc(hidden)]
     pub async fn connect_next(&self, endpoint: &str) -> Result<(), ClientError> {
         let endpoint = endpoint.parse()?;
         self.command(Action::ConnectNext(endpoint)).await;
@@ -245,6 +248,7 @@ impl Client {
     }
 
     /// The error of the most recent failed connection attempt, if any.
+    #[doc(hidden)]
     pub fn last_error(&self) -> Option<String> {
         self.handle.shared.last_error.lock().clone()
     }
@@ -259,21 +263,24 @@ impl Client {
     }
 }
 
-/// Fault injection, for testing applications that use this client.
+// Fault injection, for testing applications that use this client.
 impl Client {
     /// Drops the connection without a close handshake, and reconnects as after any loss.
+    #[doc(hidden)]
     pub async fn cut(&self) {
         self.command(Action::Cut).await;
     }
 
     /// Stops reading and writing but keeps the TCP connection open. Both sides see a network that
     /// drops all packets. The client detects this by its ping timeout.
+    #[doc(hidden)]
     pub async fn stall(&self) {
         self.command(Action::Stall).await;
     }
 
     /// Like [`Client::stall`], but reconnects without waiting for the ping timeout. The server sees
     /// the client return while its old connection still looks alive.
+    #[doc(hidden)]
     pub async fn abandon(&self) {
         self.command(Action::Abandon).await;
     }

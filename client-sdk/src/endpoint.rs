@@ -141,6 +141,10 @@ impl EndpointList {
         })
     }
 
+    pub(crate) fn all(&self) -> &[Endpoint] {
+        &self.endpoints
+    }
+
     pub(crate) fn is_forced(&self) -> bool {
         self.forced.is_some()
     }

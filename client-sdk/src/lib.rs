@@ -27,7 +27,6 @@
 //! - [`Socket`]: the sending side of a namespace, and its [`ConnectionState`].
 //! - [`Subscription`] and [`Handlers`]: the receiving side, as a stream or as typed functions.
 //! - [`OffsetStore`]: continues a subscription after a restart.
-//! - [`Inbox`]: the low-level receiving side, which yields every [`Notice`].
 //! - [`Pubsub`]: rooms, publishing, history and [`Presence`] on the server's built-in handler.
 
 mod auth;
@@ -38,6 +37,7 @@ mod endpoint;
 mod error;
 mod event;
 mod inbox;
+mod offset;
 mod options;
 mod outgoing;
 mod pubsub;
@@ -56,13 +56,18 @@ pub use backoff::BackoffOptions;
 pub use client::{Client, ClientBuilder};
 pub use endpoint::{Endpoint, EndpointOrder};
 pub use error::{AckError, ClientError, ConnectError, EmitError, RenewError};
-pub use event::{Args, Event, Notice, Responder, ResumeToken};
+pub use event::{Args, Event, Responder};
+#[doc(hidden)]
+pub use event::{Notice, ResumeToken};
+pub use offset::Offset;
 pub use options::{Acknowledgement, ClientOptions, SocketOptions};
 pub use pubsub::{
-    ErrorCode, History, HistoryQuery, Joined, LoggedEvent, Member, Members, MembersQuery, Presence,
-    PresenceMember, Publish, Published, Pubsub, PubsubError,
+    ErrorCode, History, HistoryQuery, JoinOptions, Joined, LoggedEvent, Member, Members,
+    MembersQuery, Presence, PresenceMember, Publish, Published, Pubsub, PubsubError,
 };
-pub use socket::{AckPending, Inbox, Socket};
+#[doc(hidden)]
+pub use socket::Inbox;
+pub use socket::{AckPending, Socket};
 pub use state::{Connected, ConnectionState, DisconnectReason, ResumeReport};
 pub use subscription::{
     Checkpoint, FileStore, Gap, HandlerResult, Handlers, Message, OffsetStore, Subscription,

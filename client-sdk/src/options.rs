@@ -76,6 +76,7 @@ pub struct SocketOptions {
     /// When an event counts as handled.
     pub acknowledgement: Acknowledgement,
     /// A session to resume, from an earlier connection or process.
+    #[doc(hidden)]
     pub resume: Option<ResumeToken>,
     /// The maximum number of events in the inbox. At the limit, the client stops reading for all of
     /// its namespaces until the application takes an event.
@@ -115,18 +116,13 @@ impl fmt::Debug for SocketOptions {
     }
 }
 
-/// What advances the offset from which the client resumes.
+/// When the server may consider an event delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Acknowledgement {
-    /// Taking an event from the inbox. A reconnect neither loses nor repeats events.
+    /// When the client has received the event. A reconnect neither loses nor repeats events.
     #[default]
     OnHandOver,
-    /// Only [`Socket::acknowledge`](crate::Socket::acknowledge), which gives at-least-once
-    /// delivery.
-    ///
-    /// Every event after the last acknowledged one is delivered again after a reconnect, or in
-    /// another process that has the resume token. The server counts only
-    /// [`Pubsub::ack`](crate::Pubsub::ack) as an acknowledgement, and a durable subscriber
-    /// continues from there after a crash.
+    /// When the application has [handled](crate::Subscription::commit) the event. The subscription
+    /// of a durable subscriber always works this way.
     Manual,
 }

@@ -79,6 +79,10 @@ impl SendQueue {
         Ok(())
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.packets.is_empty()
+    }
+
     /// Takes the oldest packet to hand it to the transport.
     pub(crate) fn pop(&mut self) -> Option<Outgoing> {
         let packet = self.packets.pop_front()?;

@@ -1,18 +1,21 @@
 //! Reads the arguments and the metadata of events as Rust types.
 
+use std::time::{Duration, SystemTime};
+
 use bytes::Bytes;
 use serde::de::value::SeqDeserializer;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::event::{Args, Event};
+use crate::offset::Offset;
 
 /// What the node reports about an event. A publisher cannot forge it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Meta {
     /// The event's position in the log. If `rooms` contains a joined room, this is a starting point
-    /// for [`Pubsub::join_after`](crate::Pubsub::join_after).
+    /// for [`JoinOptions::after`](crate::JoinOptions::after).
     pub offset: Option<String>,
     /// The server's timestamp in Unix milliseconds. A stored event has the same value in the
     /// history. `None` if the server is older than version 0.3.0.
@@ -27,6 +30,27 @@ pub struct Meta {
     /// server does not report this.
     #[serde(default = "is_stored_by_default")]
     pub stored: bool,
+}
+
+impl Meta {
+    /// The event's offset as a comparable value. `None` if the event is not stored.
+    pub fn position(&self) -> Option<Offset> {
+        Offset::parse(self.offset.as_deref().filter(|_| self.stored)?)
+    }
+
+    /// The server's timestamp. Clocks can move backward, so do not sort events by it.
+    pub fn time(&self) -> Option<SystemTime> {
+        from_unix_ms(self.at?)
+    }
+
+    /// Whether the API, a backend or the node has sent the event, and not a client.
+    pub fn is_from_server(&self) -> bool {
+        self.origin == "server"
+    }
+}
+
+pub(crate) fn from_unix_ms(ms: u64) -> Option<SystemTime> {
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms))
 }
 
 fn is_stored_by_default() -> bool {
@@ -46,10 +70,20 @@ pub struct Sender {
     pub data: Value,
 }
 
+impl Sender {
+    /// Decodes `data`. Use an `Option` if it can be absent.
+    ///
+    /// # Errors
+    /// The value has another type.
+    pub fn decode_data<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        T::deserialize(&self.data)
+    }
+}
+
 /// A binary value in decoded arguments. [`Event::attachment`] returns its bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub struct Attachment {
-    num: usize,
+    pub(crate) num: usize,
 }
 
 impl Event {
@@ -70,6 +104,7 @@ impl Event {
     ///
     /// Call this once, and only if the socket has `"meta": true` in its `auth`. Otherwise the last
     /// argument is the publisher's. A [`Subscription`](crate::Subscription) does both for you.
+    #[doc(hidden)]
     pub fn take_meta(&mut self) -> Option<Meta> {
         let meta = Meta::deserialize(self.args.last()?).ok()?;
         self.args.pop();
@@ -87,7 +122,7 @@ impl Args {
     }
 }
 
-fn decode<'a, T: Deserialize<'a>>(values: &'a [Value]) -> serde_json::Result<T> {
+pub(crate) fn decode<'a, T: Deserialize<'a>>(values: &'a [Value]) -> serde_json::Result<T> {
     match T::deserialize(SeqDeserializer::new(values.iter())) {
         // serde reads `()` from null, not from an empty sequence.
         Err(error) if values.is_empty() => T::deserialize(Value::Null).map_err(|_| error),

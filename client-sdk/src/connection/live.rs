@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::connection::heartbeat::Heartbeat;
 use crate::connection::write_half::{Sockets, WriteHalf};
+use crate::endpoint::Endpoint;
 use crate::options::ClientOptions;
 use crate::state::DisconnectReason;
 use crate::transport::{Message, Reader, TransportError, Writer};
@@ -20,9 +21,11 @@ pub(crate) struct OpenTransport {
     pub(crate) heartbeat: Heartbeat,
     /// Set by `Client::stall`: the transport is neither read nor written.
     pub(crate) is_stalled: bool,
-    pub(crate) endpoint: String,
+    pub(crate) endpoint: Endpoint,
     /// Whether any namespace has connected on this transport.
     pub(crate) has_connected: bool,
+    /// Whether the server has sent any Socket.IO packet.
+    pub(crate) has_responded: bool,
     /// Joins packets with their attachments.
     assembler: Assembler,
     /// Limits for packets from the server.
@@ -34,7 +37,7 @@ impl OpenTransport {
     pub(crate) fn new(
         transport: (Reader, Writer),
         open: &engineio::OpenPacket,
-        endpoint: String,
+        endpoint: Endpoint,
         options: &ClientOptions,
     ) -> Self {
         let event_bytes_max = options.message_bytes_max.saturating_mul(2);
@@ -45,6 +48,7 @@ impl OpenTransport {
             is_stalled: false,
             endpoint,
             has_connected: false,
+            has_responded: false,
             assembler: Assembler::new(event_bytes_max),
             limits: wire::limits(options.attachments_max),
         }
@@ -116,6 +120,7 @@ impl OpenTransport {
                     }
                     engineio::Packet::Ping(data) => {
                         self.heartbeat.ping(Instant::now());
+                        sockets.iter().for_each(|socket| socket.on_ping());
                         let pong = engineio::Packet::Pong(data).encode_text();
                         self.write_half.push(pong);
                         None
@@ -160,6 +165,7 @@ impl OpenTransport {
         attachments: Vec<Bytes>,
         sockets: &Sockets,
     ) -> Result<(), DisconnectReason> {
+        self.has_responded = true;
         let namespace = packet.namespace();
         let Some(socket) = sockets.iter().find(|core| core.namespace() == namespace) else {
             tracing::debug!(%namespace, "packet for a namespace without a socket");
@@ -168,7 +174,7 @@ impl OpenTransport {
         let taken = match packet {
             Packet::Connect { auth, .. } => {
                 self.has_connected = true;
-                socket.on_connect(auth.as_deref(), &self.endpoint)
+                socket.on_connect(auth.as_deref(), &self.endpoint.to_string())
             }
             Packet::Disconnect { .. } => {
                 socket.on_server_disconnect();

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::error::AckError;
 use crate::event::Args;
 use crate::pubsub::error::{ErrorCode, PubsubError};
+use crate::pubsub::join::JoinOptions;
 use crate::pubsub::response::{History, Joined, Members, Published, Response};
 use crate::resume::SessionNumber;
 use crate::socket::{AckPending, Socket};
@@ -65,13 +66,26 @@ impl Pubsub {
     ///
     /// # Errors
     /// See [`Pubsub::join`].
+    #[doc(hidden)]
     pub async fn join_after<R: Into<String>>(
         &self,
         rooms: impl IntoIterator<Item = R>,
         after: &str,
     ) -> Result<Joined, PubsubError> {
+        self.join_with(rooms, JoinOptions::new().after(after)).await
+    }
+
+    /// Joins rooms with a starting point or a room token, for the current session.
+    ///
+    /// # Errors
+    /// See [`Pubsub::join`].
+    pub async fn join_with<R: Into<String>>(
+        &self,
+        rooms: impl IntoIterator<Item = R>,
+        options: JoinOptions,
+    ) -> Result<Joined, PubsubError> {
         let rooms: Vec<String> = rooms.into_iter().map(Into::into).collect();
-        self.join_in(None, &rooms, Some(after)).await.0
+        self.join_in(None, &rooms, &options).await.0
     }
 
     /// Also returns the server's retry time.
@@ -79,14 +93,14 @@ impl Pubsub {
         &self,
         session: Option<SessionNumber>,
         rooms: &[String],
-        after: Option<&str>,
+        options: &JoinOptions,
     ) -> (Result<Joined, PubsubError>, Option<Duration>) {
         // Older nodes accept only a single name.
         let mut args = match rooms {
             [room] => vec![json!(room)],
             rooms => vec![json!(rooms)],
         };
-        args.extend(after.map(|after| json!({"after": after})));
+        args.extend(options.to_json());
         let (response, retry_after) = self.attempt(session, "join", args.into()).await;
         (response.and_then(Response::decode), retry_after)
     }
@@ -162,6 +176,7 @@ impl Pubsub {
     ///
     /// # Errors
     /// See [`Pubsub::join`].
+    #[doc(hidden)]
     pub async fn ack(&self, offset: &str) -> Result<(), PubsubError> {
         self.request("ack", Args::from(offset)).await?;
         Ok(())
@@ -313,6 +328,7 @@ pub struct HistoryQuery {
 enum HistoryStart {
     Oldest,
     After(String),
+    Before(String),
     /// With the newest n events.
     Last(u32),
 }
@@ -330,6 +346,15 @@ impl HistoryQuery {
     pub fn after(offset: impl Into<String>) -> Self {
         Self {
             start: HistoryStart::After(offset.into()),
+            limit: None,
+        }
+    }
+
+    /// The newest events before `offset`, still oldest first. To scroll further back, pass the
+    /// page's [`offset`](History::offset) while [`more`](History::more) is true.
+    pub fn before(offset: impl Into<String>) -> Self {
+        Self {
+            start: HistoryStart::Before(offset.into()),
             limit: None,
         }
     }
@@ -355,6 +380,9 @@ impl HistoryQuery {
             HistoryStart::Oldest => {}
             HistoryStart::After(offset) => {
                 query.insert("after".to_owned(), offset.into());
+            }
+            HistoryStart::Before(offset) => {
+                query.insert("before".to_owned(), offset.into());
             }
             HistoryStart::Last(count) => {
                 query.insert("last".to_owned(), count.into());

@@ -96,16 +96,6 @@ impl Pubsub {
             _registration: registration,
         })
     }
-
-    /// Sets the status that member lists show for this socket. Null removes it. The status belongs
-    /// to the session, so set it again after a [`Gap`](crate::Gap).
-    ///
-    /// # Errors
-    /// See [`Pubsub::join`].
-    pub async fn set_status(&self, status: impl Into<Value>) -> Result<(), PubsubError> {
-        self.request("status", Args::new().json(status)).await?;
-        Ok(())
-    }
 }
 
 /// Ends the subscription when dropped.

@@ -1,12 +1,16 @@
 //! Parses the server's responses: `{"ok":true,…}` or `{"ok":false,"error":…}`.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::event::Args;
+use crate::offset::Offset;
 use crate::pubsub::error::{ErrorCode, PubsubError};
+use crate::typed::{Attachment, decode, from_unix_ms};
 
 /// The result of a join with a starting point.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -15,7 +19,7 @@ use crate::pubsub::error::{ErrorCode, PubsubError};
 pub struct Joined {
     /// The rooms' events after this offset follow, once and in order.
     pub offset: String,
-    /// Whether every event after the starting point is replayed.
+    /// Whether every event after the starting point is replayed. False without a starting point.
     #[serde(default)]
     pub complete: bool,
 }
@@ -57,6 +61,31 @@ pub struct Member {
     pub data: Value,
 }
 
+impl Member {
+    /// False while the member is disconnected, but can still recover its session.
+    pub fn is_connected(&self) -> bool {
+        self.state == "connected"
+    }
+
+    /// The member's identity, if it has one.
+    pub fn identity(&self) -> Option<&str> {
+        self.identity.as_str()
+    }
+
+    /// When the member last connected or lost its connection.
+    pub fn since(&self) -> Option<SystemTime> {
+        from_unix_ms(self.since.as_u64()?)
+    }
+
+    /// Decodes `data`. Use an `Option` if it can be absent.
+    ///
+    /// # Errors
+    /// The value has another type.
+    pub fn decode_data<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        T::deserialize(&self.data)
+    }
+}
+
 /// A page of a room's events, oldest first.
 #[derive(Debug, Clone, PartialEq)]
 pub struct History {
@@ -64,12 +93,19 @@ pub struct History {
     pub events: Vec<LoggedEvent>,
     /// Whether all of the room's events after the requested start are still retained.
     pub complete: bool,
-    /// Whether the limit truncated the page.
+    /// Whether the limit truncated the page. With `before`: whether older events are retained.
     pub more: bool,
     /// Where the next page or a live view starts.
     pub offset: String,
     /// Binary attachments, by the numbers of the placeholders in the events' arguments.
     pub attachments: Vec<Bytes>,
+}
+
+impl History {
+    /// The bytes of a binary argument. `None` if the publisher only imitated a placeholder.
+    pub fn attachment(&self, attachment: Attachment) -> Option<&Bytes> {
+        self.attachments.get(attachment.num)
+    }
 }
 
 /// One event of a room's history.
@@ -83,6 +119,26 @@ pub struct LoggedEvent {
     pub args: Vec<Value>,
     /// When the event was logged, in the server's format.
     pub at: Value,
+}
+
+impl LoggedEvent {
+    /// Decodes the arguments as a tuple, like [`Event::decode`](crate::Event::decode).
+    ///
+    /// # Errors
+    /// The number or the types of the arguments differ.
+    pub fn decode<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        decode(&self.args)
+    }
+
+    /// The event's offset as a comparable value. `None` if the server is not Roomcast.
+    pub fn position(&self) -> Option<Offset> {
+        Offset::parse(&self.offset)
+    }
+
+    /// When the event was logged.
+    pub fn time(&self) -> Option<SystemTime> {
+        from_unix_ms(self.at.as_u64()?)
+    }
 }
 
 /// A successful response.

@@ -25,6 +25,29 @@ pub struct PresenceMember {
     pub status: Value,
 }
 
+impl PresenceMember {
+    /// False while the member is disconnected, but can still recover its session.
+    pub fn is_connected(&self) -> bool {
+        self.state == "connected"
+    }
+
+    /// Decodes `data`. Use an `Option` if it can be absent.
+    ///
+    /// # Errors
+    /// The value has another type.
+    pub fn decode_data<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        T::deserialize(&self.data)
+    }
+
+    /// Decodes `status`. Use an `Option` if it can be absent.
+    ///
+    /// # Errors
+    /// The value has another type.
+    pub fn decode_status<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        T::deserialize(&self.status)
+    }
+}
+
 /// A page of members or a diff.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]

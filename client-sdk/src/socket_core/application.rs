@@ -33,6 +33,18 @@ impl SocketCore {
         self.lock().resume.session()
     }
 
+    pub(crate) fn user_changes(&self) -> u64 {
+        self.lock().user_changes
+    }
+
+    /// Whether acknowledgements of `session` can still arrive while the inbox is not read. Wakes
+    /// the task of `cx` when that may have changed.
+    pub(crate) fn can_receive(&self, session: SessionNumber, cx: &Context<'_>) -> bool {
+        let state = self.lock();
+        self.readable.register(cx.waker());
+        state.phase != Phase::Idle && state.resume.session() == session && !state.inbox.is_full()
+    }
+
     /// Diverts a room's presence diffs from the inbox. Returns false if they are diverted already.
     pub(crate) fn route_presence(&self, room: &str, diffs: broadcast::Sender<Value>) -> bool {
         let routes = &mut self.lock().presence;
@@ -89,6 +101,10 @@ impl SocketCore {
             Phase::Idle => state.phase = Phase::Wanted,
             Phase::Leaving { .. } => state.phase = Phase::Leaving { then_connect: true },
             Phase::Wanted | Phase::Connecting { .. } | Phase::Connected => return,
+        }
+        // The application may change the user on purpose, unless old events are still queued.
+        if state.phase != Phase::Wanted || state.outgoing.is_empty() {
+            state.user = None;
         }
         state
             .watch

@@ -2,16 +2,40 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
+use serde::Deserialize;
 use serde_json::Value;
 
-use crate::socket_core::state::{SocketCore, State};
+use crate::socket_core::state::{Phase, SocketCore, State};
 use crate::state::DisconnectReason;
 
 impl SocketCore {
-    /// Takes the rooms that the session was in at its last resume.
+    /// Takes the rooms that the session was in at every resume since the previous call.
     pub(crate) fn take_resumed_rooms(&self) -> Option<BTreeSet<String>> {
         self.lock().resumed_rooms.take()
+    }
+
+    /// Records a join, which can be newer than the list of the last resume.
+    pub(crate) fn note_joined(&self, rooms: Vec<String>) {
+        if let Some(resumed) = &mut self.lock().resumed_rooms {
+            resumed.extend(rooms);
+        }
+    }
+
+    /// Whether the node has announced the session on this connection, and no resume lacked `room`.
+    pub(crate) fn is_still_in(&self, room: &str) -> bool {
+        let state = self.lock();
+        let is_listed = state
+            .resumed_rooms
+            .as_ref()
+            .is_none_or(|rooms| rooms.contains(room));
+        state.phase == Phase::Connected && state.has_meta && is_listed
+    }
+
+    /// Estimates the server's time in Unix seconds, because the local clock can be wrong.
+    pub(crate) fn server_time_s(&self) -> f64 {
+        local_time_s() + self.lock().clock_skew_s
     }
 
     /// Returns true if the event was consumed. `args` do not include the offset.
@@ -32,7 +56,16 @@ impl SocketCore {
                 let is_loss = body["reason"] == "limit" || body["reason"] == "dropped";
                 let offset = args.get(1).and_then(|meta| meta["resume"].as_str());
                 state.loss_offset = offset.filter(|_| is_loss).map(str::to_owned);
-                state.resumed_rooms = serde_json::from_value(body["rooms"].clone()).ok();
+                if let Ok(rooms) = BTreeSet::<String>::deserialize(&body["rooms"]) {
+                    let resumed = state.resumed_rooms.get_or_insert_with(|| rooms.clone());
+                    resumed.retain(|room| rooms.contains(room));
+                }
+                if let Some(at) = args.get(1).and_then(|meta| meta["at"].as_f64()) {
+                    state.clock_skew_s = at / 1000.0 - local_time_s();
+                }
+                if let Some(user) = &mut state.user {
+                    user.read_session(args);
+                }
                 self.readable.wake();
             }
             "roomcast:disconnect" => {
@@ -65,4 +98,8 @@ impl SocketCore {
         }
         true
     }
+}
+
+fn local_time_s() -> f64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
 }

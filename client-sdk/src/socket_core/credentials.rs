@@ -1,14 +1,11 @@
 //! Calls a socket's auth provider until it returns credentials.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use futures_util::FutureExt;
 use serde_json::{Map, Value};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::auth::{FetchTask, Provider, RetryPolicy};
+use crate::auth::{FetchTask, Provider, RetryPolicy, call_provider};
 use crate::backoff::Backoff;
 use crate::socket_core::state::SocketCore;
 
@@ -32,33 +29,19 @@ async fn fetch_with_retries(
 ) {
     let mut backoff = Backoff::new(retry_policy.backoff);
     loop {
-        let result = call_provider(&provider, retry_policy.timeout).await;
+        let result = call_provider(async { provider().await }, retry_policy.timeout).await;
         // The client may have been dropped meanwhile.
         let Some(socket) = socket.upgrade() else {
             return;
         };
         match result {
-            Ok(auth) => return then(&socket, auth),
+            Ok(Value::Object(auth)) => return then(&socket, auth),
+            Ok(_) => {
+                socket.on_auth_failure("the auth provider did not return a JSON object".into())
+            }
             Err(error) => socket.on_auth_failure(error),
         }
         drop(socket);
         sleep(backoff.next_delay(rand::random())).await;
-    }
-}
-
-/// Calls the provider once. Catches panics, which would leave the socket waiting forever.
-async fn call_provider(
-    provider: &Provider,
-    deadline: Duration,
-) -> Result<Map<String, Value>, String> {
-    let call = AssertUnwindSafe(async { provider().await }).catch_unwind();
-    match timeout(deadline, call).await {
-        Ok(Ok(Ok(Value::Object(auth)))) => Ok(auth),
-        Ok(Ok(Ok(_))) => Err("the auth provider did not return a JSON object".to_owned()),
-        Ok(Ok(Err(error))) => Err(error),
-        Ok(Err(_panic)) => Err("the auth provider panicked".to_owned()),
-        Err(_elapsed) => Err(format!(
-            "the auth provider did not return within {deadline:?}"
-        )),
     }
 }

@@ -5,6 +5,7 @@
 //! - [`task`]: the operations that the connection task calls.
 //! - [`control`]: the node's own events.
 //! - [`credentials`]: calls the auth provider.
+//! - [`user`]: notices that the provider has returned another user.
 //!
 //! Every phase change is a method here. The task only decides when to call it.
 
@@ -13,5 +14,6 @@ mod control;
 mod credentials;
 mod state;
 mod task;
+mod user;
 
 pub(crate) use state::{SocketCore, SocketParts};

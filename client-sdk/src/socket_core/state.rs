@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
@@ -16,8 +16,10 @@ use crate::inbox::InboxQueue;
 use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{PendingAcks, SendQueue};
 use crate::resume::ResumeState;
+use crate::socket_core::user::{Accepted, User};
 use crate::state::{ConnectionState, DisconnectReason};
 use crate::transport::Negotiated;
+use crate::wire::ConnectReply;
 
 /// A socket's connection phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +46,10 @@ pub(crate) struct SocketCore {
     /// Wakes the connection task.
     pub(super) wake: Arc<Notify>,
     pub(super) negotiated: Arc<Negotiated>,
-    pub(super) retry_policy: RetryPolicy,
+    pub(crate) retry_policy: RetryPolicy,
+    /// The status for new sessions, if the subscription has one. It is locked during a request, so
+    /// that a restored status cannot overwrite a newer one.
+    pub(crate) status: OnceLock<tokio::sync::Mutex<Value>>,
 }
 
 /// The arguments of [`SocketCore::new`].
@@ -77,6 +82,16 @@ pub(super) struct State {
     pub(super) credentials: Credentials,
     /// Whether the provider was already retried because the server reported an expired token.
     pub(super) has_retried_token: bool,
+    /// The user of the latest session. `None` if the next session may have any user.
+    pub(super) user: Option<User>,
+    /// The user of the pending CONNECT.
+    pub(super) next_user: User,
+    /// How often the provider has unexpectedly returned another user.
+    pub(super) user_changes: u64,
+    /// The response to the pending CONNECT, while it waits for `roomcast:session`.
+    pub(super) accepted: Option<Accepted>,
+    /// The number of seconds by which the server's clock is ahead.
+    pub(super) clock_skew_s: f64,
     /// Counts connections, to detect an acknowledgement that belongs to an earlier one.
     pub(super) connection: u64,
     /// Whether a DISCONNECT was sent on the current transport.
@@ -103,7 +118,7 @@ pub(super) struct State {
     pub(super) handled: Option<String>,
     /// The session's first offset, if the node has reported a loss. Its `ack` confirms the loss.
     pub(super) loss_offset: Option<String>,
-    /// The rooms at the last resume, until a subscription has compared them with its own.
+    /// The rooms that every resume has listed since a subscription last compared them with its own.
     pub(super) resumed_rooms: Option<BTreeSet<String>>,
     /// The receivers of presence diffs, by room.
     pub(super) presence: HashMap<String, broadcast::Sender<Value>>,
@@ -132,6 +147,11 @@ impl SocketCore {
             provider: parts.provider,
             credentials: Credentials::NotRequested,
             has_retried_token: false,
+            user: None,
+            next_user: User::default(),
+            user_changes: 0,
+            accepted: None,
+            clock_skew_s: 0.0,
             connection: 0,
             has_left: false,
             has_abandoned_connect: false,
@@ -155,6 +175,7 @@ impl SocketCore {
             wake: parts.wake,
             negotiated: parts.negotiated,
             retry_policy: parts.retry_policy,
+            status: OnceLock::new(),
         }
     }
 
@@ -182,6 +203,14 @@ impl State {
         self.credentials = Credentials::NotRequested;
     }
 
+    /// The user that the session of `reply` must have, if that needs a check.
+    pub(super) fn expected_user(&self, reply: &ConnectReply) -> Option<&User> {
+        let is_recovered = reply.pid.is_some() && reply.pid.as_deref() == self.resume.pid();
+        self.user
+            .as_ref()
+            .filter(|_| self.provider.is_some() && !is_recovered)
+    }
+
     /// Handles the disconnection of a connected socket. Unsent emits stay queued.
     pub(super) fn on_lost(&mut self, phase: Phase, reason: DisconnectReason) {
         self.phase = phase;
@@ -196,6 +225,13 @@ impl State {
             },
         });
         self.inbox.push_state(Notice::Disconnected { reason });
+    }
+
+    /// Disconnects permanently, and discards everything that is unsent.
+    pub(super) fn fail(&mut self, phase: Phase, reason: DisconnectReason) {
+        self.on_lost(phase, reason);
+        self.handled = None;
+        self.settle(phase);
     }
 
     /// Shows in the watch why a socket that wants to connect is not connected yet.

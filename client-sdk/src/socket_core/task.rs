@@ -11,7 +11,8 @@ use crate::error::AckError;
 use crate::event::{Args, Event, Notice, Responder};
 use crate::inbox::Entry;
 use crate::outgoing::{Outgoing, OutgoingKind};
-use crate::socket_core::state::{Phase, SocketCore, after_leave};
+use crate::socket_core::state::{Phase, SocketCore, State, after_leave};
+use crate::socket_core::user::{Accepted, User};
 use crate::state::{Connected, ConnectionState, DisconnectReason};
 use crate::wire;
 
@@ -58,6 +59,8 @@ impl SocketCore {
         state.phase = Phase::Connecting {
             after_leave: state.has_left,
         };
+        state.next_user = User::of(&auth);
+        state.accepted = None;
         let in_inbox = state.inbox.offsets(state.resume.session());
         let (pid, offset) = state.resume.request(in_inbox);
         Some(wire::connect(&self.namespace, &auth, pid, offset))
@@ -85,6 +88,16 @@ impl SocketCore {
     /// Reports that no transport could be opened.
     pub(crate) fn on_attempt_failed(&self, error: &str) {
         self.lock().show_failure(error);
+    }
+
+    /// Stops a socket that waits for a transport, because no endpoint can serve it.
+    pub(crate) fn give_up(&self, reason: DisconnectReason) {
+        let mut state = self.lock();
+        if state.phase == Phase::Wanted {
+            state.fail(Phase::Idle, reason);
+        }
+        drop(state);
+        self.readable.wake();
     }
 
     /// Reports a failure of the provider, which is then retried.
@@ -145,6 +158,60 @@ impl SocketCore {
             return Ok(());
         }
         let reply = wire::connect_reply(payload).ok_or("connect without a sid")?;
+        let awaits_hash = state
+            .expected_user(&reply)
+            .is_some_and(|user| user.hash.is_some());
+        state.accepted = Some(Accepted {
+            reply,
+            endpoint: endpoint.to_owned(),
+            was_pinged: false,
+        });
+        if !awaits_hash {
+            self.finish_connect(state);
+        }
+        Ok(())
+    }
+
+    /// Stops waiting for `roomcast:session` at the second ping. Version 0.1.0 does not send it.
+    pub(crate) fn on_ping(&self) {
+        let state = &mut *self.lock();
+        if let Some(accepted) = &mut state.accepted
+            && std::mem::replace(&mut accepted.was_pinged, true)
+        {
+            self.finish_connect(state);
+        }
+    }
+
+    /// Applies the server's CONNECT, or leaves the session if it belongs to another user.
+    fn finish_connect(&self, state: &mut State) {
+        let (
+            Some(Accepted {
+                reply, endpoint, ..
+            }),
+            Phase::Connecting { .. },
+        ) = (state.accepted.take(), state.phase)
+        else {
+            return;
+        };
+        let mut user = std::mem::take(&mut state.next_user);
+        if state
+            .expected_user(&reply)
+            .is_some_and(|before| before.differs(&user, &reply))
+        {
+            state.user_changes += 1;
+            // Even a durable subscriber's offset belongs to the previous user.
+            state.resume.connected(None, Some(false));
+            state.fail(
+                Phase::Leaving {
+                    then_connect: false,
+                },
+                DisconnectReason::UserChanged,
+            );
+            self.readable.wake();
+            return;
+        }
+        user.hash = user.hash.or_else(|| state.user.take()?.hash);
+        state.user = Some(user);
         let verdict = reply.resume.as_ref().map(|resume| resume.ok);
         let recovered = state.resume.connected(reply.pid.as_deref(), verdict);
         state.phase = Phase::Connected;
@@ -152,7 +219,7 @@ impl SocketCore {
         state.id = Some(reply.sid.clone());
         state.connection += 1;
         state.has_meta = false;
-        state.resumed_rooms = None;
+        state.resumed_rooms.take_if(|_| !recovered);
         state.server_reason = DisconnectReason::ServerDisconnect;
         state.handled.take_if(|_| !recovered);
         let session = state.resume.session();
@@ -161,7 +228,7 @@ impl SocketCore {
             id: reply.sid,
             recovered,
             resume: reply.resume,
-            endpoint: endpoint.to_owned(),
+            endpoint,
         };
         state
             .watch
@@ -171,7 +238,6 @@ impl SocketCore {
             ..Notice::Connected(now).into()
         });
         self.readable.wake();
-        Ok(())
     }
 
     /// Handles an EVENT.
@@ -183,6 +249,12 @@ impl SocketCore {
     ) -> Result<(), String> {
         let (name, mut args) = wire::event_parts(data).ok_or("event without a name")?;
         let state = &mut *self.lock();
+        if state.accepted.is_some() {
+            if name == "roomcast:session" {
+                state.next_user.read_session(&args);
+            }
+            self.finish_connect(state);
+        }
         match state.phase {
             Phase::Connected => {}
             // The Node.js server replays the missed events before its CONNECT.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::{fmt, io};
 
-use serde_json::json;
+use futures_util::{FutureExt, TryFutureExt};
+use serde_json::{Value, json};
 
 use crate::auth::Auth;
 use crate::client::Client;
@@ -20,6 +21,7 @@ pub struct SubscriptionBuilder {
     namespace: String,
     rooms: BTreeSet<String>,
     after: Option<String>,
+    status: Option<Value>,
     auth: Auth,
     options: SocketOptions,
     settings: Settings,
@@ -27,12 +29,14 @@ pub struct SubscriptionBuilder {
 
 impl Client {
     /// Starts to configure a namespace's socket, with a [`Subscription`] as its receiving side.
+    /// A client has one socket per namespace. A program that only sends drops the subscription.
     pub fn subscribe(&self, namespace: &str) -> SubscriptionBuilder {
         SubscriptionBuilder {
             client: self.clone(),
             namespace: namespace.to_owned(),
             rooms: BTreeSet::new(),
             after: None,
+            status: None,
             auth: Auth::from(json!({})),
             options: SocketOptions::default(),
             settings: Settings::default(),
@@ -44,6 +48,49 @@ impl SubscriptionBuilder {
     /// Adds rooms that every session joins through the built-in handler.
     pub fn rooms<R: Into<String>>(mut self, rooms: impl IntoIterator<Item = R>) -> Self {
         self.rooms.extend(rooms.into_iter().map(Into::into));
+        self
+    }
+
+    /// Adds rooms that need a room token. The client calls `provider` with the name of a room in
+    /// every new session, and after half of each token's time.
+    ///
+    /// `Ok(None)` denies the room, and ends the stream with [`SubscriptionError::Join`]. A call
+    /// that fails or takes longer than `connect_timeout` is logged, and repeated with `backoff`.
+    ///
+    /// Each of these rooms has its own replay, so replayed events are ordered only within a room.
+    /// After a [`Gap`](crate::Gap), an event that was published to several rooms can be repeated.
+    pub fn token_rooms<R, P, F, E>(
+        mut self,
+        rooms: impl IntoIterator<Item = R>,
+        provider: P,
+    ) -> Self
+    where
+        R: Into<String>,
+        P: Fn(String) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<Option<String>, E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        let provider = Arc::new(provider);
+        for room in rooms {
+            let room: String = room.into();
+            let (provider, name) = (provider.clone(), room.clone());
+            let fetch = move || provider(name.clone()).map_err(|it| it.to_string()).boxed();
+            self.settings.providers.insert(room, Arc::new(fetch));
+        }
+        self
+    }
+
+    /// Starts with the newest `count` retained events of each room, unless there is a checkpoint or
+    /// an [offset](Self::after). Without the `history` permission, the join fails.
+    pub fn last(mut self, count: u32) -> Self {
+        self.settings.last = count;
+        self
+    }
+
+    /// Sets the status that member lists show. [`Pubsub::set_status`](crate::Pubsub::set_status)
+    /// changes it, and every new session gets the latest value.
+    pub fn status(mut self, status: impl Into<Value>) -> Self {
+        self.status = Some(status.into());
         self
     }
 
@@ -92,7 +139,7 @@ impl SubscriptionBuilder {
             ..
         } = self;
         let mut checkpoint = stored.unwrap_or_else(|| Checkpoint::new(self.namespace, self.after));
-        checkpoint.set_rooms(self.rooms);
+        checkpoint.set_rooms(&self.rooms, settings.providers.keys().cloned().collect());
         settings.expects_session = options.resume.is_some();
         options.resume = checkpoint.token().or(options.resume);
         // Within this process, an event is never delivered twice, whatever the server is told.
@@ -108,6 +155,9 @@ impl SubscriptionBuilder {
         let (socket, inbox) = self
             .client
             .socket_as(self.auth, &checkpoint.namespace, options)?;
+        if let Some(status) = self.status {
+            socket.core().status.get_or_init(|| status.into());
+        }
         Ok((
             socket.clone(),
             Subscription::new(socket, inbox, checkpoint, settings),

@@ -3,77 +3,126 @@
 //! There are two ways to continue. `pid` and `offset` resume the whole session. If that fails, a
 //! new session joins the rooms with `after`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::event::ResumeToken;
 use crate::pubsub::Joined;
 use crate::resume::log_position;
 use crate::state::Connected;
 use crate::subscription::Gap;
+use crate::subscription::position::{Position, Stage, Target};
 use crate::typed::Meta;
 
 /// Everything that a subscription needs to continue in another process. Serialize it with serde.
 ///
 /// Keep it secret, because it is enough to take the session over.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
 pub struct Checkpoint {
     pub(super) namespace: String,
-    pub(super) rooms: BTreeSet<String>,
-    stage: Stage,
+    /// The rooms that need no token.
+    rooms: BTreeSet<String>,
+    /// The position in `rooms`.
+    plain: Position,
+    token_rooms: BTreeMap<String, Position>,
     pid: Option<String>,
     /// The trailing offset of the session's last handled event.
     pub(super) offset: Option<String>,
-    /// The log position up to which the events of the rooms were handled. It does not advance
-    /// during a join, so that a repeated join gets the verdict for the same range.
-    pub(super) after: Option<String>,
-    /// The value of `after` once the join is acknowledged, if events have overtaken that
-    /// acknowledgement.
-    after_join: Option<String>,
     /// A gap that the application has not received yet.
     gap: Option<Gap>,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Stage {
-    /// The subscription has never had a session.
-    #[default]
-    New,
-    /// The session's join is not acknowledged yet.
-    Joining,
-    Joined,
 }
 
 impl Checkpoint {
     pub(super) fn new(namespace: String, after: Option<String>) -> Self {
         Self {
             namespace,
-            after,
+            plain: Position {
+                after,
+                ..Position::default()
+            },
             ..Self::default()
         }
     }
 
+    fn is_new(&self) -> bool {
+        self.plain.stage == Stage::New
+    }
+
     /// Sets the rooms. A stored session that is in other rooms is given up.
-    pub(super) fn set_rooms(&mut self, rooms: BTreeSet<String>) {
-        if self.stage != Stage::New && self.rooms != rooms {
+    pub(super) fn set_rooms(&mut self, rooms: &BTreeSet<String>, token_rooms: BTreeSet<String>) {
+        let rooms = rooms - &token_rooms;
+        let is_changed = self.rooms != rooms || !self.token_rooms.keys().eq(&token_rooms);
+        let start = match self.is_new() {
+            true => self.plain.clone(),
+            false => Position::default(),
+        };
+        self.token_rooms
+            .retain(|room, _| token_rooms.contains(room));
+        for room in token_rooms {
+            self.token_rooms
+                .entry(room)
+                .or_insert_with(|| start.clone());
+        }
+        if is_changed && !self.is_new() {
             self.pid = None;
+            // Without rooms, the position has not advanced.
+            self.record_gap("rooms_changed", !self.rooms.is_empty() || rooms.is_empty());
             self.lose_session("rooms_changed");
         }
         self.rooms = rooms;
     }
 
     pub(super) fn token(&self) -> Option<ResumeToken> {
-        (self.stage != Stage::New).then(|| ResumeToken {
+        (!self.is_new()).then(|| ResumeToken {
             pid: self.pid.clone(),
             offset: self.offset.clone(),
         })
     }
 
+    /// The joins that a session needs.
+    pub(super) fn targets(&self) -> Vec<Target> {
+        let plain = (!self.rooms.is_empty()).then_some(Target::Plain);
+        let others = self.token_rooms.keys().cloned().map(Target::TokenRoom);
+        plain.into_iter().chain(others).collect()
+    }
+
+    pub(super) fn target_of(&self, room: &str) -> Option<Target> {
+        match self.token_rooms.contains_key(room) {
+            true => Some(Target::TokenRoom(room.to_owned())),
+            false => self.rooms.contains(room).then_some(Target::Plain),
+        }
+    }
+
+    pub(super) fn rooms(&self, target: &Target) -> Vec<String> {
+        match target {
+            Target::Plain => self.rooms.iter().cloned().collect(),
+            Target::TokenRoom(room) => vec![room.clone()],
+        }
+    }
+
+    pub(super) fn position(&self, target: &Target) -> &Position {
+        match target {
+            Target::Plain => &self.plain,
+            Target::TokenRoom(room) => &self.token_rooms[room],
+        }
+    }
+
+    fn position_mut(&mut self, target: Target) -> &mut Position {
+        match target {
+            Target::Plain => &mut self.plain,
+            Target::TokenRoom(room) => self.token_rooms.entry(room).or_default(),
+        }
+    }
+
+    fn positions(&mut self) -> impl Iterator<Item = &mut Position> {
+        self.token_rooms.values_mut().chain([&mut self.plain])
+    }
+
     pub(super) fn is_joined(&self) -> bool {
-        self.stage == Stage::Joined
+        self.plain.is_joined() && self.token_rooms.values().all(Position::is_joined)
     }
 
     /// `expects_session` is true if the application supplied a resume token.
@@ -91,32 +140,35 @@ impl Checkpoint {
         if !now.recovered {
             self.offset = None;
             // `unknown` is also the verdict on the first connect of a durable subscriber.
-            if self.stage != Stage::New || expects_session || reason != "unknown" {
+            if !self.is_new() || expects_session || reason != "unknown" {
                 self.lose_session(reason);
             }
-        } else if self.after.is_none() && self.after_join.is_none() && !self.is_joined() {
-            // The session may be in the rooms already, with events from before the coming join.
-            self.after_join = report.and_then(|report| log_position(report.from.as_ref()?));
         }
+        let from = report
+            .filter(|_| now.recovered)
+            .and_then(|it| log_position(it.from.as_ref()?));
+        self.positions()
+            .for_each(|it| it.on_connected(from.as_ref()));
         if self.rooms.is_empty() {
-            self.stage = Stage::Joined;
-        } else if self.stage == Stage::New {
-            self.stage = Stage::Joining;
+            self.plain.stage = Stage::Joined;
         }
     }
 
     fn lose_session(&mut self, reason: &str) {
-        // Without the verdict of the old session's join, its replay may have been incomplete.
-        let is_verified = self.after.is_some() && self.after_join.is_none();
-        self.record_gap(reason, is_verified && !self.rooms.is_empty());
-        self.after = self.after_join.take().or(self.after.take());
-        self.stage = Stage::Joining;
+        let mut is_verified = self.plain.lose_session();
+        if self.rooms.is_empty() {
+            is_verified = !self.token_rooms.is_empty();
+        }
+        for position in self.token_rooms.values_mut() {
+            is_verified &= position.lose_session();
+        }
+        self.record_gap(reason, is_verified);
     }
 
     /// The server has removed the socket from one of the rooms, so they must be joined again.
-    pub(super) fn on_removed(&mut self) {
+    pub(super) fn on_removed(&mut self, target: Target) {
         self.record_gap("removed", false);
-        self.stage = Stage::Joining;
+        self.position_mut(target).stage = Stage::Joining;
     }
 
     fn record_gap(&mut self, reason: &str, rooms_complete: bool) {
@@ -129,25 +181,19 @@ impl Checkpoint {
             .rooms_complete &= rooms_complete;
     }
 
-    pub(super) fn on_joined(&mut self, joined: Joined) {
-        if self.after.take_if(|_| !joined.complete).is_some() {
+    pub(super) fn on_joined(&mut self, target: Target, joined: Joined) {
+        if !self.position_mut(target).on_joined(joined) {
             self.record_gap("dropped", false);
         }
-        self.after = self
-            .after_join
-            .take()
-            .or(self.after.take())
-            .or(Some(joined.offset));
-        self.stage = Stage::Joined;
     }
 
     /// Whether a gap is ready to be reported. Its extent is known only after the join.
     pub(super) fn has_gap(&self) -> bool {
-        self.is_joined() && self.gap.is_some()
+        self.gap.is_some() && self.is_joined()
     }
 
     pub(super) fn take_gap(&mut self) -> Option<Gap> {
-        self.gap.take_if(|_| self.stage == Stage::Joined)
+        self.has_gap().then(|| self.gap.take())?
     }
 
     pub(super) fn on_event(&mut self, offset: Option<&str>, meta: Option<&Meta>) {
@@ -157,50 +203,83 @@ impl Checkpoint {
             // The event is not logged, and the position in its metadata may be an old one.
             return;
         }
-        if meta.is_none() && self.is_joined() {
+        let Some(meta) = meta else {
             // The position in the rooms is unknown now, and an old one would repeat events.
-            self.after = None;
-        }
-        // Events for other targets can precede a replay although their offsets are later.
-        if let Some(Meta {
-            offset: Some(position),
-            rooms,
-            ..
-        }) = meta
-            && rooms.iter().any(|room| self.rooms.contains(room))
-            // A backend's join can replay older events of the same rooms.
-            && !(self.is_joined() && self.after.as_ref().is_some_and(|at| precedes(position, at)))
-        {
-            match self.stage {
-                Stage::Joined => self.after = Some(position.clone()),
-                Stage::New | Stage::Joining => self.after_join = Some(position.clone()),
+            let joined = self.positions().filter(|it| it.is_joined());
+            return joined.for_each(|it| it.after = None);
+        };
+        // Events for other rooms can precede a replay although their offsets are later.
+        for room in &meta.rooms {
+            if let (Some(target), Some(offset)) = (self.target_of(room), &meta.offset) {
+                self.position_mut(target).on_event(offset);
             }
         }
     }
 }
 
-/// Compares two offsets that are both valid in the current log. Their epochs may differ, because
-/// events from copies of disks keep their offsets.
-fn precedes(first: &str, second: &str) -> bool {
-    let position = |text: &str| {
-        let at = text
-            .parse::<roomcast_proto::offset::ResumeOffset>()
-            .ok()?
-            .event();
-        Some((at.index, at.op))
-    };
-    position(first)
-        .zip(position(second))
-        .is_some_and(|(first, second)| first < second)
+/// The serialized form. The names and the order of its fields are released.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Checkpoint")]
+struct Stored {
+    namespace: String,
+    rooms: BTreeSet<String>,
+    stage: Stage,
+    pid: Option<String>,
+    offset: Option<String>,
+    after: Option<String>,
+    after_join: Option<String>,
+    gap: Option<Gap>,
+    #[serde(default, deserialize_with = "or_empty")]
+    token_rooms: BTreeMap<String, Position>,
+}
+
+/// A format without field names reports the end of an older checkpoint as an error.
+fn or_empty<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, Position>, D::Error> {
+    Ok(BTreeMap::deserialize(from).unwrap_or_default())
+}
+
+impl From<Stored> for Checkpoint {
+    fn from(from: Stored) -> Self {
+        Self {
+            namespace: from.namespace,
+            rooms: from.rooms,
+            plain: Position {
+                stage: from.stage,
+                after: from.after,
+                after_join: from.after_join,
+            },
+            token_rooms: from.token_rooms,
+            pid: from.pid,
+            offset: from.offset,
+            gap: from.gap,
+        }
+    }
+}
+
+impl From<Checkpoint> for Stored {
+    fn from(from: Checkpoint) -> Self {
+        Self {
+            namespace: from.namespace,
+            rooms: from.rooms,
+            stage: from.plain.stage,
+            pid: from.pid,
+            offset: from.offset,
+            after: from.plain.after,
+            after_join: from.plain.after_join,
+            gap: from.gap,
+            token_rooms: from.token_rooms,
+        }
+    }
 }
 
 impl fmt::Debug for Checkpoint {
     /// Omits the pid, which must not be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Checkpoint")
-            .field("stage", &self.stage)
+            .field("stage", &self.plain.stage)
             .field("offset", &self.offset)
-            .field("after", &self.after)
+            .field("after", &self.plain.after)
+            .field("token_rooms", &self.token_rooms)
             .finish_non_exhaustive()
     }
 }
@@ -213,11 +292,9 @@ mod tests {
 
     #[test]
     fn the_starting_point_never_lies_before_a_handled_event() {
-        let mut checkpoint = Checkpoint {
-            rooms: ["a".into()].into(),
-            stage: Stage::Joined,
-            ..Checkpoint::default()
-        };
+        // Checkpoints of version 0.2.0 have no `token_rooms`.
+        let stored = json!({"namespace": "/", "rooms": ["a"], "stage": "joined"});
+        let mut checkpoint: Checkpoint = serde_json::from_value(stored).unwrap();
         for (trailing, offset) in [
             ("z.5.0", "z.5.0"),
             ("z.6.0.1.0", "y.1.0"),
@@ -225,9 +302,9 @@ mod tests {
         ] {
             let meta = json!({ "offset": offset, "rooms": ["a"], "origin": "server" });
             checkpoint.on_event(Some(trailing), Some(&serde_json::from_value(meta).unwrap()));
-            assert_eq!(checkpoint.after.as_deref(), Some("z.5.0"));
+            assert_eq!(checkpoint.plain.after.as_deref(), Some("z.5.0"));
         }
         checkpoint.on_event(Some("z.7.0"), None);
-        assert_eq!(checkpoint.after, None);
+        assert_eq!(checkpoint.plain.after, None);
     }
 }

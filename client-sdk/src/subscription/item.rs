@@ -39,15 +39,15 @@ impl Deref for Message {
 
 /// The subscription could not continue exactly where it had stopped.
 ///
-/// The socket is in the subscription's rooms again. Other rooms and the status ended with the old
-/// session. Only a durable subscriber keeps them after `rooms_changed`.
+/// The socket is in the subscription's rooms again. Other rooms ended with the old session.
+/// Only a durable subscriber keeps them after `rooms_changed`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("the resume failed ({reason}); {}", self.consequence())]
 #[non_exhaustive]
 pub struct Gap {
     /// The server's [reason](crate::ResumeReport::reason), `unknown` if the server gave none,
     /// `rooms_changed` if the checkpoint was saved with other rooms, or `removed` if the server had
-    /// removed the socket from one of them.
+    /// removed the socket from one of them or a room token was not renewed in time.
     pub reason: String,
     /// If true, all events of the subscription's rooms are replayed, and only private or
     /// namespace-wide events may be missing. If false, reload your state.
@@ -80,6 +80,9 @@ pub enum SubscriptionError {
     /// The server rejected the join.
     #[error("cannot join the rooms: {0}")]
     Join(PubsubError),
+    /// The server rejected the status.
+    #[error("cannot set the status: {0}")]
+    Status(PubsubError),
     /// The checkpoint could not be loaded or saved.
     #[error("the offset store failed: {0}")]
     Store(io::Error),

@@ -4,6 +4,8 @@
 //! - [`stream`]: the stream, which reads the socket's inbox.
 //! - [`item`]: the messages and errors that the stream yields.
 //! - [`checkpoint`]: the position, and the rules that advance it.
+//! - [`position`]: the part of the checkpoint that belongs to one join.
+//! - [`join`]: retries a join, and renews its room token.
 //! - [`store`]: saves the position across restarts.
 //! - [`handlers`]: typed handlers on top of the stream.
 
@@ -11,6 +13,8 @@ mod builder;
 mod checkpoint;
 mod handlers;
 mod item;
+mod join;
+mod position;
 mod store;
 mod stream;
 

@@ -1,9 +1,10 @@
 //! [`Subscription`]: reads a socket's inbox, joins the rooms in each new session and saves the
 //! checkpoint.
 //!
-//! There is no task. All work happens when the application polls, so the checkpoint always matches
-//! what the application has received.
+//! The checkpoint changes only when the application polls, so it always matches what the
+//! application has received. Tasks renew the room tokens and restore the status.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,16 +13,17 @@ use std::{fmt, io};
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, StreamExt};
-use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::backoff::Backoff;
 use crate::error::ConnectError;
 use crate::event::Notice;
 use crate::inbox::Entry;
-use crate::pubsub::{ErrorCode, Joined, Pubsub, PubsubError, RETRY_BACKOFF};
+use crate::pubsub::{JoinOptions, PubsubError};
 use crate::resume::SessionNumber;
 use crate::socket::{Inbox, Socket};
 use crate::state::DisconnectReason;
+use crate::subscription::join::{Join, JoinResult, TokenProvider};
+use crate::subscription::position::Target;
 use crate::subscription::store::DynStore;
 use crate::subscription::{Checkpoint, Gap, Message, SubscriptionError};
 use crate::typed::Meta;
@@ -36,6 +38,10 @@ pub(super) struct Settings {
     pub(super) sends_acks: bool,
     /// Whether the application supplied a resume token.
     pub(super) expects_session: bool,
+    /// How many events of each room a join without a starting point replays.
+    pub(super) last: u32,
+    /// The sources of room tokens, by room.
+    pub(super) providers: BTreeMap<String, TokenProvider>,
 }
 
 /// A [`Stream`] of a namespace's events, once each and in order. If that cannot be guaranteed, the
@@ -57,7 +63,10 @@ pub struct Subscription {
     /// The number of changes to the checkpoint since the last save.
     unsaved: usize,
     saving: Option<BoxFuture<'static, io::Result<()>>>,
-    joining: Option<BoxFuture<'static, Result<Joined, PubsubError>>>,
+    joining: BTreeMap<Target, BoxFuture<'static, JoinResult>>,
+    /// A task for each joined token room. If it ends, the room must be joined again.
+    renewals: BTreeMap<Target, AbortOnDropHandle<()>>,
+    restoring_status: Option<AbortOnDropHandle<Result<(), PubsubError>>>,
 }
 
 impl Subscription {
@@ -76,25 +85,57 @@ impl Subscription {
             peeked: None,
             unsaved: 0,
             saving: None,
-            joining: None,
+            joining: BTreeMap::new(),
+            renewals: BTreeMap::new(),
+            restoring_status: None,
         }
     }
 
-    /// Waits until the socket has connected and joined the rooms, or until an item is available.
-    /// The client keeps trying while no endpoint is reachable. Cancel safe.
+    /// Waits until the socket has connected, joined the rooms and set its status. It can return
+    /// earlier if items are waiting to be read. The client keeps trying while no endpoint is
+    /// reachable. Cancel safe.
     ///
     /// # Errors
     /// See [`SubscriptionError`]. A gap is left for the stream.
     pub async fn ready(&mut self) -> Result<(), SubscriptionError> {
-        while !(self.has_item() || self.session.is_some() && self.checkpoint.is_joined()) {
-            if self.inbox.is_none() {
-                return Err(ConnectError::Disconnected(DisconnectReason::ClientDisconnect).into());
-            }
-            poll_fn(|cx| self.poll_step(cx))
-                .await
-                .inspect_err(|_| self.inbox = None)?;
-        }
+        poll_fn(|cx| self.poll_ready(cx))
+            .await
+            .inspect_err(|_| self.end())?;
         self.commit().await
+    }
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), SubscriptionError>> {
+        while self.session.is_none() || !self.checkpoint.is_joined() || self.is_preparing() {
+            if self.has_item() {
+                // The replay of one join can precede the other acknowledgements.
+                ready!(self.poll_save(cx))?;
+                self.finish_requests(cx)?;
+                let can_receive = |session| self.socket.core().can_receive(session, cx);
+                if self.is_preparing() && self.session.is_some_and(can_receive) {
+                    return Poll::Pending;
+                }
+                break;
+            }
+            if self.inbox.is_none() {
+                let error = ConnectError::Disconnected(DisconnectReason::ClientDisconnect);
+                return Poll::Ready(Err(error.into()));
+            }
+            ready!(self.poll_step(cx))?;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Whether the status or one of several joins is unacknowledged.
+    fn is_preparing(&self) -> bool {
+        let has_token_rooms = !self.settings.providers.is_empty();
+        self.restoring_status.is_some() || has_token_rooms && !self.joining.is_empty()
+    }
+
+    fn end(&mut self) {
+        self.inbox = None;
+        self.joining.clear();
+        self.renewals.clear();
+        self.restoring_status = None;
     }
 
     /// The next item of the stream; `None` after the client was closed. Cancel safe.
@@ -115,7 +156,9 @@ impl Subscription {
         &self.checkpoint
     }
 
-    /// Marks the last item as handled and saves the checkpoint. Call it before the process exits.
+    /// Marks the last item as handled and saves the checkpoint. A durable subscriber also
+    /// acknowledges the item to the server. Requesting the next item has the same effect, so call
+    /// this only before you stop reading.
     ///
     /// # Errors
     /// [`SubscriptionError::Store`].
@@ -163,14 +206,7 @@ impl Subscription {
             is_closed = entry.is_none();
             self.peeked = entry;
         }
-        if let Some(Poll::Ready(joined)) = self.joining.as_mut().map(|join| join.poll_unpin(cx)) {
-            self.joining = None;
-            // The list can be older than the join.
-            self.socket.core().take_resumed_rooms();
-            self.checkpoint
-                .on_joined(joined.map_err(SubscriptionError::Join)?);
-            // Without a saved starting point, a restart would skip the first events.
-            self.unsaved += 1;
+        if self.finish_requests(cx)? {
             return self.poll_save(cx);
         }
         if self.has_item() {
@@ -179,11 +215,42 @@ impl Subscription {
         ready!(self.poll_save(cx))?;
         match self.peeked.take() {
             Some(entry) => self.on_state(entry)?,
-            None if is_closed => self.inbox = None,
-            None if self.was_removed_while_away() => self.rejoin(),
-            None => return Poll::Pending,
+            None if is_closed => self.end(),
+            None => match self.lost_targets(cx) {
+                lost if lost.is_empty() => return Poll::Pending,
+                lost => self.rejoin(lost),
+            },
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Applies the results of the joins and of the status. Returns whether there were any.
+    fn finish_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, SubscriptionError> {
+        let Some(session) = self.session else {
+            return Ok(false);
+        };
+        let joins = take_finished(&mut self.joining, cx);
+        let has_joined = !joins.is_empty();
+        for (target, result) in joins {
+            let (joined, token) = result.map_err(SubscriptionError::Join)?;
+            self.socket
+                .core()
+                .note_joined(self.checkpoint.rooms(&target));
+            self.checkpoint.on_joined(target.clone(), joined);
+            self.start_renewal(session, target, token);
+            // Without a saved starting point, a restart would skip the first events.
+            self.unsaved += 1;
+        }
+        let status = self.restoring_status.as_mut().map(|it| it.poll_unpin(cx));
+        let Some(Poll::Ready(status)) = status else {
+            return Ok(has_joined);
+        };
+        self.restoring_status = None;
+        match status {
+            Ok(Err(error)) => Err(SubscriptionError::Status(error)),
+            // The task is cancelled only if the runtime shuts down.
+            Ok(Ok(())) | Err(_) => Ok(true),
+        }
     }
 
     fn on_state(&mut self, entry: Entry) -> Result<(), ConnectError> {
@@ -192,8 +259,8 @@ impl Subscription {
                 self.checkpoint
                     .on_connected(&now, pid, self.settings.expects_session);
                 self.unsaved += 1;
-                if self.session.replace(session) != Some(session) && !self.checkpoint.is_joined() {
-                    self.start_join(session);
+                if self.session.replace(session) != Some(session) {
+                    self.start_session(session);
                 }
                 Ok(())
             }
@@ -207,40 +274,91 @@ impl Subscription {
         }
     }
 
-    fn start_join(&mut self, session: SessionNumber) {
-        let rooms = self.checkpoint.rooms.iter().cloned().collect();
-        let after = self.checkpoint.after.clone();
-        self.joining = Some(join(self.socket.pubsub(), session, rooms, after).boxed());
-    }
-
-    /// Records the gap of a removal, and joins the rooms again.
-    fn rejoin(&mut self) {
-        if let Some(session) = self.session {
-            self.checkpoint.on_removed();
-            self.start_join(session);
+    fn start_session(&mut self, session: SessionNumber) {
+        if self.socket.core().status.get().is_some() {
+            let task = tokio::spawn(self.socket.pubsub().restore_status(session));
+            self.restoring_status = Some(AbortOnDropHandle::new(task));
+        }
+        for target in self.checkpoint.targets() {
+            match self.checkpoint.position(&target).is_joined() {
+                // An earlier process has joined.
+                true => self.start_renewal(session, target, None),
+                false => self.start_join(session, target),
+            }
         }
     }
 
-    fn was_removed_while_away(&self) -> bool {
-        // Before the first connect is read, the list must stay for the next step.
-        let is_joined = self.session.is_some() && self.checkpoint.is_joined();
-        let rooms = is_joined.then(|| self.socket.core().take_resumed_rooms());
-        rooms
-            .flatten()
-            .is_some_and(|rooms| !self.checkpoint.rooms.is_subset(&rooms))
+    fn join(&self, session: SessionNumber, target: &Target) -> Join {
+        Join {
+            socket: self.socket.clone(),
+            session,
+            rooms: self.checkpoint.rooms(target),
+            provider: match target {
+                Target::Plain => None,
+                Target::TokenRoom(room) => self.settings.providers.get(room).cloned(),
+            },
+        }
     }
 
-    /// Whether a message is the node's notice that the socket was removed from one of the rooms.
-    fn is_removal(&self, Message { event, meta, .. }: &Message) -> bool {
-        let is_ours = |room: &str| self.checkpoint.rooms.contains(room);
+    fn start_join(&mut self, session: SessionNumber, target: Target) {
+        let options = match &self.checkpoint.position(&target).after {
+            Some(offset) => JoinOptions::new().after(offset),
+            None => JoinOptions::new().last(self.settings.last),
+        };
+        let join = self.join(session, &target).run(options);
+        self.renewals.remove(&target);
+        self.joining.insert(target, join.boxed());
+    }
+
+    fn start_renewal(&mut self, session: SessionNumber, target: Target, token: Option<String>) {
+        if target != Target::Plain {
+            let task = tokio::spawn(self.join(session, &target).renew(token));
+            self.renewals.insert(target, AbortOnDropHandle::new(task));
+        }
+    }
+
+    /// Records the gap of a removal, and joins the rooms again.
+    fn rejoin(&mut self, targets: BTreeSet<Target>) {
+        let Some(session) = self.session else { return };
+        for target in targets {
+            self.checkpoint.on_removed(target.clone());
+            self.start_join(session, target);
+        }
+    }
+
+    /// The joins whose token was not renewed, or whose rooms a resume has not listed.
+    fn lost_targets(&mut self, cx: &mut Context<'_>) -> BTreeSet<Target> {
+        // The next connect shows whether the session still exists.
+        if self.session.is_none() || self.socket.id().is_none() {
+            return BTreeSet::new();
+        }
+        let mut lost: BTreeSet<_> = take_finished(&mut self.renewals, cx).into_keys().collect();
+        if let Some(listed) = self.socket.core().take_resumed_rooms() {
+            let checkpoint = &self.checkpoint;
+            lost.extend(checkpoint.targets().into_iter().filter(|target| {
+                checkpoint.position(target).is_joined()
+                    && checkpoint
+                        .rooms(target)
+                        .iter()
+                        .any(|it| !listed.contains(it))
+            }));
+        }
+        lost
+    }
+
+    /// The joins that a message undoes, if it is the node's notice of a removal.
+    fn removed_by(&self, Message { event, meta, .. }: &Message) -> BTreeSet<Target> {
+        let target = |room: &String| self.checkpoint.target_of(room);
         // An event to one of the rooms comes from the application.
         let is_from_node =
-            |meta: &Meta| meta.origin == "server" && !meta.rooms.iter().any(|room| is_ours(room));
-        matches!(event.name.as_str(), "left" | "roomcast:left")
+            |meta: &Meta| meta.is_from_server() && meta.rooms.iter().all(|it| target(it).is_none());
+        if matches!(event.name.as_str(), "left" | "roomcast:left")
             && meta.as_ref().is_some_and(is_from_node)
-            && event
-                .decode::<(Vec<String>,)>()
-                .is_ok_and(|(rooms,)| rooms.iter().any(|room| is_ours(room)))
+            && let Ok((rooms,)) = event.decode::<(Vec<String>,)>()
+        {
+            return rooms.iter().filter_map(target).collect();
+        }
+        BTreeSet::new()
     }
 
     fn take_item(&mut self) -> Option<Result<Message, SubscriptionError>> {
@@ -267,9 +385,7 @@ impl Subscription {
             meta,
             json: entry.json,
         };
-        if self.is_removal(&message) {
-            self.rejoin();
-        }
+        self.rejoin(self.removed_by(&message));
         Some(Ok(message))
     }
 }
@@ -279,7 +395,7 @@ impl Stream for Subscription {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while self.inbox.is_some() {
-            ready!(self.poll_step(cx)).inspect_err(|_| self.inbox = None)?;
+            ready!(self.poll_step(cx)).inspect_err(|_| self.end())?;
             if let Some(item) = self.take_item() {
                 self.unsaved += 1;
                 return Poll::Ready(Some(item));
@@ -298,25 +414,18 @@ impl fmt::Debug for Subscription {
     }
 }
 
-/// Retries the join of one session. If that session is lost, the stream drops this future.
-async fn join(
-    pubsub: Pubsub,
-    session: SessionNumber,
-    rooms: Vec<String>,
-    mut after: Option<String>,
-) -> Result<Joined, PubsubError> {
-    let mut backoff = Backoff::new(RETRY_BACKOFF);
-    loop {
-        let (joined, retry_after) = pubsub
-            .join_in(Some(session), &rooms, after.as_deref())
-            .await;
-        match joined {
-            // Without the `history` permission, the subscription continues after a gap.
-            Err(error) if error.code == ErrorCode::Forbidden && after.is_some() => after = None,
-            Err(error) if error.is_temporary() => {
-                sleep(backoff.delay_after(retry_after, rand::random())).await;
-            }
-            outcome => return outcome,
-        }
-    }
+/// Polls all futures, and removes those that have finished.
+fn take_finished<F: Future + Unpin>(
+    futures: &mut BTreeMap<Target, F>,
+    cx: &mut Context<'_>,
+) -> BTreeMap<Target, F::Output> {
+    let mut finished = BTreeMap::new();
+    futures.retain(|target, future| {
+        let Poll::Ready(output) = future.poll_unpin(cx) else {
+            return true;
+        };
+        finished.insert(target.clone(), output);
+        false
+    });
+    finished
 }

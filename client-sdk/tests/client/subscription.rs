@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::{fs, future};
 
 use roomcast_client::{
-    Auth, FileStore, Gap, Handlers, OffsetStore, Subscription, SubscriptionError,
+    Auth, ConnectError, DisconnectReason, FileStore, Gap, Handlers, OffsetStore, Subscription,
+    SubscriptionError,
 };
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -305,4 +306,90 @@ async fn a_subscription_resumes_after_a_move_and_reports_a_removal_that_it_has_m
     peer.exchange(r#"421["join","r",{"after":"e.2.0"}]"#, joined)
         .await;
     expect(&mut items, &[Err(false)]).await;
+}
+
+#[tokio::test]
+async fn a_new_session_sends_nothing_until_the_node_has_named_its_user() {
+    let session = |pid: &str, hash: Option<&str>, at: Option<u64>| {
+        let body = json!({"pid": pid, "identity_hash": hash});
+        format!(
+            "42{}",
+            json!(["roomcast:session", body, {"at": at}, "e.0.0"])
+        )
+    };
+    for (packets, is_same) in [
+        (vec![session("q", Some("ada"), Some(1))], true),
+        (vec![session("q", Some("bob"), Some(1))], false),
+        // A guest, and nodes of the versions 0.2.0 and 0.1.0.
+        (vec![session("q", None, Some(1))], false),
+        (vec![session("q", None, None)], true),
+        (vec!["2".to_owned(); 2], true),
+    ] {
+        let server = FakeServer::start().await;
+        let client = client_of(&server);
+        let auth = Auth::fresh(|| future::ready(Ok::<_, Infallible>(json!({}))));
+        let (socket, _events) = client.subscribe("/").auth(auth).open().await.unwrap();
+        let mut peer = server
+            .accept_connect(CONNECT, r#"40{"sid":"s","pid":"p"}"#)
+            .await;
+        peer.send(&session("p", Some("ada"), Some(1))).await;
+        // A session whose user was never named is not resumed.
+        for _ in 0..2 {
+            peer.close(4001, "draining").await;
+            peer = server.accept().await;
+            peer.expect(r#"40{"meta":true,"pid":"p"}"#).await;
+            socket.emit("e", "pending").unwrap();
+            peer.send(r#"40{"sid":"t","pid":"q"}"#).await;
+        }
+        peer.expect_silence().await;
+        for packet in packets {
+            peer.send(&packet).await;
+            if packet == "2" {
+                peer.expect("3").await;
+            }
+        }
+        peer.expect(if is_same {
+            r#"42["e","pending"]"#
+        } else {
+            "41"
+        })
+        .await;
+        let changed = ConnectError::Disconnected(DisconnectReason::UserChanged);
+        assert_eq!(
+            socket.connected().await.err(),
+            (!is_same).then_some(changed)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_room_whose_token_was_not_renewed_in_time_is_joined_from_its_position() {
+    /// Has the claim `"exp":1`.
+    const TOKEN: &str = "h.eyJleHAiOjF9.s";
+    steady_clock();
+    let server = FakeServer::start().await;
+    let token = |_| future::ready(Ok::<_, Infallible>(Some(TOKEN.to_owned())));
+    let builder = client_of(&server).subscribe("/").token_rooms(["r"], token);
+    let mut items = read(builder.open().await.unwrap().1);
+    let mut peer = accept(&server, CONNECT, "p").await;
+    let joined = json!({"ok": true, "offset": "e.1.0", "complete": true});
+    let join = json!(["join", "r", {"token": TOKEN}]);
+    assert_eq!(peer.acknowledge(joined.clone()).await, join);
+    peer.send(&logged("2", "r", "e.2.0", "e.2.0")).await;
+    assert_eq!(peer.request().await.1, join);
+    assert_eq!(peer.acknowledge(joined).await[2]["after"], "e.2.0");
+    expect(&mut items, &[Ok(2), Err(false)]).await;
+}
+
+#[tokio::test]
+async fn a_protocol_error_alone_does_not_prove_the_msgpack_parser() {
+    let server = FakeServer::start().await;
+    let (socket, _events) = client_of(&server).subscribe("/").open().await.unwrap();
+    let mut peer = server.accept().await;
+    peer.expect(CONNECT).await;
+    peer.close(1002, "protocol violation").await;
+    let probe = server.accept().await;
+    probe.close(1002, "protocol violation").await;
+    let _peer = accept(&server, CONNECT, "p").await;
+    soon("the connect", socket.connected()).await.unwrap();
 }

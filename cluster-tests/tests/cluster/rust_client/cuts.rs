@@ -1,8 +1,10 @@
 //! Cuts the connections of a publisher and a receiver at random bytes. Every event must arrive once
 //! and in order. With Roomcast, the receiver also restarts from its store and loses its session.
+//! In half of those rounds, one room has a token, so the order holds only within each room.
 //!
 //! The seed chooses the faults, but not the timing. `SEED=7 SEEDS=100` searches further.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,9 +13,10 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use roomcast_client::{
-    Args, Attachment, Client, Socket, SocketOptions, Subscription, SubscriptionError,
+    Args, Attachment, Auth, Client, Socket, SocketOptions, Subscription, SubscriptionError,
 };
 use roomcast_cluster_tests::cluster::ClusterSpec;
+use serde_json::json;
 
 use super::cutter::Cutter;
 use super::support::*;
@@ -47,6 +50,10 @@ impl Round {
         client(self.cutter.addr, TRANSPORTS[(self.seed % 3) as usize])
     }
 
+    fn has_token_room(&self) -> bool {
+        self.is_roomcast && self.seed % 6 >= 3
+    }
+
     async fn receiver(&self) -> Receiver {
         let client = self.client();
         let inbox_events_max = [3, 1024][(self.seed % 2) as usize];
@@ -54,7 +61,17 @@ impl Round {
             inbox_events_max,
             ..SocketOptions::default()
         };
-        let builder = client.subscribe("/").rooms(&self.rooms).options(options);
+        let mut builder = client.subscribe("/").rooms(&self.rooms).options(options);
+        if self.has_token_room() {
+            // A node without a policy accepts any room token.
+            let token = |room| async { Ok::<_, Infallible>(Some(room)) };
+            let user = || async { Ok::<_, Infallible>(json!({"identity": "ada"})) };
+            builder = builder
+                .token_rooms([&self.rooms[1]], token)
+                .auth(Auth::fresh(user))
+                .last(3)
+                .status("busy");
+        }
         let (socket, events) = ready(builder.store(self.store.clone())).await;
         (client, socket, events)
     }
@@ -93,8 +110,9 @@ impl Round {
     ) {
         let seed = self.seed;
         let mut rng = StdRng::seed_from_u64(seed);
-        let (mut expected, mut ended_sessions) = (0, 0);
-        while expected < EVENTS {
+        // The next number of each room.
+        let (mut next, mut ended_sessions) = ([0, 1], 0);
+        while next[0].min(next[1]) < EVENTS {
             let message = match soon(events.recv()).await.unwrap() {
                 Err(SubscriptionError::Gap(_)) if ended_sessions > 0 => {
                     ended_sessions -= 1;
@@ -104,6 +122,10 @@ impl Round {
                 item => item.unwrap_or_else(|error| panic!("SEED={seed}: {error}")),
             };
             let (number, binary): (usize, Option<Attachment>) = message.decode().unwrap();
+            let expected = match self.has_token_room() {
+                true => next[number % 2],
+                false => next[0].min(next[1]),
+            };
             assert_eq!(number, expected, "SEED={seed}: {message:?} {events:?}");
             let bytes = binary
                 .and_then(|binary| message.attachment(binary))
@@ -111,7 +133,7 @@ impl Round {
             assert_eq!(bytes, (number % 5 == 0).then(|| number.to_string().into()));
             counts.lock().replayed_by_join +=
                 usize::from(message.offset.as_ref().unwrap().split('.').count() == 5);
-            expected += 1;
+            next[number % 2] += 2;
             match rng.random_range(0..25) {
                 // A slow application leaves events in the inbox.
                 0 | 1 => tokio::time::sleep(Duration::from_millis(100)).await,

@@ -1,10 +1,10 @@
-//! Tests metadata, joins with a starting point, durable subscribers and presence.
+//! Tests metadata, joins with a starting point, history, durable subscribers, presence and parsers.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use roomcast_client::{
-    ConnectError, DisconnectReason, ErrorCode, PresenceMember, SocketOptions, SubscriptionError,
-    Transports,
+    Args, Attachment, Client, ConnectError, DisconnectReason, ErrorCode, HistoryQuery, JoinOptions,
+    MembersQuery, PresenceMember, SocketOptions, SubscriptionError, Transports,
 };
 use roomcast_cluster_tests::cluster::ClusterSpec;
 use serde_json::{Value, json};
@@ -171,4 +171,92 @@ async fn presence_follows_random_changes_through_cuts() {
     }
     watcher.disconnect();
     while soon(presence.changed()).await.is_ok() {}
+}
+
+#[tokio::test]
+async fn history_scrolls_back_from_the_last_events_of_a_join() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    let subscribe = || client(cluster.clients()[0], Transports::WebSocket).subscribe("/");
+    let (writer, mut own) = ready(subscribe()).await;
+    let pubsub = writer.pubsub();
+    for number in 0..6_u8 {
+        let args = Args::new().json(number).binary(vec![number]);
+        pubsub.publish_with_retry("r", "n", args).await.unwrap();
+    }
+    let joined = pubsub.join_with(["r"], JoinOptions::new().last(1)).await;
+    assert!(joined.unwrap().complete);
+    assert_eq!(message(&mut own).await.args[0], 5);
+
+    let (socket, mut events) = ready(subscribe().rooms(["r"]).last(2)).await;
+    let oldest = message(&mut events).await.meta.unwrap().position().unwrap();
+    assert_eq!(message(&mut events).await.args[0], 5);
+    let mut query = HistoryQuery::before(oldest);
+    for (numbers, more) in [([2, 3], true), ([0, 1], false)] {
+        let page = pubsub.history("r", query.limit(2)).await.unwrap();
+        assert_eq!((page.events.len(), page.more), (2, more));
+        for (event, expected) in page.events.iter().zip(numbers) {
+            let (number, binary): (u8, Attachment) = event.decode().unwrap();
+            assert_eq!([number, page.attachment(binary).unwrap()[0]], [expected; 2]);
+            assert!(event.position().unwrap() < oldest && event.time().is_some());
+        }
+        query = HistoryQuery::before(page.offset);
+    }
+
+    // A new session does not repeat the last events.
+    socket.disconnect();
+    say(&writer, "r", "missed").await;
+    socket.connect();
+    assert!(gap(&mut events).await.rooms_complete);
+    assert_eq!(message(&mut events).await.args, ["missed"]);
+}
+
+#[tokio::test]
+async fn a_new_session_gets_the_latest_status() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    let subscribe = || client(cluster.clients()[0], Transports::WebSocket).subscribe("/");
+    let ada = subscribe().auth(json!({"identity": "ada"})).rooms(["r"]);
+    let (socket, mut events) = ready(ada.status("idle")).await;
+    let pubsub = socket.pubsub();
+    let page = pubsub.members("r", MembersQuery::default()).await.unwrap();
+    assert_eq!(page.members[0].identity(), Some("ada"));
+    assert!(page.members[0].is_connected() && page.members[0].since().is_some());
+
+    let (watcher, _) = ready(subscribe()).await;
+    let mut presence = watcher.pubsub().presence("r").await.unwrap();
+    let mut expect_status = async |status: &str| {
+        let is_shown = |it: &PresenceMember| {
+            Some(&it.id) == socket.id().as_ref() && it.decode_status().ok() == Some(status)
+        };
+        while !presence.members().iter().any(is_shown) {
+            soon(presence.changed()).await.unwrap();
+        }
+    };
+    expect_status("idle").await;
+    let too_large = "x".repeat(2000);
+    pubsub.set_status("busy").await.unwrap();
+    pubsub.set_status(too_large.clone()).await.unwrap_err();
+    socket.disconnect();
+    socket.connect();
+    gap(&mut events).await;
+    expect_status("busy").await;
+
+    let (_, mut events) = subscribe().status(too_large).open().await.unwrap();
+    let error = soon(events.ready()).await.unwrap_err();
+    assert!(matches!(error, SubscriptionError::Status(_)), "{error}");
+}
+
+#[tokio::test]
+async fn a_msgpack_node_is_a_final_error_unless_another_endpoint_uses_json() {
+    let msgpack = ClusterSpec::new(1).flag("--parser", "msgpack");
+    let (msgpack, json) = tokio::join!(nodes(msgpack), nodes(ClusterSpec::new(1)));
+    for transports in TRANSPORTS {
+        let builder = client(msgpack.clients()[0], transports).subscribe("/");
+        let (socket, mut events) = builder.open().await.unwrap();
+        let error = soon(events.ready()).await.unwrap_err().to_string();
+        assert!(error.contains("uses the msgpack parser"), "{error}");
+        let unsupported = ConnectError::Disconnected(DisconnectReason::UnsupportedParser);
+        assert_eq!(socket.connected().await, Err(unsupported));
+    }
+    let both = [&msgpack, &json].map(|it| format!("ws://{}", it.clients()[0]));
+    drop(ready(Client::builder(both).build().unwrap().subscribe("/")).await);
 }

@@ -5,6 +5,7 @@
 //! - `protocol`: events, acknowledgements, limits and upgrades.
 //! - `cuts`: the seeded search for lost and duplicated events.
 //! - `features`: the parts that need Roomcast.
+//! - `tokens`: room tokens and changes of the user.
 //! - `command`: `roomcast client`.
 
 mod command;
@@ -13,3 +14,4 @@ mod cutter;
 mod features;
 mod protocol;
 mod support;
+mod tokens;
