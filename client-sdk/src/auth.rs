@@ -49,8 +49,8 @@ impl Auth {
     /// Calls `provider` for each connect and sends its result as `{"token": …}`.
     ///
     /// If the provider fails or takes longer than `connect_timeout`, it is retried with `backoff`.
-    /// [`Socket::state`](crate::Socket::state) shows the failure. The token of another user ends
-    /// the socket with [`DisconnectReason::UserChanged`](crate::DisconnectReason::UserChanged).
+    /// [`Socket::state`](crate::Socket::state) shows the failure. The token of another user
+    /// starts a new session, and the previous user's unsent events are discarded.
     pub fn fresh_token<P, F, E>(provider: P) -> Self
     where
         P: Fn() -> F + Send + Sync + 'static,

@@ -141,10 +141,6 @@ impl EndpointList {
         })
     }
 
-    pub(crate) fn all(&self) -> &[Endpoint] {
-        &self.endpoints
-    }
-
     pub(crate) fn is_forced(&self) -> bool {
         self.forced.is_some()
     }

@@ -93,7 +93,7 @@ pub enum AckError {
     /// The emit was sent, and then the connection was lost. The outcome is unknown.
     #[error("the connection was lost before the acknowledgement, outcome unknown")]
     UnknownOutcome,
-    /// The socket was closed before the emit was sent.
+    /// The socket was closed, or its user changed, before the emit was sent.
     #[error("not sent: the socket was closed")]
     Closed,
 }

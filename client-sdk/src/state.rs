@@ -100,12 +100,6 @@ pub enum DisconnectReason {
     Excluded(String),
     /// The namespace is moving to another cluster. The socket reconnects until it has resumed.
     NamespaceMoving,
-    /// The [`Auth`](crate::Auth) provider has returned the credentials of another user. Unsent
-    /// events were discarded. The socket does not reconnect automatically.
-    UserChanged,
-    /// Every endpoint uses the msgpack parser, which this client does not support. The socket does
-    /// not reconnect automatically.
-    UnsupportedParser,
 }
 
 impl DisconnectReason {
@@ -113,12 +107,7 @@ impl DisconnectReason {
     pub fn is_final(&self) -> bool {
         matches!(
             self,
-            Self::ServerDisconnect
-                | Self::ClientDisconnect
-                | Self::TakenOver
-                | Self::Excluded(_)
-                | Self::UserChanged
-                | Self::UnsupportedParser
+            Self::ServerDisconnect | Self::ClientDisconnect | Self::TakenOver | Self::Excluded(_)
         )
     }
 }
@@ -138,10 +127,6 @@ impl fmt::Display for DisconnectReason {
             Self::ClientDisconnect => f.write_str("io client disconnect"),
             Self::Excluded(reason) => write!(f, "io server disconnect ({reason})"),
             Self::NamespaceMoving => f.write_str("the namespace is moving to another cluster"),
-            Self::UserChanged => f.write_str("the auth provider has returned another user"),
-            Self::UnsupportedParser => f.write_str(
-                "the server uses the msgpack parser; this client needs a node with `--parser json`",
-            ),
             Self::Cut => f.write_str("cut"),
             Self::TakenOver => f.write_str("taken over by a client with the same subscriber name"),
         }

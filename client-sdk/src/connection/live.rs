@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use crate::connection::heartbeat::Heartbeat;
 use crate::connection::write_half::{Sockets, WriteHalf};
-use crate::endpoint::Endpoint;
 use crate::options::ClientOptions;
 use crate::state::DisconnectReason;
 use crate::transport::{Message, Reader, TransportError, Writer};
@@ -21,11 +20,9 @@ pub(crate) struct OpenTransport {
     pub(crate) heartbeat: Heartbeat,
     /// Set by `Client::stall`: the transport is neither read nor written.
     pub(crate) is_stalled: bool,
-    pub(crate) endpoint: Endpoint,
+    pub(crate) endpoint: String,
     /// Whether any namespace has connected on this transport.
     pub(crate) has_connected: bool,
-    /// Whether the server has sent any Socket.IO packet.
-    pub(crate) has_responded: bool,
     /// Joins packets with their attachments.
     assembler: Assembler,
     /// Limits for packets from the server.
@@ -37,7 +34,7 @@ impl OpenTransport {
     pub(crate) fn new(
         transport: (Reader, Writer),
         open: &engineio::OpenPacket,
-        endpoint: Endpoint,
+        endpoint: String,
         options: &ClientOptions,
     ) -> Self {
         let event_bytes_max = options.message_bytes_max.saturating_mul(2);
@@ -48,7 +45,6 @@ impl OpenTransport {
             is_stalled: false,
             endpoint,
             has_connected: false,
-            has_responded: false,
             assembler: Assembler::new(event_bytes_max),
             limits: wire::limits(options.attachments_max),
         }
@@ -165,7 +161,6 @@ impl OpenTransport {
         attachments: Vec<Bytes>,
         sockets: &Sockets,
     ) -> Result<(), DisconnectReason> {
-        self.has_responded = true;
         let namespace = packet.namespace();
         let Some(socket) = sockets.iter().find(|core| core.namespace() == namespace) else {
             tracing::debug!(%namespace, "packet for a namespace without a socket");
@@ -174,7 +169,7 @@ impl OpenTransport {
         let taken = match packet {
             Packet::Connect { auth, .. } => {
                 self.has_connected = true;
-                socket.on_connect(auth.as_deref(), &self.endpoint.to_string())
+                socket.on_connect(auth.as_deref(), &self.endpoint)
             }
             Packet::Disconnect { .. } => {
                 socket.on_server_disconnect();

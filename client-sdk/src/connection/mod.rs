@@ -5,13 +5,11 @@
 //! - [`live`]: one open transport.
 //! - [`write_half`]: the transport's write half.
 //! - [`heartbeat`]: the ping deadline.
-//! - [`parser`]: detects a server that uses msgpack.
 //!
 //! The task never waits for the application. A full inbox only pauses reading.
 
 mod heartbeat;
 mod live;
-mod parser;
 mod run;
 mod write_half;
 

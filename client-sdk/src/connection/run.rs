@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::auth::RetryPolicy;
 use crate::backoff::{Backoff, with_jitter};
 use crate::connection::live::{Incoming, OpenTransport};
-use crate::connection::parser::{self, Evidence};
 use crate::connection::write_half::{Sockets, WriteHalf};
 use crate::endpoint::{Endpoint, EndpointList};
 use crate::options::ClientOptions;
@@ -111,8 +110,6 @@ pub(crate) struct Connection {
     is_delayed: bool,
     /// The start and length of the pause that `Retry-After` has requested, by authority.
     retry_after: BTreeMap<String, (Instant, Duration)>,
-    /// The signs of the msgpack parser, by endpoint.
-    parsers: BTreeMap<String, Evidence>,
     /// Half-open transports.
     abandoned: VecDeque<(Reader, WriteHalf)>,
 }
@@ -134,7 +131,6 @@ impl Connection {
             commands,
             is_delayed: false,
             retry_after: BTreeMap::new(),
-            parsers: BTreeMap::new(),
             abandoned: VecDeque::new(),
         }
     }
@@ -152,20 +148,8 @@ impl Connection {
             };
             let ended = self.serve(&mut live).await;
             self.shared.negotiated.set_transport(None);
-            if live.has_responded {
-                self.parsers.clear();
-            }
             match ended {
-                Ended::Lost(reason) => {
-                    self.on_lost(&reason);
-                    let suspect = (!live.has_responded).then(|| live.endpoint.clone());
-                    drop(live);
-                    if let Some(endpoint) = suspect
-                        && let Err(shutdown) = self.check_parser(endpoint, &reason).await
-                    {
-                        break shutdown;
-                    }
-                }
+                Ended::Lost(reason) => self.on_lost(&reason),
                 Ended::Abandoned => {
                     self.on_lost(&DisconnectReason::Cut);
                     self.keep_abandoned(live);
@@ -218,6 +202,7 @@ impl Connection {
             }
         };
         tracing::debug!(%endpoint, "transport opened");
+        let endpoint = endpoint.to_string();
         Ok(Some(OpenTransport::new(
             transport,
             &open,
@@ -270,12 +255,11 @@ impl Connection {
     async fn wait_for_endpoint(&mut self) -> Result<Endpoint, Shutdown> {
         if self.is_delayed {
             let delay = self.backoff.next_delay(rand::random());
-            self.wait(sleep(delay)).await?;
+            self.pause(delay).await?;
         }
         let mut endpoint = self.endpoints.next_endpoint(rand::random());
         while let Some((since, delay)) = self.retry_after.remove(endpoint.authority()) {
-            self.wait(sleep(delay.saturating_sub(since.elapsed())))
-                .await?;
+            self.pause(delay.saturating_sub(since.elapsed())).await?;
             if self.endpoints.is_forced() {
                 endpoint = self.endpoints.next_endpoint(rand::random());
             }
@@ -283,13 +267,13 @@ impl Connection {
         Ok(endpoint)
     }
 
-    /// Applies commands until `future` is ready.
-    async fn wait<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Shutdown> {
-        tokio::pin!(future);
+    async fn pause(&mut self, delay: Duration) -> Result<(), Shutdown> {
+        let pause = sleep(delay);
+        tokio::pin!(pause);
         loop {
             tokio::select! { biased;
                 command = self.commands.recv() => { self.apply_command(command)?; }
-                output = &mut future => return Ok(output),
+                () = &mut pause => return Ok(()),
             }
         }
     }
@@ -338,38 +322,6 @@ impl Connection {
         for socket in self.sockets() {
             socket.on_transport_lost(reason);
         }
-    }
-
-    /// Reports an endpoint that uses msgpack, and stops the sockets if all endpoints do.
-    async fn check_parser(
-        &mut self,
-        endpoint: Endpoint,
-        reason: &DisconnectReason,
-    ) -> Result<(), Shutdown> {
-        let name = endpoint.to_string();
-        let mut evidence = self.parsers.remove(&name).unwrap_or_default();
-        if evidence.needs_probe(reason, self.connector.transports) {
-            evidence.is_msgpack = self
-                .wait(parser::probe(&self.connector, endpoint.clone()))
-                .await?;
-        }
-        let unsupported = DisconnectReason::UnsupportedParser;
-        if evidence.is_msgpack {
-            self.note_failure(&endpoint, &TransportError::Failed(unsupported.to_string()));
-        }
-        self.parsers.insert(name, evidence);
-        let is_msgpack = |it: &Endpoint| {
-            self.parsers
-                .get(&it.to_string())
-                .is_some_and(|of| of.is_msgpack)
-        };
-        if self.endpoints.all().iter().all(is_msgpack) {
-            self.parsers.clear();
-            for socket in self.sockets() {
-                socket.give_up(unsupported.clone());
-            }
-        }
-        Ok(())
     }
 
     fn keep_abandoned(&mut self, live: OpenTransport) {

@@ -9,7 +9,6 @@ use crate::event::Args;
 use crate::pubsub::response::Response;
 use crate::pubsub::{ErrorCode, Publish, Published, Pubsub, PubsubError};
 use crate::resume::SessionNumber;
-use crate::state::DisconnectReason;
 
 /// The delays between the attempts of a request.
 pub(crate) const RETRY_BACKOFF: BackoffOptions = BackoffOptions {
@@ -65,12 +64,11 @@ impl Pubsub {
         attempts: &mut Attempts,
     ) -> Result<Published, PubsubError> {
         let mut backoff = Backoff::new(RETRY_BACKOFF);
-        let user_changes = self.socket.core().user_changes();
+        let login = self.socket.core().login();
         loop {
             let session = self.connected_session().await?;
-            // The application may have connected the socket again since the previous attempt.
-            if self.socket.core().user_changes() != user_changes {
-                let message = DisconnectReason::UserChanged.to_string();
+            if !self.socket.core().is_user_of(login) {
+                let message = "the socket's user changed before the publish was acknowledged";
                 return Err(PubsubError::new(ErrorCode::Unavailable, message));
             }
             let before = attempts.uncertain_in.replace(session);

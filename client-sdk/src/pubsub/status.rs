@@ -4,7 +4,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::backoff::Backoff;
-use crate::pubsub::{Pubsub, PubsubError, RETRY_BACKOFF};
+use crate::pubsub::{ErrorCode, Pubsub, PubsubError, RETRY_BACKOFF};
 use crate::resume::SessionNumber;
 
 impl Pubsub {
@@ -16,13 +16,18 @@ impl Pubsub {
     /// See [`Pubsub::join`].
     pub async fn set_status(&self, status: impl Into<Value>) -> Result<(), PubsubError> {
         let status: Value = status.into();
+        let login = self.socket.core().login();
         let restored = match self.socket.core().status.get() {
             Some(restored) => Some(restored.lock().await),
             None => None,
         };
+        if !self.socket.core().is_user_of(login) {
+            let message = "the socket's user changed before the status was sent";
+            return Err(PubsubError::new(ErrorCode::Unavailable, message));
+        }
         self.request("status", status.clone().into()).await?;
         if let Some(mut restored) = restored {
-            *restored = status;
+            *restored = (login, status);
         }
         Ok(())
     }
@@ -35,7 +40,10 @@ impl Pubsub {
         let mut backoff = Backoff::new(RETRY_BACKOFF);
         loop {
             let (response, retry_after) = {
-                let status = status.lock().await;
+                let (login, status) = &*status.lock().await;
+                if !self.socket.core().is_user_of(*login) {
+                    return Ok(());
+                }
                 self.attempt(Some(session), "status", status.clone().into())
                     .await
             };

@@ -12,6 +12,7 @@ use crate::inbox::Entry;
 use crate::outgoing::{AckResult, Outgoing, OutgoingKind};
 use crate::resume::SessionNumber;
 use crate::socket_core::state::{Phase, SocketCore};
+use crate::socket_core::user::Login;
 use crate::state::{ConnectionState, DisconnectReason};
 use crate::wire;
 
@@ -33,8 +34,13 @@ impl SocketCore {
         self.lock().resume.session()
     }
 
-    pub(crate) fn user_changes(&self) -> u64 {
-        self.lock().user_changes
+    pub(crate) fn login(&self) -> Login {
+        self.lock().login
+    }
+
+    /// Whether the user is still the one of `login`.
+    pub(crate) fn is_user_of(&self, login: Login) -> bool {
+        self.lock().user_since <= login
     }
 
     /// Whether acknowledgements of `session` can still arrive while the inbox is not read. Wakes
@@ -104,7 +110,7 @@ impl SocketCore {
         }
         // The application may change the user on purpose, unless old events are still queued.
         if state.phase != Phase::Wanted || state.outgoing.is_empty() {
-            state.user = None;
+            state.start_login();
         }
         state
             .watch

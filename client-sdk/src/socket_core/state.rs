@@ -16,10 +16,9 @@ use crate::inbox::InboxQueue;
 use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{PendingAcks, SendQueue};
 use crate::resume::ResumeState;
-use crate::socket_core::user::{Accepted, User};
+use crate::socket_core::user::{Accepted, Login, User};
 use crate::state::{ConnectionState, DisconnectReason};
 use crate::transport::Negotiated;
-use crate::wire::ConnectReply;
 
 /// A socket's connection phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +48,7 @@ pub(crate) struct SocketCore {
     pub(crate) retry_policy: RetryPolicy,
     /// The status for new sessions, if the subscription has one. It is locked during a request, so
     /// that a restored status cannot overwrite a newer one.
-    pub(crate) status: OnceLock<tokio::sync::Mutex<Value>>,
+    pub(crate) status: OnceLock<tokio::sync::Mutex<(Login, Value)>>,
 }
 
 /// The arguments of [`SocketCore::new`].
@@ -82,12 +81,16 @@ pub(super) struct State {
     pub(super) credentials: Credentials,
     /// Whether the provider was already retried because the server reported an expired token.
     pub(super) has_retried_token: bool,
-    /// The user of the latest session. `None` if the next session may have any user.
+    /// The user of the latest session.
     pub(super) user: Option<User>,
     /// The user of the pending CONNECT.
     pub(super) next_user: User,
-    /// How often the provider has unexpectedly returned another user.
-    pub(super) user_changes: u64,
+    /// The login to which new requests belong.
+    pub(super) login: Login,
+    /// The first login of the current user. Requests of earlier logins must not be sent.
+    pub(super) user_since: Login,
+    /// Whether the application has started `login` itself, and has not connected since.
+    pub(super) is_logging_in: bool,
     /// The response to the pending CONNECT, while it waits for `roomcast:session`.
     pub(super) accepted: Option<Accepted>,
     /// The number of seconds by which the server's clock is ahead.
@@ -149,7 +152,9 @@ impl SocketCore {
             has_retried_token: false,
             user: None,
             next_user: User::default(),
-            user_changes: 0,
+            login: 0,
+            user_since: 0,
+            is_logging_in: false,
             accepted: None,
             clock_skew_s: 0.0,
             connection: 0,
@@ -200,15 +205,8 @@ impl State {
             .retain(|key, _| OPTION_FIELDS.contains(&key.as_str()));
         self.auth.extend(auth);
         self.provider = None;
+        self.start_login();
         self.credentials = Credentials::NotRequested;
-    }
-
-    /// The user that the session of `reply` must have, if that needs a check.
-    pub(super) fn expected_user(&self, reply: &ConnectReply) -> Option<&User> {
-        let is_recovered = reply.pid.is_some() && reply.pid.as_deref() == self.resume.pid();
-        self.user
-            .as_ref()
-            .filter(|_| self.provider.is_some() && !is_recovered)
     }
 
     /// Handles the disconnection of a connected socket. Unsent emits stay queued.
@@ -225,13 +223,6 @@ impl State {
             },
         });
         self.inbox.push_state(Notice::Disconnected { reason });
-    }
-
-    /// Disconnects permanently, and discards everything that is unsent.
-    pub(super) fn fail(&mut self, phase: Phase, reason: DisconnectReason) {
-        self.on_lost(phase, reason);
-        self.handled = None;
-        self.settle(phase);
     }
 
     /// Shows in the watch why a socket that wants to connect is not connected yet.

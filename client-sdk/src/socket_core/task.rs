@@ -90,16 +90,6 @@ impl SocketCore {
         self.lock().show_failure(error);
     }
 
-    /// Stops a socket that waits for a transport, because no endpoint can serve it.
-    pub(crate) fn give_up(&self, reason: DisconnectReason) {
-        let mut state = self.lock();
-        if state.phase == Phase::Wanted {
-            state.fail(Phase::Idle, reason);
-        }
-        drop(state);
-        self.readable.wake();
-    }
-
     /// Reports a failure of the provider, which is then retried.
     pub(crate) fn on_auth_failure(&self, error: String) {
         tracing::debug!(namespace = %self.namespace, %error, "auth provider failed");
@@ -182,36 +172,20 @@ impl SocketCore {
         }
     }
 
-    /// Applies the server's CONNECT, or leaves the session if it belongs to another user.
+    /// Applies the server's CONNECT, after its user is known.
     fn finish_connect(&self, state: &mut State) {
         let (
             Some(Accepted {
-                reply, endpoint, ..
+                mut reply,
+                endpoint,
+                ..
             }),
             Phase::Connecting { .. },
         ) = (state.accepted.take(), state.phase)
         else {
             return;
         };
-        let mut user = std::mem::take(&mut state.next_user);
-        if state
-            .expected_user(&reply)
-            .is_some_and(|before| before.differs(&user, &reply))
-        {
-            state.user_changes += 1;
-            // Even a durable subscriber's offset belongs to the previous user.
-            state.resume.connected(None, Some(false));
-            state.fail(
-                Phase::Leaving {
-                    then_connect: false,
-                },
-                DisconnectReason::UserChanged,
-            );
-            self.readable.wake();
-            return;
-        }
-        user.hash = user.hash.or_else(|| state.user.take()?.hash);
-        state.user = Some(user);
+        state.adopt_user(&mut reply);
         let verdict = reply.resume.as_ref().map(|resume| resume.ok);
         let recovered = state.resume.connected(reply.pid.as_deref(), verdict);
         state.phase = Phase::Connected;

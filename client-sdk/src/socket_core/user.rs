@@ -6,7 +6,12 @@
 use serde_json::{Map, Value};
 
 use crate::auth::claim;
+use crate::socket_core::state::State;
+use crate::state::ResumeReport;
 use crate::wire::ConnectReply;
+
+/// Numbers the periods between possible changes of the user.
+pub(super) type Login = u64;
 
 /// What the client knows about the user of one connection.
 #[derive(Default)]
@@ -43,7 +48,7 @@ impl User {
     }
 
     /// Whether the new session of `reply` belongs to another user.
-    pub(super) fn differs(&self, next: &Self, reply: &ConnectReply) -> bool {
+    fn differs(&self, next: &Self, reply: &ConnectReply) -> bool {
         let reason = reply.resume.as_ref().and_then(|it| it.reason.as_deref());
         reason == Some("other_identity")
             || match (&self.hash, &next.hash) {
@@ -59,4 +64,43 @@ pub(super) struct Accepted {
     pub(super) endpoint: String,
     /// Whether a ping has arrived since.
     pub(super) was_pinged: bool,
+}
+
+impl State {
+    /// Records that the application may change the user, so that later requests are for that user.
+    pub(super) fn start_login(&mut self) {
+        self.login += 1;
+        self.is_logging_in = true;
+    }
+
+    /// The previous user, if the session of `reply` may belong to another one.
+    pub(super) fn expected_user(&self, reply: &ConnectReply) -> Option<&User> {
+        let is_recovered = reply.pid.is_some() && reply.pid.as_deref() == self.resume.pid();
+        let may_change = self.provider.is_some() || self.is_logging_in;
+        self.user.as_ref().filter(|_| may_change && !is_recovered)
+    }
+
+    /// Adopts the user of `reply`. After a change, fails the previous user's requests and resume.
+    pub(super) fn adopt_user(&mut self, reply: &mut ConnectReply) {
+        let mut user = std::mem::take(&mut self.next_user);
+        let before = self.expected_user(reply);
+        if before.is_some_and(|before| before.differs(&user, reply)) {
+            if !self.is_logging_in {
+                self.login += 1;
+                self.outgoing.clear();
+                self.acks.close();
+            }
+            self.user_since = self.login;
+            // The name of a durable subscriber may have recovered a session of the new user.
+            reply.resume = Some(ResumeReport {
+                ok: false,
+                from: None,
+                reason: Some("other_identity".to_owned()),
+            });
+        } else {
+            user.hash = user.hash.or_else(|| self.user.take()?.hash);
+        }
+        self.user = Some(user);
+        self.is_logging_in = false;
+    }
 }

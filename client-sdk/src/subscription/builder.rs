@@ -88,7 +88,7 @@ impl SubscriptionBuilder {
     }
 
     /// Sets the status that member lists show. [`Pubsub::set_status`](crate::Pubsub::set_status)
-    /// changes it, and every new session gets the latest value.
+    /// changes it, and every new session of the same user gets the latest value.
     pub fn status(mut self, status: impl Into<Value>) -> Self {
         self.status = Some(status.into());
         self
@@ -156,7 +156,8 @@ impl SubscriptionBuilder {
             .client
             .socket_as(self.auth, &checkpoint.namespace, options)?;
         if let Some(status) = self.status {
-            socket.core().status.get_or_init(|| status.into());
+            let core = socket.core();
+            core.status.get_or_init(|| (core.login(), status).into());
         }
         Ok((
             socket.clone(),

@@ -162,7 +162,8 @@ impl Checkpoint {
         for position in self.token_rooms.values_mut() {
             is_verified &= position.lose_session();
         }
-        self.record_gap(reason, is_verified);
+        // The new user has not received the events before the previous user's positions.
+        self.record_gap(reason, is_verified && reason != "other_identity");
     }
 
     /// The server has removed the socket from one of the rooms, so they must be joined again.

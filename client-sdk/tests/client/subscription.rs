@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::{fs, future};
 
 use roomcast_client::{
-    Auth, ConnectError, DisconnectReason, FileStore, Gap, Handlers, OffsetStore, Subscription,
-    SubscriptionError,
+    Auth, ConnectError, FileStore, Gap, Handlers, OffsetStore, Subscription, SubscriptionError,
 };
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -348,17 +347,13 @@ async fn a_new_session_sends_nothing_until_the_node_has_named_its_user() {
                 peer.expect("3").await;
             }
         }
-        peer.expect(if is_same {
-            r#"42["e","pending"]"#
-        } else {
-            "41"
+        soon("the connect", socket.connected()).await.unwrap();
+        socket.emit("e", "new").unwrap();
+        peer.expect(match is_same {
+            true => r#"42["e","pending"]"#,
+            false => r#"42["e","new"]"#,
         })
         .await;
-        let changed = ConnectError::Disconnected(DisconnectReason::UserChanged);
-        assert_eq!(
-            socket.connected().await.err(),
-            (!is_same).then_some(changed)
-        );
     }
 }
 
@@ -382,14 +377,15 @@ async fn a_room_whose_token_was_not_renewed_in_time_is_joined_from_its_position(
 }
 
 #[tokio::test]
-async fn a_protocol_error_alone_does_not_prove_the_msgpack_parser() {
+async fn a_rejection_stays_final_if_the_node_then_closes_the_transport() {
     let server = FakeServer::start().await;
-    let (socket, _events) = client_of(&server).subscribe("/").open().await.unwrap();
-    let mut peer = server.accept().await;
-    peer.expect(CONNECT).await;
+    let auth = Auth::fresh(|| future::ready(Ok::<_, Infallible>(json!({}))));
+    let builder = client_of(&server).subscribe("/").auth(auth);
+    let (socket, _events) = builder.open().await.unwrap();
+    let error = json!({"message": "msgpack", "data": {"code": "unsupported_parser"}});
+    let peer = server.accept_connect(CONNECT, &format!("44{error}")).await;
     peer.close(1002, "protocol violation").await;
-    let probe = server.accept().await;
-    probe.close(1002, "protocol violation").await;
-    let _peer = accept(&server, CONNECT, "p").await;
-    soon("the connect", socket.connected()).await.unwrap();
+    let outcome = soon("the rejection", socket.connected()).await;
+    assert_eq!(outcome, Err(ConnectError::Rejected(error)));
+    server.expect_no_connection().await;
 }

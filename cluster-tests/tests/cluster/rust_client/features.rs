@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use roomcast_client::{
-    Args, Attachment, Client, ConnectError, DisconnectReason, ErrorCode, HistoryQuery, JoinOptions,
+    Args, Attachment, Auth, ConnectError, DisconnectReason, ErrorCode, HistoryQuery, JoinOptions,
     MembersQuery, PresenceMember, SocketOptions, SubscriptionError, Transports,
 };
 use roomcast_cluster_tests::cluster::ClusterSpec;
@@ -246,17 +246,19 @@ async fn a_new_session_gets_the_latest_status() {
 }
 
 #[tokio::test]
-async fn a_msgpack_node_is_a_final_error_unless_another_endpoint_uses_json() {
-    let msgpack = ClusterSpec::new(1).flag("--parser", "msgpack");
-    let (msgpack, json) = tokio::join!(nodes(msgpack), nodes(ClusterSpec::new(1)));
+async fn a_msgpack_node_rejects_the_client_and_names_its_parser() {
+    let cluster = nodes(ClusterSpec::new(1).flag("--parser", "msgpack")).await;
     for transports in TRANSPORTS {
-        let builder = client(msgpack.clients()[0], transports).subscribe("/");
-        let (socket, mut events) = builder.open().await.unwrap();
-        let error = soon(events.ready()).await.unwrap_err().to_string();
-        assert!(error.contains("uses the msgpack parser"), "{error}");
-        let unsupported = ConnectError::Disconnected(DisconnectReason::UnsupportedParser);
-        assert_eq!(socket.connected().await, Err(unsupported));
+        let provider = Auth::fresh(|| async { Ok::<_, String>(json!({})) });
+        for (namespace, auth) in [("/", json!({}).into()), ("/chat", provider)] {
+            let builder = client(cluster.clients()[0], transports).subscribe(namespace);
+            let (socket, mut events) = builder.auth(auth).open().await.unwrap();
+            let error = soon(events.ready()).await.unwrap_err().to_string();
+            assert!(error.contains("uses the msgpack parser"), "{error}");
+            let Err(ConnectError::Rejected(error)) = soon(socket.connected()).await else {
+                panic!("the rejection is not final with {transports:?}");
+            };
+            assert_eq!(error["data"]["code"], "unsupported_parser");
+        }
     }
-    let both = [&msgpack, &json].map(|it| format!("ws://{}", it.clients()[0]));
-    drop(ready(Client::builder(both).build().unwrap().subscribe("/")).await);
 }

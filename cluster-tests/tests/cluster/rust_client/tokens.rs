@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::UNIX_EPOCH;
 
 use roomcast_client::{
-    Auth, Client, ConnectError, DisconnectReason, ErrorCode, HistoryQuery, JoinOptions, Socket,
-    SocketOptions, SubscriptionBuilder, SubscriptionError, Transports,
+    Auth, Client, ErrorCode, HistoryQuery, JoinOptions, Socket, SocketOptions, SubscriptionBuilder,
+    SubscriptionError, Transports,
 };
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
@@ -197,15 +197,52 @@ async fn nothing_is_published_as_another_user() {
             );
             assert_eq!([once.is_ok(), retried.is_ok()], [next == "ada"; 2]);
         }
-        let changed = ConnectError::Disconnected(DisconnectReason::UserChanged);
-        assert_eq!(socket.connected().await, Err(changed));
-
-        socket.connect();
-        soon(socket.connected()).await.unwrap();
         let history = pubsub
             .history("lobby", HistoryQuery::oldest())
             .await
             .unwrap();
         assert!(history.events.iter().all(|event| event.args == ["ada"]));
+    }
+}
+
+#[tokio::test]
+async fn another_user_continues_after_a_gap_without_the_previous_status() {
+    let cluster = nodes(ClusterSpec::new(1)).await;
+    let connect = || client(cluster.clients()[0], Transports::WebSocket);
+    for subscriber in [None, Some("worker".to_owned())] {
+        let calls = AtomicUsize::new(0);
+        let auth = Auth::fresh(move || {
+            let user = ["ada", "bob"][calls.fetch_add(1, Ordering::Relaxed) % 2];
+            future::ready(Ok::<_, String>(json!({"identity": user})))
+        });
+        let options = SocketOptions {
+            subscriber,
+            ..SocketOptions::default()
+        };
+        let client = connect();
+        let builder = client.subscribe("/").auth(auth).options(options);
+        let (socket, mut events) = ready(builder.rooms(["r"]).status("ada")).await;
+        for (previous, is_deliberate) in [("ada", false), ("bob", true)] {
+            if is_deliberate {
+                socket.disconnect();
+                socket.connect();
+            } else {
+                client.cut().await;
+            }
+            let gap = gap(&mut events).await;
+            assert_eq!(
+                (&*gap.reason, gap.rooms_complete),
+                ("other_identity", false)
+            );
+            soon(events.ready()).await.unwrap();
+            let (watcher, _) = ready(connect().subscribe("/")).await;
+            let presence = watcher.pubsub().presence("r").await.unwrap();
+            let members = presence.members();
+            let own = members
+                .iter()
+                .find(|it| Some(&it.id) == socket.id().as_ref());
+            assert_ne!(own.unwrap().decode_status().ok(), Some(previous));
+            socket.pubsub().set_status("bob").await.unwrap();
+        }
     }
 }
