@@ -16,7 +16,7 @@ use crate::resume::SessionNumber;
 pub(crate) type AckResult = Result<Args, AckError>;
 
 /// One Socket.IO packet ready for the wire.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Outgoing {
     /// The Engine.IO text packet.
     pub(crate) text: Bytes,
@@ -88,6 +88,12 @@ impl SendQueue {
         let packet = self.packets.pop_front()?;
         self.bytes -= packet.byte_count();
         Some(packet)
+    }
+
+    /// Undoes [`Self::pop`], even if the queue is full.
+    pub(crate) fn put_back(&mut self, packet: Outgoing) {
+        self.bytes += packet.byte_count();
+        self.packets.push_front(packet);
     }
 
     /// Removes the emit with this ack `id`. Returns false if it was already sent.

@@ -10,7 +10,7 @@ use crate::connection::heartbeat::Heartbeat;
 use crate::connection::write_half::{Sockets, WriteHalf};
 use crate::options::ClientOptions;
 use crate::state::DisconnectReason;
-use crate::transport::{Message, Reader, TransportError, Writer};
+use crate::transport::{Message, Reader, TransportError, Unsent, Writer};
 use crate::wire;
 
 /// An open transport with its protocol state.
@@ -32,7 +32,7 @@ pub(crate) struct OpenTransport {
 impl OpenTransport {
     /// Wraps a transport whose open packet has been read.
     pub(crate) fn new(
-        transport: (Reader, Writer),
+        transport: (Reader, Writer, Unsent),
         open: &engineio::OpenPacket,
         endpoint: String,
         options: &ClientOptions,
@@ -40,7 +40,7 @@ impl OpenTransport {
         let event_bytes_max = options.message_bytes_max.saturating_mul(2);
         Self {
             reader: transport.0,
-            write_half: WriteHalf::new(transport.1),
+            write_half: WriteHalf::new(transport.1, transport.2),
             heartbeat: Heartbeat::new(open, Instant::now()),
             is_stalled: false,
             endpoint,

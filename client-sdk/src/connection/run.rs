@@ -149,7 +149,10 @@ impl Connection {
             let ended = self.serve(&mut live).await;
             self.shared.negotiated.set_transport(None);
             match ended {
-                Ended::Lost(reason) => self.on_lost(&reason),
+                Ended::Lost(reason) => {
+                    live.write_half.requeue_unsent(&self.sockets());
+                    self.on_lost(&reason);
+                }
                 Ended::Abandoned => {
                     self.on_lost(&DisconnectReason::Cut);
                     self.keep_abandoned(live);

@@ -12,8 +12,9 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_util::SinkExt;
 
+use crate::outgoing::OutgoingKind;
 use crate::socket_core::SocketCore;
-use crate::transport::{Message, TransportError, Writer};
+use crate::transport::{Message, TransportError, Unsent, Writer};
 
 /// Reading pauses when this many messages are pending, because each ping that is read adds a pong.
 const MESSAGES_MAX: usize = 64;
@@ -24,6 +25,7 @@ pub(crate) type Sockets = [Arc<SocketCore>];
 /// A transport's writer with its pending messages.
 pub(crate) struct WriteHalf {
     writer: Writer,
+    unsent: Unsent,
     /// Control packets and the previous packet's attachments, which precede the next socket packet.
     messages: VecDeque<Message>,
     /// The index of the next socket in the round robin.
@@ -31,9 +33,10 @@ pub(crate) struct WriteHalf {
 }
 
 impl WriteHalf {
-    pub(crate) fn new(writer: Writer) -> Self {
+    pub(crate) fn new(writer: Writer, unsent: Unsent) -> Self {
         Self {
             writer,
+            unsent,
             messages: VecDeque::new(),
             turn: 0,
         }
@@ -42,6 +45,14 @@ impl WriteHalf {
     /// Queues a control packet.
     pub(crate) fn push(&mut self, text: Bytes) {
         self.messages.push_back(Message::Text(text));
+        self.unsent.push(None);
+    }
+
+    /// Returns the emits that a lost transport has not sent to the queues of their sockets.
+    pub(crate) fn requeue_unsent(&self, sockets: &Sockets) {
+        for (index, packet) in self.unsent.reclaim().into_iter().rev() {
+            sockets[index].requeue(packet);
+        }
     }
 
     /// Whether the backlog is large enough to pause reading.
@@ -74,9 +85,15 @@ impl WriteHalf {
             return Some(message);
         }
         for _ in sockets {
-            let socket = &sockets[self.turn % sockets.len()];
+            let index = self.turn % sockets.len();
             self.turn = (self.turn + 1) % sockets.len();
-            if let Some(packet) = socket.next_packet() {
+            if let Some(packet) = sockets[index].next_packet() {
+                packet
+                    .attachments
+                    .iter()
+                    .for_each(|_| self.unsent.push(None));
+                let is_emit = packet.kind == OutgoingKind::Emit;
+                self.unsent.push(is_emit.then(|| (index, packet.clone())));
                 let attachments = packet.attachments.into_iter().map(Message::Binary);
                 self.messages.extend(attachments);
                 return Some(Message::Text(packet.text));

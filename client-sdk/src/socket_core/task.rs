@@ -108,7 +108,7 @@ impl SocketCore {
         }
         if let Some(offset) = state.handled.take() {
             let args = Args::new().json(offset);
-            return wire::event(&self.namespace, "ack", args, OutgoingKind::Emit).ok();
+            return wire::event(&self.namespace, "ack", args, OutgoingKind::Ack).ok();
         }
         while let Some(packet) = state.outgoing.pop() {
             let refused = self.negotiated.check_size(&packet);
@@ -138,6 +138,14 @@ impl SocketCore {
             attachments: Vec::new(),
             kind: OutgoingKind::Ack,
         })
+    }
+
+    /// Takes back an emit that a lost transport has not sent.
+    pub(crate) fn requeue(&self, packet: Outgoing) {
+        let mut state = self.lock();
+        if state.phase == Phase::Connected {
+            state.outgoing.put_back(packet);
+        }
     }
 
     /// Handles the server's CONNECT. An unsolicited one is ignored.

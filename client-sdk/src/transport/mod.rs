@@ -3,6 +3,7 @@
 //! - [`websocket`]: the WebSocket transport.
 //! - [`polling`]: the long-polling transport and its upgrade.
 //! - [`requests`]: the HTTP requests of long-polling.
+//! - [`unsent`]: the messages that have not reached the network.
 //! - [`dialer`]: TCP and TLS connections.
 //! - [`negotiated`]: the transport in use and its size limit.
 //!
@@ -12,6 +13,7 @@ mod dialer;
 mod negotiated;
 mod polling;
 mod requests;
+mod unsent;
 mod websocket;
 
 use std::pin::Pin;
@@ -25,6 +27,7 @@ use http::header::RETRY_AFTER;
 use http::{HeaderMap, StatusCode};
 pub(crate) use negotiated::Negotiated;
 use roomcast_proto::engineio::{OpenPacket, Packet};
+pub(crate) use unsent::Unsent;
 
 use crate::endpoint::Endpoint;
 
@@ -121,7 +124,7 @@ pub(crate) type Reader = Pin<Box<dyn Stream<Item = Result<Message, TransportErro
 pub(crate) type Writer = Pin<Box<dyn Sink<Message, Error = TransportError> + Send>>;
 
 /// A transport with its open packet, or the error from opening it.
-pub(crate) type Opened = Result<((Reader, Writer), OpenPacket), TransportError>;
+pub(crate) type Opened = Result<((Reader, Writer, Unsent), OpenPacket), TransportError>;
 
 /// Opens transports.
 pub(crate) struct Connector {

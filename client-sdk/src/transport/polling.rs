@@ -12,23 +12,24 @@ use bytes::Bytes;
 use futures_util::future::try_join;
 use futures_util::{SinkExt, StreamExt, stream};
 use roomcast_proto::engineio::{Packet, payload};
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, PollSender};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::endpoint::Endpoint;
 use crate::transport::requests::Requests;
+use crate::transport::websocket::{self, WebSocket};
 use crate::transport::{
-    Connector, Dialer, Message, Negotiated, Opened, Reader, Transport, TransportError, Transports,
-    Writer, open_packet, websocket,
+    Connector, Dialer, Message, Negotiated, Opened, Transport, TransportError, Transports, Unsent,
+    open_packet,
 };
 
 /// The capacity of each channel. A full channel pauses its sender.
 const MESSAGES_MAX: usize = 64;
 /// After this time without a response to the probe, the connection stays on long-polling.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a pending GET may still deliver the server's last packets after a rejected POST.
+/// After a rejected request, how long the pending request of the other direction may still take.
 const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE: Bytes = Bytes::from_static(b"probe");
 
@@ -45,7 +46,9 @@ pub(super) async fn open(connector: &Connector, endpoint: &Endpoint) -> Opened {
     let (incoming, received) = mpsc::channel(MESSAGES_MAX);
     let (writer, outgoing) = mpsc::channel(MESSAGES_MAX);
     let is_offered = open.upgrades.iter().any(|name| name == "websocket");
+    let unsent = Unsent::default();
     let session = Session {
+        unsent: unsent.clone(),
         may_upgrade: is_offered && connector.transports == Transports::Upgrade,
         negotiated: connector.negotiated.clone(),
         incoming,
@@ -57,11 +60,12 @@ pub(super) async fn open(connector: &Connector, endpoint: &Endpoint) -> Opened {
         Some((received.recv().await?, (received, task)))
     });
     let writer = PollSender::new(writer).sink_map_err(|_| TransportError::end());
-    Ok(((Box::pin(reader.fuse()), Box::pin(writer)), open))
+    Ok(((Box::pin(reader.fuse()), Box::pin(writer), unsent), open))
 }
 
 /// The task's side of one Engine.IO session.
 struct Session {
+    unsent: Unsent,
     may_upgrade: bool,
     negotiated: Arc<Negotiated>,
     incoming: Incoming,
@@ -91,38 +95,39 @@ impl Session {
         &mut self,
         gets: Requests,
         posts: Requests,
-    ) -> Result<(Reader, Writer), TransportError> {
+    ) -> Result<WebSocket, TransportError> {
         let probed = probe(gets.dialer.clone(), gets.endpoint.clone(), gets.sid.clone());
         let pause = CancellationToken::new();
+        // Locked during a POST.
+        let unsent = Mutex::new(self.unsent.clone());
         let mut polling = pin!(try_join(
-            receive(gets, &self.incoming, &pause),
+            receive(gets, &self.incoming, &unsent, &pause),
             send(
                 posts,
                 &mut self.outgoing,
+                &unsent,
                 self.negotiated.max_payload(),
                 &pause
             ),
         ));
-        let (mut reader, writer) = tokio::select! {
+        let mut websocket = tokio::select! {
             ended = &mut polling => return ended.and(Err(TransportError::end())),
             Ok(Some(websocket)) = timeout(PROBE_TIMEOUT, probed), if self.may_upgrade => websocket,
         };
         pause.cancel();
         tokio::select! {
-            paused = polling => paused.map(|_| (reader, writer)),
-            _ = reader.next() => Err(TransportError::failed("the upgrade to WebSocket broke off")),
+            paused = polling => paused.map(|_| websocket),
+            _ = websocket.next() => Err(TransportError::failed("the WebSocket upgrade broke off")),
         }
     }
 
     /// Confirms the upgrade, and then moves messages between the channels and the WebSocket.
-    async fn relay(
-        &mut self,
-        (mut reader, mut writer): (Reader, Writer),
-    ) -> Result<(), TransportError> {
-        writer
+    async fn relay(&mut self, mut websocket: WebSocket) -> Result<(), TransportError> {
+        websocket
             .send(Message::Text(Packet::Upgrade.encode_text()))
             .await?;
         self.negotiated.set_transport(Some(Transport::WebSocket));
+        let (mut reader, writer) = websocket.into_halves(self.unsent.clone());
         let outgoing = stream::poll_fn(|cx| self.outgoing.poll_recv(cx));
         let read = async {
             while let Some(message) = reader.next().await {
@@ -138,27 +143,29 @@ impl Session {
 }
 
 /// Opens a WebSocket for the session. Returns `None` unless it carries packets in both directions.
-async fn probe(
-    dialer: Arc<Dialer>,
-    endpoint: Endpoint,
-    sid: Option<String>,
-) -> Option<(Reader, Writer)> {
+async fn probe(dialer: Arc<Dialer>, endpoint: Endpoint, sid: Option<String>) -> Option<WebSocket> {
     let connected = websocket::connect(&dialer, &endpoint, sid.as_deref()).await;
     let log = |error: &TransportError| tracing::debug!(%error, "staying on long-polling");
-    let (mut reader, mut writer) = connected.inspect_err(log).ok()?;
+    let mut websocket = connected.inspect_err(log).ok()?;
     let ping = Message::Text(Packet::Ping(PROBE).encode_text());
-    writer.send(ping).await.inspect_err(log).ok()?;
-    let pong = reader.next().await?.inspect_err(log).ok()?;
-    (pong == Message::Text(Packet::Pong(PROBE).encode_text())).then_some((reader, writer))
+    websocket.send(ping).await.inspect_err(log).ok()?;
+    let pong = websocket.next().await?.inspect_err(log).ok()?;
+    (pong == Message::Text(Packet::Pong(PROBE).encode_text())).then_some(websocket)
 }
 
 async fn receive(
     mut gets: Requests,
     incoming: &Incoming,
+    unsent: &Mutex<Unsent>,
     pause: &CancellationToken,
 ) -> Result<(), TransportError> {
     while !pause.is_cancelled() {
-        deliver(&gets.get().await?, incoming).await?;
+        let body = gets.get().await;
+        if let Err(TransportError::Refused { .. }) = body {
+            // The response to a pending POST shows whether its messages are unsent.
+            drop(timeout(LAST_POLL_TIMEOUT, unsent.lock()).await);
+        }
+        deliver(&body?, incoming).await?;
     }
     Ok(())
 }
@@ -178,6 +185,7 @@ async fn pass_on(message: Message, incoming: &Incoming) -> Result<(), TransportE
 async fn send(
     mut posts: Requests,
     outgoing: &mut mpsc::Receiver<Message>,
+    unsent: &Mutex<Unsent>,
     max_payload: usize,
     pause: &CancellationToken,
 ) -> Result<(), TransportError> {
@@ -192,13 +200,28 @@ async fn send(
             return Err(TransportError::end());
         }
         for body in payloads(messages, max_payload) {
-            let posted = posts.post(body).await;
+            let posted = post(&mut posts, body, &*unsent.lock().await).await;
             if let Err(TransportError::Refused { .. }) = posted {
                 sleep(LAST_POLL_TIMEOUT).await;
             }
             posted?;
         }
     }
+}
+
+/// Sends one body. Its messages stay unsent if the session has already ended.
+async fn post(posts: &mut Requests, body: Bytes, unsent: &Unsent) -> Result<(), TransportError> {
+    let count = body.split(|&byte| byte == payload::SEPARATOR).count();
+    let messages = unsent.take(count).ok_or_else(TransportError::end)?;
+    let posted = posts.post(body).await;
+    if let Err(TransportError::Refused {
+        status: 400, text, ..
+    }) = &posted
+        && text.contains("Session ID unknown")
+    {
+        unsent.put_back(messages);
+    }
+    posted
 }
 
 /// Packs messages into request bodies of at most `max_payload` bytes.

@@ -263,6 +263,20 @@ impl Peer {
         assert!(!matches!(message, Some(Ok(_))), "{message:?}");
     }
 
+    /// Sends the close frame of a draining node, and returns the messages that still arrive.
+    pub(crate) async fn drain(mut self) -> Vec<Message> {
+        let frame = CloseFrame {
+            code: 4001.into(),
+            reason: "draining".into(),
+        };
+        self.socket.close(Some(frame)).await.unwrap();
+        let mut messages = Vec::new();
+        while let Some(Ok(message)) = soon("the end", self.socket.next()).await {
+            messages.push(message);
+        }
+        messages
+    }
+
     pub(crate) async fn close(mut self, code: u16, word: &'static str) {
         let frame = CloseFrame {
             code: code.into(),

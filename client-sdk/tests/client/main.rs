@@ -4,6 +4,7 @@
 
 mod auth;
 mod connect;
+mod drain;
 mod fake;
 mod pubsub;
 mod reconnect;
