@@ -32,7 +32,7 @@ pub struct Checkpoint {
     /// The trailing offset of the session's last handled event.
     pub(super) offset: Option<String>,
     /// A gap that the application has not received yet.
-    gap: Option<Gap>,
+    pub(super) gap: Option<Gap>,
 }
 
 impl Checkpoint {
@@ -55,21 +55,22 @@ impl Checkpoint {
     pub(super) fn set_rooms(&mut self, rooms: &BTreeSet<String>, token_rooms: BTreeSet<String>) {
         let rooms = rooms - &token_rooms;
         let is_changed = self.rooms != rooms || !self.token_rooms.keys().eq(&token_rooms);
-        let start = match self.is_new() {
-            true => self.plain.clone(),
-            false => Position::default(),
-        };
+        // The shared position says nothing about a room that had its own, or if there was no room.
+        let is_known = rooms
+            .iter()
+            .all(|room| !self.rooms.is_empty() && !self.token_rooms.contains_key(room));
         self.token_rooms
             .retain(|room, _| token_rooms.contains(room));
         for room in token_rooms {
-            self.token_rooms
-                .entry(room)
-                .or_insert_with(|| start.clone());
+            let start = match self.is_new() || self.rooms.contains(&room) {
+                true => self.plain.clone(),
+                false => Position::default(),
+            };
+            self.token_rooms.entry(room).or_insert(start);
         }
         if is_changed && !self.is_new() {
             self.pid = None;
-            // Without rooms, the position has not advanced.
-            self.record_gap("rooms_changed", !self.rooms.is_empty() || rooms.is_empty());
+            self.record_gap("rooms_changed", is_known);
             self.lose_session("rooms_changed");
         }
         self.rooms = rooms;

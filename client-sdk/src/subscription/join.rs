@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::auth::{call_provider, claim};
 use crate::backoff::Backoff;
@@ -22,6 +24,26 @@ const LIFETIME_MAX_S: f64 = 86_400.0;
 const STALE_RETRIES_MAX: usize = 2;
 /// A revocation also covers the tokens that are issued later in the same second.
 const STALE_PAUSE: Duration = Duration::from_secs(1);
+/// How many provider calls, joins or renewals of a subscription run at once. The others wait.
+const CONCURRENCY_MAX: usize = 64;
+
+/// Keeps many token rooms from overloading the provider and from filling the socket's send queue.
+pub(super) struct Permits {
+    fetches: Semaphore,
+    joins: Semaphore,
+    /// Separate, because a join keeps its permit until the application polls.
+    renewals: Semaphore,
+}
+
+impl Default for Permits {
+    fn default() -> Self {
+        Self {
+            fetches: Semaphore::new(CONCURRENCY_MAX),
+            joins: Semaphore::new(CONCURRENCY_MAX),
+            renewals: Semaphore::new(CONCURRENCY_MAX),
+        }
+    }
+}
 
 /// Fetches the token of one room. `None` denies the room.
 pub(super) type TokenProvider =
@@ -31,7 +53,9 @@ pub(super) type TokenProvider =
 pub(super) type JoinResult = Result<(Joined, Option<String>), PubsubError>;
 
 /// The join of one session. If that session is lost, the stream drops the futures of this type.
+#[derive(Clone)]
 pub(super) struct Join {
+    pub(super) permits: Arc<Permits>,
     pub(super) socket: Socket,
     pub(super) session: SessionNumber,
     pub(super) rooms: Vec<String>,
@@ -40,7 +64,7 @@ pub(super) struct Join {
 
 impl Join {
     pub(super) async fn run(self, options: JoinOptions) -> JoinResult {
-        self.retry(options, || true).await
+        self.retry(options, &self.permits.joins, || true).await
     }
 
     /// Joins again after half of each token's time, and at once if the token is unknown. Returns
@@ -57,7 +81,8 @@ impl Join {
                 if token.is_some() {
                     sleep(lifetime / 2).await;
                 }
-                self.retry(JoinOptions::new(), is_member).await
+                self.retry(JoinOptions::new(), &self.permits.renewals, is_member)
+                    .await
             };
             let Ok(Ok((_, renewed))) = timeout(lifetime, renewal).await else {
                 return;
@@ -66,19 +91,33 @@ impl Join {
         }
     }
 
-    async fn retry(&self, mut options: JoinOptions, may_send: impl Fn() -> bool) -> JoinResult {
+    async fn retry(
+        &self,
+        mut options: JoinOptions,
+        permits: &Semaphore,
+        may_send: impl Fn() -> bool,
+    ) -> JoinResult {
         let pubsub = self.socket.pubsub();
         let (mut backoff, mut stale) = (Backoff::new(RETRY_BACKOFF), 0);
         loop {
             if let (Some(provider), None) = (&self.provider, &options.token) {
-                options.token = Some(self.fetch_token(provider).await?);
+                // In a task, so that a slow application cannot make the provider time out.
+                let task = tokio::spawn(self.clone().fetch_token(provider.clone()));
+                let token = AbortOnDropHandle::new(task)
+                    .await
+                    .map_err(|error| PubsubError::new(ErrorCode::Unavailable, error.to_string()))?;
+                options.token = Some(token?);
             }
-            while !may_send() {
+            let permit = permits.acquire().await;
+            if !may_send() {
+                drop(permit);
                 sleep(backoff.next_delay(rand::random())).await;
+                continue;
             }
             let (joined, retry_after) = pubsub
                 .join_in(Some(self.session), &self.rooms, &options)
                 .await;
+            drop(permit);
             let error = match joined {
                 Ok(joined) => return Ok((joined, options.token)),
                 Err(error) => error,
@@ -100,10 +139,11 @@ impl Join {
     }
 
     /// Calls the provider until it returns a token or denies the room.
-    async fn fetch_token(&self, provider: &TokenProvider) -> Result<String, PubsubError> {
+    async fn fetch_token(self, provider: TokenProvider) -> Result<String, PubsubError> {
         let (policy, rooms) = (self.socket.core().retry_policy, &self.rooms);
         let mut backoff = Backoff::new(policy.backoff);
         loop {
+            let permit = self.permits.fetches.acquire().await;
             match call_provider(async { provider().await }, policy.timeout).await {
                 Ok(Some(token)) => return Ok(token),
                 Ok(None) => {
@@ -112,6 +152,7 @@ impl Join {
                 }
                 Err(error) => tracing::warn!(?rooms, %error, "room token provider failed"),
             }
+            drop(permit);
             sleep(backoff.next_delay(rand::random())).await;
         }
     }

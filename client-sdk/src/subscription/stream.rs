@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Fuse, FusedFuture};
 use futures_util::{FutureExt, Stream, StreamExt};
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::ConnectError;
@@ -22,7 +23,7 @@ use crate::pubsub::{JoinOptions, PubsubError};
 use crate::resume::SessionNumber;
 use crate::socket::{Inbox, Socket};
 use crate::state::DisconnectReason;
-use crate::subscription::join::{Join, JoinResult, TokenProvider};
+use crate::subscription::join::{Join, JoinResult, Permits, TokenProvider};
 use crate::subscription::position::Target;
 use crate::subscription::store::DynStore;
 use crate::subscription::{Checkpoint, Gap, Message, SubscriptionError};
@@ -67,6 +68,9 @@ pub struct Subscription {
     /// A task for each joined token room. If it ends, the room must be joined again.
     renewals: BTreeMap<Target, AbortOnDropHandle<()>>,
     restoring_status: Option<AbortOnDropHandle<Result<(), PubsubError>>>,
+    permits: Arc<Permits>,
+    /// Fires once if a gap has waited too long for the joins of token rooms.
+    gap_deadline: Option<Fuse<BoxFuture<'static, ()>>>,
 }
 
 impl Subscription {
@@ -88,6 +92,8 @@ impl Subscription {
             joining: BTreeMap::new(),
             renewals: BTreeMap::new(),
             restoring_status: None,
+            permits: Arc::default(),
+            gap_deadline: None,
         }
     }
 
@@ -275,6 +281,7 @@ impl Subscription {
     }
 
     fn start_session(&mut self, session: SessionNumber) {
+        self.gap_deadline.take_if(|it| it.is_terminated());
         if self.socket.core().status.get().is_some() {
             let task = tokio::spawn(self.socket.pubsub().restore_status(session));
             self.restoring_status = Some(AbortOnDropHandle::new(task));
@@ -290,6 +297,7 @@ impl Subscription {
 
     fn join(&self, session: SessionNumber, target: &Target) -> Join {
         Join {
+            permits: self.permits.clone(),
             socket: self.socket.clone(),
             session,
             rooms: self.checkpoint.rooms(target),
@@ -322,6 +330,7 @@ impl Subscription {
         let Some(session) = self.session else { return };
         for target in targets {
             self.checkpoint.on_removed(target.clone());
+            self.gap_deadline.take_if(|it| it.is_terminated());
             self.start_join(session, target);
         }
     }
@@ -361,6 +370,26 @@ impl Subscription {
         BTreeSet::new()
     }
 
+    /// Reports a gap early, so that one room without a token cannot hide the loss in the others.
+    /// The gap stays in the checkpoint, and is reported again after the last join.
+    fn overdue_gap(&mut self, cx: &mut Context<'_>) -> Option<Gap> {
+        let is_waiting = !self.settings.providers.is_empty() && !self.joining.is_empty();
+        let Some(gap) = self.checkpoint.gap.as_ref().filter(|_| is_waiting) else {
+            self.gap_deadline = None;
+            return None;
+        };
+        let start = || {
+            sleep(self.socket.core().retry_policy.timeout)
+                .boxed()
+                .fuse()
+        };
+        let deadline = self.gap_deadline.get_or_insert_with(start);
+        deadline.poll_unpin(cx).is_ready().then(|| Gap {
+            reason: gap.reason.clone(),
+            rooms_complete: false,
+        })
+    }
+
     fn take_item(&mut self) -> Option<Result<Message, SubscriptionError>> {
         if let Some(gap) = self.checkpoint.take_gap() {
             return Some(Err(gap.into()));
@@ -395,7 +424,13 @@ impl Stream for Subscription {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while self.inbox.is_some() {
-            ready!(self.poll_step(cx)).inspect_err(|_| self.end())?;
+            let step = self
+                .poll_step(cx)
+                .map(|it| it.inspect_err(|_| self.end()))?;
+            if let Some(gap) = self.overdue_gap(cx) {
+                return Poll::Ready(Some(Err(gap.into())));
+            }
+            ready!(step);
             if let Some(item) = self.take_item() {
                 self.unsaved += 1;
                 return Poll::Ready(Some(item));

@@ -3,10 +3,12 @@
 use std::convert::Infallible;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 use std::{fs, future};
 
 use roomcast_client::{
-    Auth, ConnectError, FileStore, Gap, Handlers, OffsetStore, Subscription, SubscriptionError,
+    Auth, Client, ClientOptions, ConnectError, FileStore, Gap, Handlers, OffsetStore, Subscription,
+    SubscriptionError,
 };
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -388,4 +390,102 @@ async fn a_rejection_stays_final_if_the_node_then_closes_the_transport() {
     let outcome = soon("the rejection", socket.connected()).await;
     assert_eq!(outcome, Err(ConnectError::Rejected(error)));
     server.expect_no_connection().await;
+}
+
+async fn any_token(_room: String) -> Result<Option<String>, Infallible> {
+    Ok(Some("t".to_owned()))
+}
+
+#[tokio::test]
+async fn a_stored_room_can_start_or_stop_needing_a_token() {
+    let released = json!({"namespace": "/", "rooms": ["r"], "stage": "joined", "after": "e.5.0"});
+    let mut with_token = released.clone();
+    with_token["token_rooms"] = json!({"dm": {"stage": "joined", "after": "e.2.0"}});
+    for (stored, needs_token) in [(released, true), (with_token, false)] {
+        let (server, files) = (FakeServer::start().await, tempfile::tempdir().unwrap());
+        let store = FileStore::open(files.path().join("position")).unwrap();
+        store
+            .save(&serde_json::from_value(stored).unwrap())
+            .await
+            .unwrap();
+        let builder = client_of(&server).subscribe("/").store(store);
+        let builder = match needs_token {
+            true => builder.token_rooms(["r"], any_token),
+            false => builder.rooms(["r", "dm"]),
+        };
+        let mut items = read(builder.open().await.unwrap().1);
+        let mut peer = accept(&server, CONNECT, "p").await;
+        let joined = json!({"ok": true, "offset": "e.5.0", "complete": true});
+        assert_eq!(peer.acknowledge(joined).await[2]["after"], "e.5.0");
+        expect(&mut items, &[Err(needs_token)]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_hanging_room_token_provider_does_not_hide_a_gap() {
+    steady_clock();
+    let server = FakeServer::start().await;
+    let options = ClientOptions {
+        connect_timeout: Duration::from_millis(500),
+        ..hasty()
+    };
+    let client = Client::new([server.url()], options).unwrap();
+    let hang = |_| future::pending::<Result<_, Infallible>>();
+    let builder = client.subscribe("/").token_rooms(["dm"], hang);
+    let mut items = read(builder.open().await.unwrap().1);
+    accept(&server, CONNECT, "p").await.drain().await;
+    let mut peer = accept(&server, r#"40{"meta":true,"pid":"p"}"#, "q").await;
+    expect(&mut items, &[Err(false)]).await;
+    peer.send(&logged("2", "private", "e.2.0", "e.2.0")).await;
+    expect(&mut items, &[Ok(2)]).await;
+}
+
+#[tokio::test]
+async fn a_thousand_token_rooms_are_joined_in_batches() {
+    steady_clock();
+    let server = FakeServer::start().await;
+    let rooms = (0..1000).map(|number| format!("r{number}"));
+    let builder = client_of(&server)
+        .subscribe("/")
+        .token_rooms(rooms, any_token);
+    let (_, mut events) = builder.open().await.unwrap();
+    let mut peer = accept(&server, CONNECT, "p").await;
+    let ready = tokio::spawn(async move { events.ready().await });
+    let joined = json!({"ok": true, "offset": "e.1.0"});
+    for _ in 0..64 {
+        peer.request().await;
+    }
+    peer.expect_silence().await;
+    for id in 0..64 {
+        peer.send(&format!("43{id}[{joined}]")).await;
+    }
+    for _ in 64..1000 {
+        peer.acknowledge(joined.clone()).await;
+    }
+    soon("all joins", ready).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_room_token_is_fetched_while_the_application_is_busy() {
+    let server = FakeServer::start().await;
+    let (steps, mut done) = mpsc::channel(1);
+    let provider = move |room| {
+        let steps = steps.clone();
+        async move {
+            for _ in 0..2 {
+                steps.send(()).await.unwrap();
+            }
+            any_token(room).await
+        }
+    };
+    let builder = client_of(&server)
+        .subscribe("/")
+        .token_rooms(["dm"], provider);
+    let (_, mut events) = builder.open().await.unwrap();
+    let mut peer = accept(&server, CONNECT, "p").await;
+    peer.send(&logged("2", "private", "e.2.0", "e.2.0")).await;
+    soon("an event", events.recv()).await.unwrap().unwrap();
+    for _ in 0..2 {
+        soon("a step of the provider", done.recv()).await.unwrap();
+    }
 }
