@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::try_join;
 use futures_util::{SinkExt, StreamExt, stream};
 use roomcast_proto::engineio::{Packet, payload};
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, PollSender};
 use tokio_util::task::AbortOnDropHandle;
@@ -29,7 +29,7 @@ use crate::transport::{
 const MESSAGES_MAX: usize = 64;
 /// After this time without a response to the probe, the connection stays on long-polling.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-/// After a rejected request, how long the pending request of the other direction may still take.
+/// How long a pending GET may still deliver the server's last packets after a rejected POST.
 const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE: Bytes = Bytes::from_static(b"probe");
 
@@ -98,14 +98,12 @@ impl Session {
     ) -> Result<WebSocket, TransportError> {
         let probed = probe(gets.dialer.clone(), gets.endpoint.clone(), gets.sid.clone());
         let pause = CancellationToken::new();
-        // Locked during a POST.
-        let unsent = Mutex::new(self.unsent.clone());
         let mut polling = pin!(try_join(
-            receive(gets, &self.incoming, &unsent, &pause),
+            receive(gets, &self.incoming, &pause),
             send(
                 posts,
                 &mut self.outgoing,
-                &unsent,
+                &self.unsent,
                 self.negotiated.max_payload(),
                 &pause
             ),
@@ -156,16 +154,10 @@ async fn probe(dialer: Arc<Dialer>, endpoint: Endpoint, sid: Option<String>) -> 
 async fn receive(
     mut gets: Requests,
     incoming: &Incoming,
-    unsent: &Mutex<Unsent>,
     pause: &CancellationToken,
 ) -> Result<(), TransportError> {
     while !pause.is_cancelled() {
-        let body = gets.get().await;
-        if let Err(TransportError::Refused { .. }) = body {
-            // The response to a pending POST shows whether its messages are unsent.
-            drop(timeout(LAST_POLL_TIMEOUT, unsent.lock()).await);
-        }
-        deliver(&body?, incoming).await?;
+        deliver(&gets.get().await?, incoming).await?;
     }
     Ok(())
 }
@@ -185,7 +177,7 @@ async fn pass_on(message: Message, incoming: &Incoming) -> Result<(), TransportE
 async fn send(
     mut posts: Requests,
     outgoing: &mut mpsc::Receiver<Message>,
-    unsent: &Mutex<Unsent>,
+    unsent: &Unsent,
     max_payload: usize,
     pause: &CancellationToken,
 ) -> Result<(), TransportError> {
@@ -200,28 +192,16 @@ async fn send(
             return Err(TransportError::end());
         }
         for body in payloads(messages, max_payload) {
-            let posted = post(&mut posts, body, &*unsent.lock().await).await;
+            // Even a rejected POST may have been handled, if another node has forwarded it.
+            let count = body.split(|&byte| byte == payload::SEPARATOR).count();
+            unsent.take(count).ok_or_else(TransportError::end)?;
+            let posted = posts.post(body).await;
             if let Err(TransportError::Refused { .. }) = posted {
                 sleep(LAST_POLL_TIMEOUT).await;
             }
             posted?;
         }
     }
-}
-
-/// Sends one body. Its messages stay unsent if the session has already ended.
-async fn post(posts: &mut Requests, body: Bytes, unsent: &Unsent) -> Result<(), TransportError> {
-    let count = body.split(|&byte| byte == payload::SEPARATOR).count();
-    let messages = unsent.take(count).ok_or_else(TransportError::end)?;
-    let posted = posts.post(body).await;
-    if let Err(TransportError::Refused {
-        status: 400, text, ..
-    }) = &posted
-        && text.contains("Session ID unknown")
-    {
-        unsent.put_back(messages);
-    }
-    posted
 }
 
 /// Packs messages into request bodies of at most `max_payload` bytes.

@@ -21,17 +21,9 @@ impl Unsent {
     }
 
     /// Counts the oldest messages as sent. `None` if they were reclaimed and must not be sent.
-    pub(super) fn take(&self, count: usize) -> Option<Vec<Completes>> {
+    pub(super) fn take(&self, count: usize) -> Option<()> {
         let mut waiting = self.0.lock();
-        (count <= waiting.len()).then(|| waiting.drain(..count).collect())
-    }
-
-    /// Undoes [`Self::take`] for messages that the server has not handled.
-    pub(super) fn put_back(&self, messages: Vec<Completes>) {
-        let mut waiting = self.0.lock();
-        for message in messages.into_iter().rev() {
-            waiting.push_front(message);
-        }
+        (count <= waiting.len()).then(|| drop(waiting.drain(..count)))
     }
 
     /// Takes the waiting emits away from a lost transport.

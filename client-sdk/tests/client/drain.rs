@@ -71,27 +71,18 @@ async fn accept_polling(server: &FakeServer) -> (TcpStream, TcpStream) {
 async fn long_polling_repeats_only_the_emits_that_the_node_cannot_have_handled() {
     const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
     let (posted, waiting) = (r#"42["posted"]"#, r#"42["waiting"]"#);
-    let both = format!("{posted}\x1e{waiting}");
     steady_clock();
-    for (status, body, repeated) in [
-        (400, UNKNOWN, &*both),
-        (200, "ok", waiting),
-        (502, "", waiting),
-    ] {
-        let server = FakeServer::start().await;
-        let builder = Client::builder([server.url()]).options(hasty());
-        let client = builder.transports(Transports::Polling).build().unwrap();
-        let (socket, _inbox) = client.socket("/", SocketOptions::default()).unwrap();
-        let (mut gets, mut posts) = accept_polling(&server).await;
-        socket.emit("posted", Args::new()).unwrap();
-        expect_request(&mut posts, posted).await;
-        socket.emit("waiting", Args::new()).unwrap();
-        respond(&mut gets, 400, UNKNOWN).await;
-        soon("the end of the GET", gets.read_u8())
-            .await
-            .unwrap_err();
-        respond(&mut posts, status, body).await;
-        let (_gets, mut posts) = accept_polling(&server).await;
-        expect_request(&mut posts, repeated).await;
-    }
+    let server = FakeServer::start().await;
+    let builder = Client::builder([server.url()]).options(hasty());
+    let client = builder.transports(Transports::Polling).build().unwrap();
+    let (socket, _inbox) = client.socket("/", SocketOptions::default()).unwrap();
+    let (mut gets, mut posts) = accept_polling(&server).await;
+    socket.emit("posted", Args::new()).unwrap();
+    expect_request(&mut posts, posted).await;
+    socket.emit("waiting", Args::new()).unwrap();
+    // A forwarding node also responds like this if the session's owner dies after the POST.
+    respond(&mut posts, 400, UNKNOWN).await;
+    respond(&mut gets, 400, UNKNOWN).await;
+    let (_gets, mut posts) = accept_polling(&server).await;
+    expect_request(&mut posts, waiting).await;
 }

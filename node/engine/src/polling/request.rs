@@ -104,7 +104,7 @@ impl Upload<'_> {
         let polling = self.guard.polling;
         self.guard.armed = false;
         polling.session.account().complete(Part::Message);
-        if polling.session.is_closed() {
+        if polling.session.is_closed() && !polling.session.is_draining() {
             // The session is closing, so the body is ignored. The client learns that from a GET.
             self.refuse();
             return Ok(());

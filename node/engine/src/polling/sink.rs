@@ -213,7 +213,8 @@ impl FrameSink for PollingSink {
         if let Some(websocket) = &mut self.websocket {
             return websocket.close(reason, client).await;
         }
-        if reason != CloseReason::ClientClosed {
+        // A drain handles the queued POST after this close.
+        if reason != CloseReason::ClientClosed && !self.session.is_draining() {
             self.link().stop_posts();
         }
         match reason {

@@ -312,6 +312,21 @@ async fn a_drain_fails_a_pending_get_with_session_id_unknown() {
     }
 }
 
+#[tokio::test]
+async fn a_drain_handles_a_post_that_arrives_before_the_last_get() {
+    let (port, _) = port();
+    let sid = begin(&port).await;
+    let session = port.engine().registry().sessions().remove(0);
+    session.try_push(&Frames::text("4last".into())).unwrap();
+    session.request_reconnect().await;
+    until("the session closes", || session.is_closed()).await;
+    let polling = port.engine().polling(&session.sid()).unwrap();
+    let posted = polling.post().unwrap().handle("4late".into());
+    let (posted, last) = tokio::join!(posted, get(&port, &sid));
+    assert_eq!((posted, last), (Ok(()), answer(200, "4last")));
+    assert_eq!(port.engine().counters().values().messages_in, 1);
+}
+
 /// The Python client rejects payloads with more packets.
 #[tokio::test]
 async fn a_payload_has_sixteen_packets_at_most() {
