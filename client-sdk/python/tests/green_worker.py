@@ -1,16 +1,17 @@
-"""green_worker.py LIBRARY PORT NAMESPACE TOKEN: publishes in a worker that is patched after its fork.
+"""green_worker.py LIBRARY PORT NAMESPACE TOKEN: publishes in a forked, monkey-patched worker.
 
 The worker reaches the node through its own greenlets, so a publish that blocks them cannot succeed.
 """
 
 import importlib
 import os
+import signal
 import socket
 import sys
 import threading
 from typing import Any
 
-from roomcast import Publisher, PublishError
+from roomcast import Publisher, PublishError, _green
 
 library, port, namespace, secret = sys.argv[1:]
 native_thread = threading.get_native_id
@@ -42,10 +43,6 @@ def publish(number: int) -> str:
 
 server = socket.create_server(("127.0.0.1", 0))
 publisher = Publisher(f"127.0.0.1:{server.getsockname()[1]}", namespace=namespace, token=token)
-if os.fork():
-    sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
-
-main_thread = native_thread()
 green: Any = importlib.import_module(library)
 if library == "gevent":
     importlib.import_module("gevent.monkey").patch_all()
@@ -53,6 +50,13 @@ if library == "gevent":
 else:
     green.monkey_patch()
     pool = green.GreenPool()
+# The parent has used a thread, which its worker lacks.
+_green.call(int)
+if worker := os.fork():
+    sys.exit(os.waitstatus_to_exitcode(os.waitpid(worker, 0)[1]))
+
+signal.alarm(60)
+main_thread = native_thread()
 green.spawn(forward, socket.socket(fileno=server.detach()))
 with publisher:
     print(len(set(pool.imap(publish, range(50)))), publish(50))

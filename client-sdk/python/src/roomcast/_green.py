@@ -5,14 +5,16 @@ locks in gRPC's Python code, and those no longer work between native threads. Th
 use one channel at the same time.
 """
 
+import contextlib
 import importlib
+import os
 import sys
 from collections.abc import Callable
 from typing import Any, cast
 
 from ._callbacks import T
 
-# Further calls wait in their greenlets. eventlet's limit is EVENTLET_THREADPOOL_SIZE, with the same default.
+# Further calls wait in their greenlets.
 THREADS_MAX = 20
 
 
@@ -31,26 +33,49 @@ def call(function: Callable[[], T]) -> T:
         return function()
 
     def outcome() -> tuple[T | None, Exception | None]:
-        """The pools would print an exception."""
+        """The thread would print an exception."""
         try:
             return function(), None
         except Exception as error:  # noqa: BLE001 - raised again in the caller
             return None, error
 
     _restore_global_lock(name)
-    run = _gevent_pool().apply if name == "gevent" else importlib.import_module("eventlet.tpool").execute
-    result, error = run(outcome)
+    result, error = _in_gevent(outcome) if name == "gevent" else _in_eventlet(outcome)
     if error is not None:
         raise error
     return cast(T, result)
 
 
-def _gevent_pool() -> Any:
-    """The hub's own pool must stay free for DNS queries. A pool replaces its threads after a fork."""
-    hub = sys.modules["gevent"].get_hub()
-    if not hasattr(hub, "roomcast_pool"):
-        hub.roomcast_pool = importlib.import_module("gevent.threadpool").ThreadPool(THREADS_MAX, hub)
-    return hub.roomcast_pool
+def _of_hub(hub: Any, create: Callable[[], T]) -> T:
+    """Returns a value that exists once per hub and process, because threads do not survive a fork."""
+    values: dict[int, T] = vars(hub).setdefault("roomcast_threads", {})
+    if os.getpid() not in values:
+        values[os.getpid()] = create()
+    return values[os.getpid()]
+
+
+def _in_gevent(function: Callable[[], T]) -> T:
+    """The hub's own pool must stay free for DNS queries."""
+    hub, module = sys.modules["gevent"].get_hub(), importlib.import_module("gevent.threadpool")
+    return cast(T, _of_hub(hub, lambda: module.ThreadPool(THREADS_MAX, hub)).apply(function))
+
+
+def _in_eventlet(function: Callable[[], T]) -> T:
+    """eventlet has only one pool, which hangs after a fork. Each call therefore starts a thread."""
+    eventlet, results = sys.modules["eventlet"], []
+
+    def work(end: Any) -> None:
+        with end, contextlib.suppress(OSError):
+            results.append(function())
+            end.send(b".")
+
+    with _of_hub(eventlet.hubs.get_hub(), lambda: eventlet.Semaphore(THREADS_MAX)):
+        near, far = eventlet.patcher.original("socket").socketpair()
+        with contextlib.closing(eventlet.greenio.GreenSocket(near)) as done:
+            done.settimeout(None)
+            eventlet.patcher.original("_thread").start_new_thread(work, (far,))
+            done.recv(1)
+    return results[0]
 
 
 def _restore_global_lock(name: str) -> None:
