@@ -319,7 +319,7 @@ async fn a_drain_handles_a_post_that_arrives_before_the_last_get() {
     let session = port.engine().registry().sessions().remove(0);
     session.try_push(&Frames::text("4last".into())).unwrap();
     session.request_reconnect().await;
-    until("the session closes", || session.is_closed()).await;
+    roomcast_testkit::wait::until("the session closes", || session.is_closed()).await;
     let polling = port.engine().polling(&session.sid()).unwrap();
     let posted = polling.post().unwrap().handle("4late".into());
     let (posted, last) = tokio::join!(posted, get(&port, &sid));
