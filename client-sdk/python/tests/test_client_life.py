@@ -1,11 +1,9 @@
 """The client with a slow store, a changing user and a node that it cannot use."""
 
 import asyncio
-import itertools
 import os
 import threading
 import time
-import uuid
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,7 +14,7 @@ import pytest
 from cluster import DEADLINE_S, Cluster, running, until
 from listener import Listener
 from proxy import Proxy
-from roomcast import AsyncPublisher, Disconnected, FileStore, Handshake, PublishError
+from roomcast import AsyncPublisher, Disconnected, FileStore, Gap, Handshake, PublishError
 from roomcast.client._user import User
 from test_backend import Application, serving
 
@@ -50,66 +48,58 @@ async def test_a_slow_disk_does_not_block_the_event_loop(
     assert '"room"' in (tmp_path / "position").read_text()
 
 
-@pytest.mark.parametrize("was_sent", [False, True])
-async def test_a_publish_is_not_sent_as_another_user(
-    cluster: Cluster, namespace: str, proxy: Proxy, was_sent: bool
-) -> None:
-    users = itertools.chain(["ada"], itertools.repeat("bob"))
-    client = Listener(cluster, namespace, urls=proxy.url, token=lambda: cluster.token(sub=next(users)))
-    async with Listener(cluster, namespace) as observer, client:
-        await observer.join("room")
-        if was_sent:
-            proxy.cut_at = b'"ok":true'
-        else:
-            with proxy.offline():
-                await until(lambda: not client.connected)
-        with pytest.raises(PublishError if was_sent else Disconnected, match="user_changed"):
-            await client.publish("room", "n", 1)
-        with pytest.raises(Disconnected, match=r"^user_changed"):
-            await client.wait()
-        await observer.publish("room", "n", 2)
-        await observer.expect(*([1, 2] if was_sent else [2]))
+async def test_requests_are_not_sent_as_another_user(cluster: Cluster, namespace: str, proxy: Proxy) -> None:
+    user = "ada"
+    async with Listener(cluster, namespace, urls=proxy.url, token=lambda: cluster.token(sub=user)) as client:
+        await client.join("room")
+        with proxy.offline():
+            user = "bob"
+            await until(lambda: not client.connected)
+            requests = asyncio.gather(
+                client.publish("room", "n", "publish"),
+                client.call("publish", {"rooms": ["room"]}, "n", "call"),
+                client.emit("publish", {"rooms": ["room"]}, "n", "emit"),
+                return_exceptions=True,
+            )
+        assert [getattr(result, "code", None) for result in await requests] == ["user_changed"] * 3
+        await client.publish("room", "n", "bob")
+        await client.expect("bob")
+        assert client.gaps == [Gap("other_identity")]
 
 
-async def test_only_other_credentials_change_the_user(cluster: Cluster, proxy: Proxy) -> None:
+async def test_a_publish_is_not_retried_with_another_users_cookie(cluster: Cluster, proxy: Proxy) -> None:
     class Cookies(Application):
         async def admit(self, auth: Any, handshake: Handshake) -> str:  # type: ignore[override]
-            return handshake.cookies.get("user") or uuid.uuid4().hex
+            return handshake.cookies["user"]
 
-    headers = {"cookie": "theme=dark"}
+        def on_publish(self, *_: object) -> object:
+            return {"offset": "published"}
+
+    headers = {"cookie": "user=ada"}
     async with (
         serving(cluster, cluster.apis, Cookies) as backend,
         Listener(cluster, backend.namespace, urls=proxy.url, headers=headers) as client,
     ):
-        with proxy.offline():
-            first = client.id
-        await until(lambda: client.id != first)
-        with proxy.offline():
-            headers["cookie"] = "user=bob"
-            await cluster.end_sessions(backend.namespace)
-        with pytest.raises(Disconnected, match=r"^user_changed"):
-            await asyncio.wait_for(client.wait(), DEADLINE_S)
+        headers["cookie"], proxy.cut_at = "user=bob", b"published"
+        with pytest.raises(PublishError, match=r"^unknown_outcome.*user_changed"):
+            await client.publish("room", "n")
+        await client.publish("room", "n")
 
 
 def test_a_node_without_identity_hashes_is_no_other_user() -> None:
     user = User()
     for number, is_current in enumerate([False, True, False]):
-        user.connects_with({"token": jwt.encode({"sub": "ada", "n": number}, "k" * 32)}, {})
-        session = {"id": number, "reason": "expired"} | ({"identity_hash": "a"} if is_current else {})
-        user.begin_session(session, {"at": 1} if is_current else {})
-    assert user.key_scope == 0
-    user.connects_with({}, {})
-    with pytest.raises(Disconnected, match=r"^user_changed"):
-        user.begin_session({"id": "guest", "reason": "expired"}, {})
+        auth = {"token": jwt.encode({"sub": "ada", "n": number}, "k" * 32)}
+        session = {"reason": "expired"} | ({"identity_hash": "a"} if is_current else {})
+        user.begin_session(auth, session, {"at": 1} if is_current else {})
+        assert (user.number, user.has_identity) == (0, True)
+    user.begin_session({}, {"reason": "expired"}, {})
+    assert (user.number, user.has_identity) == (1, False)
 
 
-async def test_a_msgpack_node_is_reported(
-    cluster: Cluster, namespace: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_msgpack_node_is_reported(namespace: str, tmp_path: Path) -> None:
     with running(tmp_path, 1, "--parser=msgpack") as node:
         await node.ready()
-        with pytest.raises(Disconnected, match=r"^unsupported_parser.*--parser json"):
-            await Listener(node, namespace).__aenter__()
-        monkeypatch.setattr("random.sample", lambda urls, _: urls)
-        async with Listener(cluster, namespace, urls=node.urls + cluster.urls) as client:
-            await client.join("room")
+        for token in (None, node.token(), node.token):
+            with pytest.raises(Disconnected, match=r"^unsupported_parser: this node uses the msgpack parser"):
+                await Listener(node, namespace, token=token).__aenter__()

@@ -158,13 +158,15 @@ class Client:
         key = uuid.uuid4().hex if key is None else key
         excluded = _checks.names("exclude", exclude, may_be_empty=True)
         target = {"rooms": _checks.names("rooms", rooms), "except": excluded, "key": key}
-        key_scopes: set[int] = set()
-        may_be_applied = False
+        sessions: set[str | None] = set()
+        user, may_be_applied = self._session.user.number, False
 
         async def attempt(connection: Connection) -> Any:
             nonlocal may_be_applied
-            key_scopes.add(self._session.user.key_scope)
-            if len(key_scopes) > 1:
+            self._check_user(user)
+            sessions.add(self._session.id)
+            # Without an identity, a key is valid only in its session.
+            if len(sessions) > 1 and not self._session.user.has_identity:
                 return None
             try:
                 return await connection.request("publish", target, event, *args)
@@ -184,15 +186,13 @@ class Client:
 
     async def call(self, event: str, *args: object) -> Any:
         """Emits an event at most once. Returns its acknowledgement, or raises the error in it."""
-        async with self._deadline("unavailable"):
-            connection = await self._connection()
+        connection = await self._connection_of_user()
         async with self._deadline("unknown_outcome"):
             return await connection.request(event, *args)
 
     async def emit(self, event: str, *args: object) -> None:
         """Emits an event at most once, without an acknowledgement."""
-        async with self._deadline("unavailable"):
-            await (await self._connection()).emit(event, *args)
+        await (await self._connection_of_user()).emit(event, *args)
 
     def _started(self) -> asyncio.Task[None]:
         if self._task is None:
@@ -219,6 +219,17 @@ class Client:
         if not self._started().cancelled():
             await self.wait()
         raise Disconnected("stopped", "the client has stopped")
+
+    async def _connection_of_user(self) -> Connection:
+        user = self._session.user.number
+        async with self._deadline("unavailable"):
+            connection = await self._connection()
+        self._check_user(user)
+        return connection
+
+    def _check_user(self, user: int) -> None:
+        if user != self._session.user.number:
+            raise RoomcastError("user_changed", "the client has reconnected as another user")
 
     async def _retry(self, attempt: Callable[[Connection], Awaitable[T]]) -> T:
         delays = _retry.delays()

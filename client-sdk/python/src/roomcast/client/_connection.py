@@ -92,12 +92,6 @@ class Connection:
         self._engine.on("message", self._receive)
         self._engine.on("disconnect", lambda _: asyncio.get_running_loop().call_soon(self.end))
 
-    @property
-    def rejects_json(self) -> bool:
-        """A msgpack node responds to a CONNECT in JSON only by closing the WebSocket with this code."""
-        code = self._engine.ws.close_code if self._engine.ws else None
-        return not self.accepted.is_set() and code == aiohttp.WSCloseCode.PROTOCOL_ERROR
-
     async def open(self, url: str, auth: Mapping[str, object]) -> None:
         # The parameter of `connect` would parse the cookies, and drop them all if one is unusual.
         self._engine.websocket_extra_options["headers"] = dict(self._transport.headers)
@@ -184,8 +178,6 @@ class Connection:
             if len(self._incomplete.attachments) == self._incomplete.attachment_count:
                 received, self._incomplete = self._incomplete, None
                 self._dispatch(received)
-        except Disconnected as error:
-            self.end(error)
         except (AttributeError, LookupError, TypeError, ValueError) as error:
             self.end(Disconnected("protocol_error", f"the server sent an invalid packet: {error!r}"))
 

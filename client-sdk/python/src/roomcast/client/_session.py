@@ -29,8 +29,6 @@ RENEWAL_INTERVAL_S = 1
 # A shorter connection without events counts as a failed attempt, as when a backend's connect handler fails.
 STABLE_S = 1
 
-_MSGPACK = "the node cannot read the connect and probably uses msgpack; expected a node with --parser json"
-
 Token = str | Callable[[], str | Awaitable[str]] | None
 
 _logger = logging.getLogger("roomcast.client")
@@ -78,7 +76,6 @@ class Session:
         urls = itertools.cycle(random.sample(self._urls, len(self._urls)))
         # A draining node names a retry time too, which must not delay the move to another node.
         retry_at: dict[str, float] = {}
-        unusable: set[str] = set()
         while True:
             if (url := next(urls)) in retry_at:
                 await asyncio.sleep(retry_at.pop(url) - time.monotonic())
@@ -87,13 +84,6 @@ class Session:
             try:
                 await _first(self._serve(connection, url), connection.ended.wait())
                 self.last_failure = f"{url}: the connection was lost"
-                if connection.rejects_json:
-                    self.last_failure = f"{url}: {_MSGPACK}"
-                    unusable.add(url)
-                    if unusable.issuperset(self._urls):
-                        connection.error = Disconnected("unsupported_parser", self.last_failure)
-                else:
-                    unusable.discard(url)
             except Exception as error:  # noqa: BLE001 - the token callbacks can raise anything
                 self.last_failure = f"{url}: {error!r}"
                 if isinstance(error, RoomcastError):
@@ -123,9 +113,7 @@ class Session:
         self._token_expiring.clear()
         self._inbox.resume()
         async with asyncio.timeout(self._timeout):
-            if not await self._fetch_token(connection):
-                return
-        self.user.connects_with(self._auth, self._transport.headers)
+            await self._fetch_token()
         position = self._inbox.received
         resume = {"pid": position.pid, "offset": position.resume} if position.pid else {}
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
@@ -146,16 +134,9 @@ class Session:
         self.changed.set()
         await _first(self._inbox.drained.wait(), self._renew(connection), self._report_progress(connection))
 
-    async def _fetch_token(self, connection: Connection) -> bool:
-        """Ends the connection and returns False if the token is that of another user."""
+    async def _fetch_token(self) -> None:
         if self._token is not None:
             self._auth["token"] = await resolve(self._token()) if callable(self._token) else self._token
-        try:
-            self.user.check_token(self._auth.get("token"))
-        except Disconnected as error:
-            connection.end(error)
-            return False
-        return True
 
     async def _renew(self, connection: Connection) -> None:
         """Retries until the node accepts a new token or closes the connection."""
@@ -164,8 +145,7 @@ class Session:
             self._token_expiring.clear()
             retry_after = None
             try:
-                if not await self._fetch_token(connection):
-                    return
+                await self._fetch_token()
                 if (token := self._auth.get("token")) == accepted:
                     # The application may cache its token.
                     self._token_expiring.set()
@@ -217,7 +197,7 @@ class Session:
         # A durable subscriber's events end with an offset after the metadata.
         name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
         if name == "roomcast:session":
-            self.user.begin_session(args[0], meta)
+            self.user.begin_session(self._auth, args[0], meta)
             self._begin_session(args[0], meta["resume"])
         elif name == "roomcast:token_expiring":
             self._token_expiring.set()
