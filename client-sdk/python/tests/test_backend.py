@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import functools
 import os
+import pickle
 import subprocess
 import sys
 import uuid
@@ -34,6 +36,8 @@ class Program(Backend):
         await self.operate(call, emit=backend.Operation.Emit(event=event("n", 2)))
         raise Refused("finished", "")
 
+# A node compares the text of a repeated emit with that of the first.
+assert event("n", 1, 2).args == "[1, 2]"
 asyncio.run(Program().run(sys.argv[2:]))
 """
 
@@ -205,6 +209,50 @@ async def test_admit_sees_the_handshake_and_keeps_the_verified_identity(cluster:
         await client.expect("bob")
     assert (seen[0].headers["x-shop"], seen[0].query["shop"], seen[0].claims["role"]) == ("7", "a b", "admin")
     assert seen[0].cookies == {"odd": '{"a": 1}', "session": "a,b"}
+
+
+async def test_an_admit_that_returns_false_rejects_the_client(cluster: Cluster) -> None:
+    class Closed(Application):
+        async def admit(self, auth: Any) -> Any:
+            return False
+
+    async with serving(cluster, cluster.apis, Closed) as backend:
+        with pytest.raises(Disconnected, match=r"^forbidden"):
+            await Listener(cluster, backend.namespace).__aenter__()
+
+
+async def test_a_client_cannot_join_the_room_of_another_socket(cluster: Cluster) -> None:
+    async with (
+        serving(cluster, cluster.apis) as backend,
+        Listener(cluster, backend.namespace) as client,
+        Listener(cluster, backend.namespace) as other,
+    ):
+        for options in (None, {"after": None}):
+            with pytest.raises(RoomcastError, match=r"^forbidden"):
+                await client.call("join", ["room", other.id], options)
+        await client.call("join", [client.id, "A" * 22, "я" * 22])
+
+
+async def test_a_type_error_in_a_decorated_handler_is_logged(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    class Decorated(Application):
+        @functools.wraps(Application.on_repeat)
+        def on_twice(self, *args: Any) -> Any:
+            raise TypeError("a bug")
+
+    async with (
+        serving(cluster, cluster.apis, Decorated) as backend,
+        Listener(cluster, backend.namespace) as client,
+    ):
+        with pytest.raises(RoomcastError, match=r"^internal"):
+            await client.call("twice", "a")
+    assert "a bug" in caplog.text
+
+
+def test_a_new_backend_can_be_passed_to_another_process() -> None:
+    backend = Application()
+    assert pickle.loads(pickle.dumps(backend)).namespace == backend.namespace
 
 
 class Named(Application):

@@ -3,8 +3,7 @@
 import asyncio
 import contextlib
 import signal
-from collections.abc import AsyncIterator
-from pathlib import Path
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import pytest
@@ -35,6 +34,9 @@ class Slow(Application):
         await self.emit(call, "n", "joined", to="joined")
         self.steps.append("finished")
         return "slow"
+
+    async def on_echo(self, call: int, socket: str, value: object) -> None:
+        await self.emit(call, "n", value)
 
     async def on_note(self, call: int, socket: str, value: object) -> None:
         await asyncio.sleep(0)
@@ -156,14 +158,35 @@ async def test_a_handler_outlives_its_stream(cluster: Cluster, stops: bool) -> N
         await other.expect("only")
 
 
-async def test_a_handler_outlives_the_timeout_of_its_call(tmp_path: Path) -> None:
-    with running(tmp_path, 1, "--backend-call-timeout=2s") as node:
-        await node.ready()
-        async with slow(node, node.apis) as backend, Listener(node, backend.namespace) as client:
-            with pytest.raises(RoomcastError, match=r"^timeout"):
-                await client.call("slow")
+@pytest.fixture(scope="module")
+def impatient(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with running(tmp_path_factory.mktemp("impatient"), 1, "--backend-call-timeout=2s") as node:
+        asyncio.run(node.ready())
+        yield node
+
+
+async def test_a_handler_outlives_the_timeout_of_its_call(impatient: Cluster) -> None:
+    async with slow(impatient, impatient.apis) as backend, Listener(impatient, backend.namespace) as client:
+        with pytest.raises(RoomcastError, match=r"^timeout"):
+            await client.call("slow")
+        backend.proceed.set()
+        await client.expect("private", "joined")
+
+
+async def test_a_socket_is_served_if_its_connect_handler_fails_after_the_timeout(impatient: Cluster) -> None:
+    async def fail(*_: object) -> None:
+        await backend.proceed.wait()
+        raise ConnectionError
+
+    namespace = Slow().namespace
+    async with slow(impatient, impatient.apis, f"{namespace}*") as backend:
+        vars(backend)["connected"] = fail
+        async with Listener(impatient, namespace) as client:
+            await client.emit("note", "after the timeout")
+            await until(lambda: backend.steps)
             backend.proceed.set()
-            await client.expect("private", "joined")
+            await client.emit("echo", 1)
+            await client.expect(1)
 
 
 async def test_an_emit_whose_result_is_lost_creates_one_event(cluster: Cluster) -> None:
@@ -190,9 +213,11 @@ async def test_running_handlers_are_limited(cluster: Cluster, monkeypatch: pytes
         monkeypatch.setattr("roomcast.backend._calls.CALLS_MAX", 1)
         with pytest.raises(RoomcastError, match=r"^overloaded"):
             await other.call("note", 1)
+        other.stop()
+        await until(lambda: other.id in backend.gone)
         backend.proceed.set()
         await call
-        await other.call("note", 2)
+        await client.call("note", 2)
 
 
 @pytest.mark.parametrize("method", ["admit", "connected"])
@@ -211,5 +236,7 @@ async def test_only_a_deliberate_rejection_is_final(
         with pytest.raises(Disconnected, match="banned" if method == "admit" else "server_disconnect"):
             async with Listener(cluster, backend.namespace) as client:
                 await client.wait()
+        if method == "connected":
+            await until(lambda: len(backend.gone) >= 4)
     assert errors == []
     assert "secret" in caplog.text

@@ -4,11 +4,11 @@ from typing import Any
 
 import api_pb2 as api
 import backend_pb2 as backend
+from roomcast._payload import dumps
 from roomcast.backend import REDIAL_PAUSE_S, Backend, Refused
-from roomcast.backend import event as _event
 
 __all__ = ["REDIAL_PAUSE_S", "Backend", "Refused", "api", "backend", "event"]
 
 
 def event(name: str, *args: object) -> Any:
-    return api.Event.FromString(_event(name, *args).SerializeToString())
+    return api.Event(name=name, args=dumps(args))

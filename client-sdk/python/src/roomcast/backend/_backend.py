@@ -13,7 +13,7 @@ from .._proto import backend_pb2 as protocol
 from ..publisher import ALL, _Target
 from ._link import Link
 from ._operations import Operations, detach
-from ._values import Joined, event
+from ._values import Joined, Refused, event, is_socket_id
 
 # A subclass for version 0.2 may use these names for its own purposes, so the package never calls them.
 _LATER_METHODS = ("disconnect", "emit", "leave", "stop")
@@ -44,7 +44,7 @@ class Backend:
 
     def __init__(self) -> None:
         self.__link = Link(self)
-        self.__operations = Operations(self.__link, lambda operation: self._send(operation=operation))
+        self.__operations = Operations(self.__link)
 
     def admit(self, *args: Any, **kwargs: Any) -> str | Awaitable[str | None] | None:
         """Override it as `admit(self, auth)` or `admit(self, auth, handshake)`; see `Handshake`.
@@ -67,7 +67,11 @@ class Backend:
 
         With `after=None`, nothing is replayed and `complete` is false.
         """
-        join: dict[str, object] = {"rooms": _checks.names("rooms", rooms)}
+        names = _checks.names("rooms", rooms)
+        # The socket would receive the other socket's private events, and share the operations on it.
+        if any(is_socket_id(name) and name != self.__operations.call(call).socket for name in names):
+            raise Refused("forbidden", "a socket cannot join the private room of another socket")
+        join: dict[str, object] = {"rooms": names}
         if after is _Default.ABSENT:
             return {"ok": True, "offset": await self.operate(call, join=join)}
         done = await self.__operations.run(protocol.Operation(call=call, join={**join, "after": after or ""}))
@@ -103,6 +107,8 @@ class Backend:
             "except": _checks.names("exclude", exclude, may_be_empty=True),
         }
         emit = protocol.Operation.Emit(target=target, event=event(name, *args), key=key)
+        if running and not running.namespace:
+            return await self.operate(call, emit=emit)
         # Only an emit on behalf of the server can be repeated safely through another stream.
         operation = protocol.Operation(namespace=running.namespace if running else self.namespace, emit=emit)
         done = await self.__operations.run_for_server(operation)
@@ -112,8 +118,10 @@ class Backend:
 
     async def disconnect(self, call: int) -> None:
         """Ends the session of the call's socket, after the earlier emits. The client does not reconnect."""
-        operation = detach(protocol.Operation(disconnect={}), self.__operations.call(call))
-        await self.__operations.run_for_server(operation)
+        if (running := self.__operations.call(call)).namespace:
+            await self.__operations.run_for_server(detach(protocol.Operation(disconnect={}), running))
+        else:
+            await self.operate(call, disconnect={})
 
     async def operate(self, call: int, **what: Any) -> str:
         """Runs an `Operation` of backend.proto for the call's socket, and returns its offset."""

@@ -31,7 +31,9 @@ class Call:
             or message.disconnected.socket
             or message.expired.socket
         )
-        self.namespace = message.connected.namespace or stream.sockets.get(self.socket, (0, namespace))[1]
+        default = "" if "*" in namespace else namespace
+        self.namespace = message.connected.namespace or stream.sockets.get(self.socket, (0, default))[1]
+        """Empty if the backend serves a pattern, and has no record of the socket."""
         self.emitted = ""
         """The offset of the last emit, which the acknowledgement must follow."""
         self.started = asyncio.Event()

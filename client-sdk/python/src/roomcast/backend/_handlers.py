@@ -59,18 +59,31 @@ class Handlers:
 
     async def handle(self, call: Call) -> None:
         try:
-            self.respond(call, **await self._dispatch(call))
+            return self.respond(call, **await self._dispatch(call))
         except Refused as refused:
             if isinstance(refused, Failed):
                 _logger.warning("%s: an operation failed: %s: %s", self._backend.name, refused.code, refused)
-            self.fail(call, refused)
+            failure = refused
         except (Exception, asyncio.CancelledError) as error:
             # A handler also raises CancelledError if it awaits a task that was cancelled.
             if isinstance(error, asyncio.CancelledError) and call.task.cancelling():
                 raise
             what = "admit()" if call.kind == "admit" else "a handler"
             _logger.exception("%s: %s failed", self._backend.name, what)
-            self.fail(call, Failed("internal", "the handler failed"))
+            failure = Failed("internal", "the handler failed")
+        self.fail(call, failure)
+        if _reconnects(call, failure):
+            await self._unbind(call)
+
+    async def _unbind(self, call: Call) -> None:
+        """After `reconnect`, the node sends no Disconnected, so the application would keep its state."""
+        stream, bound = call.stream, (call.message.connected.connection, call.namespace)
+        if not stream.has_ended and stream.sockets.get(call.socket) == bound:
+            del stream.sockets[call.socket]
+            try:
+                await self._run(self._backend.disconnected, call.socket)
+            except Exception:
+                _logger.exception("%s: a handler failed", self._backend.name)
 
     def respond(self, call: Call, **outcome: object) -> None:
         self._backend._send(**{"admission" if call.kind == "admit" else "done": {"call": call.id, **outcome}})
@@ -82,8 +95,7 @@ class Handlers:
             self.respond(call)
         elif call.kind == "admit":
             self.respond(call, reject={"message": message, "data": json.dumps({"code": code})})
-        elif call.kind == "connected" and isinstance(error, Failed) and call.stream.level:
-            call.stream.sockets.pop(call.socket, None)
+        elif _reconnects(call, error):
             self.respond(call, reconnect={})
         else:
             self.respond(call, error={"code": code, "message": message})
@@ -95,7 +107,7 @@ class Handlers:
                 args = [json.loads(message.admit.auth or "{}")]
                 if _needs_handshake(backend.admit):
                     args.append(read_handshake(message.admit))
-                return {"accept": {"identity": await self._run(backend.admit, *args)}}
+                return {"accept": {"identity": _identity(await self._run(backend.admit, *args))}}
             case "event":
                 result = await self._event(call)
                 answer = _payload.encode(result.args if isinstance(result, Ack) else [result])
@@ -142,15 +154,27 @@ class Handlers:
         return await resolve(result)
 
 
+def _reconnects(call: Call, error: Refused) -> bool:
+    return call.kind == "connected" and isinstance(error, Failed) and call.stream.level > 0
+
+
+def _identity(result: object) -> object:
+    if result is False:
+        raise Refused("forbidden", "the backend has rejected the client")
+    if not isinstance(result, str | bytes | None):
+        raise TypeError(f"admit() has returned the type {type(result).__name__}; expected a string or None")
+    return result
+
+
 def _needs_handshake(admit: Callable[..., object]) -> bool:
     """An override may have further parameters, which have defaults or which a decorator fills."""
     parameters = list(inspect.signature(admit).parameters)
-    return parameters[1:2] == ["handshake"] or not _accepts(admit, 1, follow_wrapped=False)
+    return parameters[1:2] == ["handshake"] or not _accepts(admit, 1)
 
 
-def _accepts(function: Callable[..., object], count: int, *, follow_wrapped: bool = True) -> bool:
+def _accepts(function: Callable[..., object], count: int) -> bool:
     try:
-        inspect.signature(function, follow_wrapped=follow_wrapped).bind(*range(count))
+        inspect.signature(function, follow_wrapped=False).bind(*range(count))
     except TypeError:
         return False
     return True

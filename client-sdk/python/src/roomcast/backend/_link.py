@@ -89,6 +89,9 @@ class Link:
         if dialing.done() and not dialing.cancelled():
             dialing.result()
 
+    def send(self, operation: protocol.Operation) -> None:
+        self._backend._send(operation=operation)
+
     async def wait_for_stream(self) -> None:
         """Also returns if there will be no further stream."""
         if self._is_serving:
@@ -173,7 +176,8 @@ class Link:
         # A node does not pass an unread Disconnected to another backend.
         if self._stopping and stream.level and call.kind != "disconnected":
             self._handlers.respond(call, unread={})
-        elif self.calls.is_full:
+        # These two calls free a socket's state. They are bounded, because a full backend admits no client.
+        elif self.calls.is_full and call.kind not in ("disconnected", "expired"):
             if time.monotonic() >= self._next_warning:
                 self._next_warning = time.monotonic() + WARNING_INTERVAL_S
                 _logger.warning("%s: %d handlers are running; new calls fail", name, len(self.calls.running))

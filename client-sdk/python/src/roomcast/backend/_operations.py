@@ -6,10 +6,8 @@ the operation is rewritten to run on behalf of the server, through any stream.
 
 import asyncio
 import contextlib
-import itertools
 import time
 import uuid
-from collections.abc import Callable
 
 from .. import _retry
 from .._proto import api_pb2 as api
@@ -29,10 +27,9 @@ _IDEMPOTENT = frozenset(
 
 
 class Operations:
-    def __init__(self, link: Link, send: Callable[[protocol.Operation], None]) -> None:
+    def __init__(self, link: Link) -> None:
         self._link = link
-        self._send = send
-        self._numbers = itertools.count(1)
+        self._last_number = 0
 
     def call(self, number: int) -> Call:
         if not isinstance(number, int):
@@ -82,8 +79,8 @@ class Operations:
     async def _attempt(self, operation: protocol.Operation) -> api.PublishResponse:
         if not (stream := self._link.stream):
             raise Failed("unavailable", "the backend is not connected to a node")
-        number = operation.number = next(self._numbers)
-        self._send(operation)
+        number = operation.number = self._last_number = self._last_number + 1
+        self._link.send(operation)
         stream.results[number] = asyncio.get_running_loop().create_future()
         acknowledgements_s = (operation.ask.timeout_ms + operation.tell.timeout_ms) / 1000
         try:
@@ -102,7 +99,8 @@ class Operations:
 def detach(operation: protocol.Operation, call: Call) -> protocol.Operation:
     """Rewrites an operation so that it has the same effect without its call."""
     # Within a call, a key belongs to the client's identity. The server's keys would not detect its retry.
-    if not call.socket or operation.HasField("acknowledge") or operation.emit.HasField("key"):
+    needs_call = operation.HasField("acknowledge") or operation.emit.HasField("key")
+    if needs_call or not (call.namespace and call.socket):
         raise Failed("unavailable", "the operation needs its call, which the node has ended")
     operation.call, operation.namespace = 0, call.namespace
     own = api.Target(rooms=[call.socket])

@@ -15,6 +15,7 @@ from ._values import Failed
 class Stream:
     def __init__(self, last_call: int) -> None:
         self.last_call = last_call
+        self.has_ended = False
         self.welcome: protocol.Welcome | None = None
         self.results: dict[int, asyncio.Future[protocol.Result]] = {}
         """The operations that wait for their results, by number."""
@@ -62,6 +63,7 @@ class Stream:
                     awaited.set_result(message.result)
 
     def end(self) -> None:
+        self.has_ended = True
         # gRPC does not cancel the task that reads this queue.
         self._outgoing.put_nowait(None)
         for awaited in self.results.values():
