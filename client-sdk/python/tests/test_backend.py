@@ -221,18 +221,6 @@ async def test_an_admit_that_returns_false_rejects_the_client(cluster: Cluster) 
             await Listener(cluster, backend.namespace).__aenter__()
 
 
-async def test_a_client_cannot_join_the_room_of_another_socket(cluster: Cluster) -> None:
-    async with (
-        serving(cluster, cluster.apis) as backend,
-        Listener(cluster, backend.namespace) as client,
-        Listener(cluster, backend.namespace) as other,
-    ):
-        for options in (None, {"after": None}):
-            with pytest.raises(RoomcastError, match=r"^forbidden"):
-                await client.call("join", ["room", other.id], options)
-        await client.call("join", [client.id, "A" * 22, "я" * 22])
-
-
 async def test_a_type_error_in_a_decorated_handler_is_logged(
     cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -245,7 +245,7 @@ async fn unknown_namespaces_are_rejected_and_leave_no_state() {
     for i in 0..10_000 {
         wire.send(&format!("40/unknown{i}")).await;
         let refusal = format!(r#"44/unknown{i},{{"message":"Invalid namespace"}}"#);
-        assert_eq!(wire.next().await, refusal);
+        assert_eq!(wire.next_but_pings().await, refusal);
     }
     let session = node.engine().registry().sessions().remove(0);
     assert_eq!(session.outbox_depth(), (0, 0));

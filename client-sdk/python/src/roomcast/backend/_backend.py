@@ -13,7 +13,7 @@ from .._proto import backend_pb2 as protocol
 from ..publisher import ALL, _Target
 from ._link import Link
 from ._operations import Operations, detach
-from ._values import Joined, Refused, event, is_socket_id
+from ._values import Joined, event
 
 # A subclass for version 0.2 may use these names for its own purposes, so the package never calls them.
 _LATER_METHODS = ("disconnect", "emit", "leave", "stop")
@@ -67,11 +67,7 @@ class Backend:
 
         With `after=None`, nothing is replayed and `complete` is false.
         """
-        names = _checks.names("rooms", rooms)
-        # The socket would receive the other socket's private events, and share the operations on it.
-        if any(is_socket_id(name) and name != self.__operations.call(call).socket for name in names):
-            raise Refused("forbidden", "a socket cannot join the private room of another socket")
-        join: dict[str, object] = {"rooms": names}
+        join: dict[str, object] = {"rooms": _checks.names("rooms", rooms)}
         if after is _Default.ABSENT:
             return {"ok": True, "offset": await self.operate(call, join=join)}
         done = await self.__operations.run(protocol.Operation(call=call, join={**join, "after": after or ""}))

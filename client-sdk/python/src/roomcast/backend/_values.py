@@ -1,8 +1,6 @@
 """The values that handlers receive, return and raise."""
 
-import base64
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from http.cookies import SimpleCookie
@@ -76,16 +74,6 @@ def read_handshake(admit: protocol.Admit) -> Handshake:
         query={pair.name: pair.value for pair in reversed(admit.handshake.query)},
         claims=json.loads(admit.claims or "{}"),
     )
-
-
-def is_socket_id(name: str) -> bool:
-    """The last four of an ID's 16 bytes are the FNV-1a hash of the others (node/types/src/ids.rs)."""
-    if not re.fullmatch(r"[A-Za-z0-9_-]{22}", name):
-        return False
-    data, check = base64.urlsafe_b64decode(name + "=="), 0x811C9DC5
-    for byte in data[:12]:
-        check = (check ^ byte) * 0x01000193 & 0xFFFFFFFF
-    return data[12:] == check.to_bytes(4)
 
 
 def event(name: str, *args: object) -> api.Event:
