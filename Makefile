@@ -80,7 +80,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill page-chat backends \
-	differential bench-node release-node python python-lint client-dependencies web web-search web-lint page-web example-react
+	differential bench-node bench-python release-node python python-lint client-dependencies web web-search web-lint page-web example-react
 
 include .ci/release.mk
 
@@ -270,6 +270,7 @@ cluster: test-programs releases interop ## Tests with real nodes, real clients a
 	@$(RUST_TESTS) anyCluster $(ONLY)
 
 python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
+	@.ci/need "redis-server --version" redis-server
 	ROOMCAST_BIN=$(TESTED_BIN) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
 
 backends: test-programs $(VENV)/installed $(NODE_BACKEND)/dist/ready ## Test the backend contract with Node.js, Python, webhooks and embedded Rust; ONLY=python selects
@@ -401,6 +402,10 @@ differential: release-node $(NODE_BACKEND)/dist/ready ## Compare @roomcast/backe
 
 bench-node: release-node $(NODE_BACKEND)/dist/ready ## Measure the latency and CPU time of @roomcast/backend beside plain Socket.IO
 	cd $(NODE_BACKEND) && ROOMCAST_BIN=$(RELEASE_BIN) node test/benchmark.mjs
+
+bench-python: $(if $(PREBUILT),,release-node) $(VENV)/installed ## Compare the speed of the python-socketio client manager with RedisManager
+	@.ci/need "redis-server --version" redis-server
+	ROOMCAST_BIN=$(abspath $(or $(PREBUILT),$(RELEASE_BIN))) $(VENV)/bin/python -B $(PYTHON_SDK)/tests/manager_benchmark.py
 
 release-node:
 	$(CARGO) build --release -p roomcast --bin roomcast

@@ -1,0 +1,127 @@
+"""The options of both managers, their state in each process, and the encoding of a message."""
+
+import base64
+import contextlib
+import logging
+import os
+import re
+from collections.abc import Iterable, Iterator
+from concurrent.futures import Future
+from typing import Any, Generic, TypeVar
+
+from socketio.base_manager import BaseManager
+from socketio.packet import Packet
+
+from .. import _checks
+from .._grpc import ApiToken, Endpoints, Tls
+from .._results import RoomcastError
+from ._follower import Follower
+from ._http import Channel
+from ._outbox import Outbox
+
+MESSAGE_BYTES_MAX = 32 << 20
+"""A larger message reaches only the clients of its own server."""
+CONNECT_WAIT_MAX_S = 10
+"""How long a client waits for its server to start reading. Its transport is then closed, so it retries."""
+
+Message = dict[str, Any]
+_Event = TypeVar("_Event")
+
+
+class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
+    name = "roomcast"
+
+    def __init__(
+        self,
+        nodes: str | Iterable[str],
+        channel: str = "socketio",
+        write_only: bool = False,
+        logger: logging.Logger | None = None,
+        json: Any = None,
+        *,
+        token: ApiToken = None,
+        tls: Tls | None = None,
+        timeout: float = 30,
+    ) -> None:
+        """Connects at the first use. The arguments from `channel` to `json` are those of `RedisManager`.
+
+        After attempts have failed for `timeout` seconds, callers stop waiting for the cluster.
+        """
+        if not re.fullmatch(r"[\w.:/#@-]{1,100}", channel, re.ASCII):
+            raise ValueError(f"channel is {channel!r}; expected 1 to 100 letters, digits or any of _.:/#@-")
+        timeout = _checks.positive("timeout", timeout)
+        self._channel = Channel(Endpoints(nodes, token, tls), tls, f"/python-socketio/{channel}", timeout)
+        # The keys are process IDs, because a forked process must not use its parent's state.
+        self._outboxes: dict[int, Outbox] = {}
+        self._listening: dict[int, _Event] = {}
+        super().__init__(channel=channel, write_only=write_only, logger=logger, json=json)
+
+    @property
+    def host_id(self) -> str:
+        """Differs after a fork. Servers with the same ID would ignore each other's messages."""
+        return f"{self._host_id}-{os.getpid()}"
+
+    @host_id.setter
+    def host_id(self, value: str) -> None:
+        self._host_id = value
+
+    @property
+    def _outbox(self) -> Outbox:
+        pid, outboxes = os.getpid(), self._outboxes
+        return outboxes.get(pid) or outboxes.setdefault(pid, Outbox(self._channel, self._get_logger()))
+
+    def _follower(self) -> Follower:
+        return Follower(self._channel, self._get_logger(), self._outbox)
+
+    def _send(self, message: Message) -> Future[str] | None:
+        """Queues a message. Returns a future if the caller must wait until the message is stored."""
+        is_server, room, outbox = os.getpid() in self._listening, message.get("room"), self._outbox
+        is_to_local_client = isinstance(room, str) and self.is_sid_room(message["namespace"], room)
+        if is_server and message["method"] == "emit" and is_to_local_client:
+            return None
+        # A worker always waits, because Celery and multiprocessing end it without its exit handlers.
+        watch = self.write_only or (not outbox.is_down and (not is_server or outbox.is_congested))
+        return outbox.put(self._encode(message), watch=watch)
+
+    @contextlib.contextmanager
+    def _reporting(self, message: Message) -> Iterator[None]:
+        """A server's handlers expect no exception, because `RedisManager` only logs its failures."""
+        try:
+            yield
+        except RoomcastError as error:
+            if self.write_only:
+                raise
+            what = message.get("event", message["method"])
+            self._get_logger().error("roomcast: %r has not reached the other servers: %s", what, error)
+
+    def _encode(self, message: Message) -> bytes:
+        try:
+            if message["method"] == "callback":
+                # python-socketio encodes the bytes of an emit, but not those of an acknowledgement.
+                args, attachments = Packet.deconstruct_binary(list(message["args"]))
+                encoded = [base64.b64encode(each).decode() for each in attachments]
+                message = {**message, "args": args, "attachments": encoded}
+            text: str | bytes = self.json.dumps(message)
+        except (TypeError, ValueError, RecursionError) as error:
+            raise RoomcastError("invalid", f"the message cannot be encoded as JSON: {error}") from error
+        line = text.encode(errors="surrogatepass") if isinstance(text, str) else text
+        if len(line) > MESSAGE_BYTES_MAX:
+            problem = f"the message has {len(line)} bytes; expected at most {MESSAGE_BYTES_MAX}"
+            raise RoomcastError("too_large", problem)
+        # In JSON, a line break can only be white space.
+        return line.replace(b"\n", b" ")
+
+    def _decode(self, lines: list[bytes]) -> Iterator[Message]:
+        for line in lines:
+            try:
+                message = self.json.loads(line.decode(errors="surrogatepass"))
+                if attachments := [base64.b64decode(each) for each in message.get("attachments", ())]:
+                    message["args"] = Packet.reconstruct_binary(message["args"], attachments)
+            except Exception:  # noqa: BLE001 - the application chooses the JSON module
+                self._get_logger().exception("roomcast: a message of another process cannot be decoded")
+            else:
+                yield message
+
+    def _log_not_listening(self) -> None:
+        text = "roomcast: a client must reconnect, because this server cannot use %s yet"
+        self._get_logger().error(text, self._channel.namespace)

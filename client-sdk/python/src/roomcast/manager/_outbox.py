@@ -1,0 +1,163 @@
+"""Publishes the messages of one process. Only one chunk is in flight, so a retry cannot reorder them."""
+
+import atexit
+import json
+import logging
+import os
+import secrets
+import threading
+from collections import deque
+from concurrent.futures import Future
+
+from .._results import RoomcastError
+from ._chunks import DROPPED, PING, Chunk
+from ._http import RESPONSE_BYTES_MAX, Channel, Connection
+
+CHUNK_BYTES_MAX = 256 << 10
+"""Halved until the nodes accept a chunk. The minimum fits the lowest `event_bytes_max`."""
+CHUNK_BYTES_MIN = 256
+BACKPRESSURE_BYTES = 4 << 20
+"""Above this backlog, an emit waits for the cluster, unless the cluster is down."""
+BACKLOG_BYTES_MAX = 128 << 20
+"""A message that does not fit is dropped, and the other processes see a gap."""
+LINGER_S = 0.2
+"""The thread ends after this idle time, so an application need not close a manager."""
+
+
+class Outbox:
+    def __init__(self, channel: Channel, logger: logging.Logger) -> None:
+        self.sender = secrets.token_urlsafe(15)
+        self._pid = os.getpid()
+        self._namespace = channel.namespace
+        self._logger = logger
+        self._connection = Connection(channel, logger, "publishing to")
+        self._chunk_bytes = CHUNK_BYTES_MAX
+        # Guards all the fields after it.
+        self._changed = threading.Condition()
+        self._backlog = bytearray()
+        # The stream position of the backlog's first byte.
+        self._position = 0
+        self._starts_line = True
+        self._last_message_end = 0
+        self._is_dropping = False
+        self._waiters: deque[tuple[int, Future[str]]] = deque()
+
+    @property
+    def is_down(self) -> bool:
+        return self._connection.is_down
+
+    @property
+    def is_congested(self) -> bool:
+        return len(self._backlog) > BACKPRESSURE_BYTES
+
+    def put(self, message: bytes, *, watch: bool) -> Future[str] | None:
+        """Queues a line, or raises if the backlog is full. With `watch`, returns a future like `flush`."""
+        with self._changed:
+            if len(self._backlog) + len(message) > BACKLOG_BYTES_MAX:
+                if not self._is_dropping:
+                    self._backlog += DROPPED + b"\n"
+                    self._is_dropping = True
+                text = f"the message was dropped, because the backlog has reached {BACKLOG_BYTES_MAX} bytes"
+                raise RoomcastError("backlog_full", text)
+            self._backlog += message + b"\n"
+            self._is_dropping = False
+            self._last_message_end = self._position + len(self._backlog)
+            stored = self._watch() if watch else None
+        self._wake()
+        return stored
+
+    def ping(self) -> Future[str]:
+        """The result is an offset that was committed after this call."""
+        with self._changed:
+            self._backlog += PING + b"\n"
+            stored = self._watch()
+        self._wake()
+        return stored
+
+    def flush(self) -> Future[str] | None:
+        """Completes when the queued messages are stored. Fails if the cluster is down; they stay queued."""
+        with self._changed:
+            if self._position >= self._last_message_end:
+                return None
+            stored = self._watch()
+        self._wake()
+        return stored
+
+    def flush_at_exit(self) -> None:
+        if self._pid == os.getpid() and (stored := self.flush()) and (error := stored.exception()):
+            text = "roomcast: the process exits with %d bytes of messages that may be lost: %s"
+            self._logger.error(text, len(self._backlog), error)
+
+    def _watch(self) -> Future[str]:
+        stored: Future[str] = Future()
+        # A cancelled asyncio task must not cancel this future.
+        stored.set_running_or_notify_cancel()
+        self._waiters.append((self._position + len(self._backlog), stored))
+        return stored
+
+    def _wake(self) -> None:
+        with self._changed:
+            self._changed.notify()
+            if self in _RUNNING:
+                return
+            _RUNNING.add(self)
+        try:
+            threading.Thread(target=self._run, name="roomcast-outbox", daemon=True).start()
+        except RuntimeError:
+            # From Python 3.12, an exit handler cannot start a thread.
+            self._run(gives_up=True)
+
+    def _run(self, *, gives_up: bool = False) -> None:
+        chunk = None
+        while not self._connection.stopped and (chunk := chunk or self._next_chunk()):
+            try:
+                with self._connection.request("/v1/publish", chunk.to_publish(self._namespace)) as response:
+                    offset = json.loads(response.read(RESPONSE_BYTES_MAX))["offset"]
+            except Exception as cause:  # noqa: BLE001 - the token function can raise anything
+                if getattr(cause, "code", None) == "too_large" and len(chunk.data) > CHUNK_BYTES_MIN:
+                    self._connection.close()
+                    self._chunk_bytes, chunk = len(chunk.data) // 2, None
+                elif not self._retries(self._connection.failed(cause), gives_up=gives_up):
+                    return
+            else:
+                self._connection.succeeded()
+                self._advance(chunk, offset)
+                chunk = None
+
+    def _retries(self, error: RoomcastError, *, gives_up: bool) -> bool:
+        """Releases the waiters if the cluster is down, and pauses. A ping without a waiter is not retried."""
+        with self._changed:
+            while self.is_down and self._waiters:
+                text = f"{error.message} (the messages stay queued and are retried)"
+                self._waiters.popleft()[1].set_exception(RoomcastError(error.code, text))
+        self._connection.pause(error)
+        with self._changed:
+            if self._waiters or (self._position < self._last_message_end and not gives_up):
+                return True
+            _RUNNING.discard(self)
+            return False
+
+    def _next_chunk(self) -> Chunk | None:
+        with self._changed:
+            if not self._changed.wait_for(lambda: self._backlog, LINGER_S):
+                _RUNNING.discard(self)
+                return None
+            data = bytes(self._backlog[: self._chunk_bytes])
+            return Chunk(self.sender, self._position, self._starts_line, data)
+
+    def _advance(self, chunk: Chunk, offset: str) -> None:
+        with self._changed:
+            del self._backlog[: len(chunk.data)]
+            self._position += len(chunk.data)
+            self._starts_line = chunk.data.endswith(b"\n")
+            while self._waiters and self._waiters[0][0] <= self._position:
+                self._waiters.popleft()[1].set_result(offset)
+
+
+_RUNNING: set[Outbox] = set()
+
+
+@atexit.register
+def _flush_all() -> None:
+    for outbox in _RUNNING.copy():
+        outbox.flush_at_exit()

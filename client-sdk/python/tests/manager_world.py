@@ -1,0 +1,109 @@
+"""Starts python-socketio servers, their clients, and Redis."""
+
+import asyncio
+import contextlib
+import json
+import socket
+import subprocess
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import redis
+import socketio
+
+from cluster import DEADLINE_S, claim_ports, until
+
+MODES = ("threading", "gevent", "asyncio")
+Operation = tuple[str, dict[str, Any]]
+
+
+class Peer:
+    """An unmodified client that records events, and acknowledges each with its arguments."""
+
+    def __init__(self, namespace: str, http: aiohttp.ClientSession) -> None:
+        self.namespace = namespace
+        self.events: list[tuple[Any, ...]] = []
+        self.connects = 0
+        self.disconnects: list[str] = []
+        self.io = socketio.AsyncClient(
+            reconnection_delay=0.05, randomization_factor=0, handle_sigint=False, http_session=http
+        )
+        self.io.on("*", self._on_event, namespace)
+        self.io.on("connect", self._on_connect, namespace)
+        self.io.on("disconnect", self.disconnects.append, namespace)
+
+    @property
+    def sid(self) -> str:
+        return str(self.io.get_sid(self.namespace))
+
+    async def call(self, event: str, *args: object) -> Any:
+        return await self.io.call(event, args, self.namespace, DEADLINE_S)
+
+    async def run(self, *operations: Operation) -> None:
+        await self.call("run", repr(operations))
+
+    def _on_connect(self) -> None:
+        self.connects += 1
+
+    def _on_event(self, *event: object) -> tuple[object, ...]:
+        self.events.append(event)
+        return event[1:]
+
+
+def emit(event: str, data: object = None, namespace: str = "/control", **more: object) -> Operation:
+    return "emit", {"event": event, "data": data, "namespace": namespace, **more}
+
+
+async def received(peers: Iterable[Peer], *event: object) -> None:
+    await until(lambda: all(event in peer.events for peer in peers))
+
+
+class World(contextlib.AsyncExitStack):
+    """Ends everything that it has started."""
+
+    def server(self, mode: str, **options: object) -> str:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            script, descriptor = str(Path(__file__).with_name("manager_server.py")), listener.fileno()
+            self._spawn([sys.executable, script, mode, str(descriptor), json.dumps(options)], descriptor)
+            return f"http://127.0.0.1:{listener.getsockname()[1]}"
+
+    async def peer(
+        self, url: str, namespace: str = "/control", *, transport: str = "websocket", **options: object
+    ) -> Peer:
+        peer = Peer(namespace, await self.enter_async_context(aiohttp.ClientSession()))
+        peer.io.eio.request_timeout = DEADLINE_S
+        self.push_async_callback(self._end, peer)
+        await peer.io.connect(url, transports=[transport], wait_timeout=DEADLINE_S, **options)
+        return peer
+
+    async def redis(self) -> str:
+        port = self.enter_context(claim_ports()).getsockname()[1] + 1
+        self._spawn(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
+        await subscribed(url := f"redis://127.0.0.1:{port}", 0)
+        return url
+
+    def _spawn(self, command: list[str], *descriptors: int) -> None:
+        process = subprocess.Popen(command, pass_fds=descriptors, stdout=subprocess.DEVNULL)
+        self.callback(self.enter_context(process).kill)
+
+    @staticmethod
+    async def _end(peer: Peer) -> None:
+        peer.io.reconnection = False
+        # A polling client would wait for its pending request.
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(peer.io.shutdown(), 0.2)
+
+
+async def subscribed(url: str, servers: int) -> None:
+    """`RedisManager` admits clients before it has subscribed."""
+
+    def is_reached() -> bool:
+        with contextlib.suppress(redis.ConnectionError), redis.Redis.from_url(url) as client:
+            return bool(client.pubsub_numsub("socketio") == [(b"socketio", servers)])
+        return False
+
+    await until(is_reached)

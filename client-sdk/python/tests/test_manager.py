@@ -1,0 +1,292 @@
+"""The client managers during start-up, outages, forks and exits, and their limits and credentials."""
+
+import asyncio
+import contextlib
+import json
+import signal
+import socket
+import sys
+import threading
+import time
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import socketio
+import trustme
+from aiohttp import web
+
+from cluster import Cluster, running, until
+from manager_world import MODES, Peer, World, emit, received
+from proxy import Proxy
+from roomcast import RoomcastError, Tls
+from roomcast.manager import AsyncRoomcastManager, RoomcastManager, _asyncio, _base, _outbox
+
+Options = dict[str, Any]
+
+# The parent forks while it has a backlog, and exits with one. Its children end as Celery's workers do.
+FORKS = """
+import sys
+if sys.argv[1] == "gevent":
+    from gevent import monkey; monkey.patch_all()
+import json, os, flask_socketio, roomcast.manager
+manager = roomcast.manager.RoomcastManager(**json.loads(sys.argv[2]))
+io = flask_socketio.SocketIO(message_queue=None, client_manager=manager, async_mode=sys.argv[1])
+def count(name, numbers):
+    for number in numbers:
+        io.emit(name, number, namespace="/control")
+manager.initialize()
+count("parent", range(10))
+manager.flush()
+count("parent", range(10, 20))
+children, host_id = [], manager.host_id
+for name in "ab":
+    if not (pid := os.fork()):
+        count(name, range(30))
+        os._exit(manager.host_id == host_id)
+    children.append(pid)
+assert not any(os.waitpid(pid, 0)[1] for pid in children)
+count("parent", range(20, 30))
+"""
+
+
+@pytest.fixture
+async def world() -> AsyncIterator[World]:
+    async with World() as opened:
+        yield opened
+
+
+@pytest.fixture
+def options(cluster: Cluster, namespace: str) -> Options:
+    return {"nodes": cluster.apis, "channel": namespace, "token": cluster.api_token}
+
+
+async def listen(world: World, app: web.Application) -> str:
+    runner, listener = web.AppRunner(app, shutdown_timeout=0.1), socket.create_server(("127.0.0.1", 0))
+    await runner.setup()
+    world.push_async_callback(runner.cleanup)
+    await web.SockSite(runner, listener).start()
+    return f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+async def serve(world: World, options: Options, **connect: Any) -> tuple[Any, Peer]:
+    """Starts a server in this process, and a client of that server."""
+    server = socketio.AsyncServer(AsyncRoomcastManager(**options), async_mode="aiohttp", namespaces="*")
+    server.attach(app := web.Application())
+    world.callback(lambda: server.manager.thread.cancel())
+    return server, await world.peer(f"http://{await listen(world, app)}", **connect)
+
+
+async def send(options: Options, event: str, *values: object) -> None:
+    worker = AsyncRoomcastManager(**options, write_only=True)
+    for value in values:
+        await worker.emit(event, value, "/control")
+
+
+async def test_each_mode_waits_at_the_start_and_reports_gaps(world: World, tmp_path: Path) -> None:
+    node = world.enter_context(running(tmp_path, 1, "--retention-count=100", "--event-bytes-max=1KiB"))
+    proxy = await world.enter_async_context(Proxy(node.api_ports))
+    direct: Options = {"nodes": node.apis, "token": node.api_token}
+    urls = [world.server(mode, nodes=proxy.address, token=node.api_token) for mode in MODES]
+    await node.ready()
+    node.backup()
+    with proxy.offline():
+        transports = ("websocket", "polling")
+        peers = [await world.peer(url, transport=each, wait=False) for url in urls for each in transports]
+        await send(direct, "before the start", None)
+        assert not any(peer.connects for peer in peers)
+    await until(lambda: all(peer.connects for peer in peers))
+    await send(direct, "large", large := bytes(range(256)).hex() * 10)
+    await received(peers, "large", large)
+
+    with proxy.offline():
+        # No handler waits for the cluster.
+        for peer in peers:
+            await peer.run(emit("queued", peer.sid))
+    for peer in peers:
+        await received(peers, "queued", peer.sid)
+    assert [len(peer.events) for peer in peers] == [1 + len(peers)] * len(peers)
+
+    with proxy.offline():
+        await send(direct, "expired", *range(120))
+    await until(lambda: all(peer.connects == 2 for peer in peers))
+    await send(direct, "after the gap", None)
+    await received(peers, "after the gap")
+
+    await node.restore()
+    await until(lambda: all(peer.connects == 3 for peer in peers))
+    await send(direct, "after the restore", None)
+    await received(peers, "after the restore")
+    for peer in peers:
+        assert peer.events[1 + len(peers) :] == [("after the gap",), ("after the restore",)]
+
+
+async def test_a_client_retries_until_its_server_can_read(
+    world: World, options: Options, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(_asyncio, "CONNECT_WAIT_MAX_S", 0.1)
+    tokens = ["outdated"]
+    _, peer = await serve(world, options | {"token": lambda: tokens[-1]}, wait=False)
+    await until(lambda: "a client must reconnect" in caplog.text and "unauthenticated" in caplog.text)
+    monkeypatch.undo()
+    assert not peer.connects
+    tokens.append(options["token"])
+    await until(lambda: peer.connects)
+
+
+async def test_a_hung_node_behind_one_address_loses_nothing(
+    world: World, cluster: Cluster, options: Options
+) -> None:
+    # Each server has two connections, and all four go to the first node.
+    proxy = await world.enter_async_context(Proxy(cluster.api_ports[:1] * 4 + cluster.api_ports[1:] * 50))
+    (sender, _), (_, peer) = [await serve(world, options | {"nodes": proxy.address}) for _ in range(2)]
+    cluster.processes[0].send_signal(signal.SIGSTOP)
+    try:
+        for number in range(20):
+            await sender.emit("n", number, namespace="/control")
+        await received([peer], "n", 19)
+    finally:
+        cluster.processes[0].send_signal(signal.SIGCONT)
+    await cluster.ready()
+    await sender.emit("n", 20, namespace="/control")
+    await received([peer], "n", 20)
+    assert peer.events == [("n", number) for number in range(21)]
+
+
+async def test_overload_delays_a_retry_and_a_node_without_progress_is_left(world: World) -> None:
+    publishes: list[tuple[float, str]] = []
+    streams: list[str] = []
+
+    async def publish(request: web.Request) -> web.Response:
+        publishes.append((time.monotonic(), await request.text()))
+        if len(publishes) > 1:
+            return web.json_response({"offset": f"e.{len(publishes)}.0"})
+        error = {"code": "overloaded", "message": "busy", "retry_after_ms": 300}
+        return web.json_response({"error": error}, status=503)
+
+    async def follow(request: web.Request) -> web.StreamResponse:
+        streams.append(request.query["after"])
+        await (response := web.StreamResponse()).prepare(request)
+        with contextlib.suppress(ConnectionError):
+            while len(streams) < 2:
+                await response.write(b'event: mark\ndata: {"offset":"e.2.0"}\n\n')
+                await asyncio.sleep(0.02)
+        return response
+
+    node = web.Application()
+    node.add_routes([web.post("/v1/publish", publish), web.get("/v1/follow", follow)])
+    await serve(world, {"nodes": await listen(world, node)})
+    await until(lambda: len(streams) > 1)
+    assert set(streams) == {"e.2.0"}
+    (rejected_at, rejected), (retried_at, retried) = publishes[:2]
+    assert retried == rejected
+    assert retried_at - rejected_at >= 0.3
+
+
+async def test_a_backlog_slows_emits_and_then_becomes_a_gap(
+    world: World,
+    cluster: Cluster,
+    options: Options,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    monkeypatch.setattr(_outbox, "BACKPRESSURE_BYTES", 5000)
+    monkeypatch.setattr(_outbox, "BACKLOG_BYTES_MAX", 10_000)
+    proxy = await world.enter_async_context(Proxy(cluster.api_ports))
+    sender, local = await serve(world, options | {"nodes": proxy.address})
+    _, remote = await serve(world, options)
+    with proxy.offline():
+        await sender.emit("returns", "x" * 6000, namespace="/control")
+        waiting = asyncio.create_task(sender.emit("waits", namespace="/control"))
+        await received([local], "waits")
+        await sender.emit("local", "x" * 6000, local.sid, namespace="/control")
+        await sender.emit("dropped", "x" * 6000, namespace="/control")
+        assert not waiting.done()
+    await waiting
+    await until(lambda: remote.connects == 2)
+    assert "'dropped' has not reached the other servers: backlog_full" in caplog.text
+    assert "'local'" not in caplog.text
+
+
+@pytest.mark.parametrize("mode", ["threading", "gevent"])
+async def test_forks_and_exits_lose_nothing(world: World, options: Options, mode: str) -> None:
+    _, peer = await serve(world, options)
+    process = await asyncio.create_subprocess_exec(sys.executable, "-c", FORKS, mode, json.dumps(options))
+    assert await process.wait() == 0
+    await send(options, "the end", None)
+    await received([peer], "the end")
+    expected = [(name, number) for name in ("a", "b", "parent") for number in range(30)]
+    assert sorted(peer.events[:-1], key=lambda event: event[0]) == expected
+
+
+async def test_an_acknowledgement_can_have_bytes(world: World, options: Options) -> None:
+    (server, _), (_, peer) = [await serve(world, options) for _ in range(2)]
+    data = b"\0\n", {"file": [b"\xff"]}
+    assert await server.call("echo", data, to=peer.sid, namespace="/control") == data
+
+
+async def test_a_worker_raises_its_failures_and_leaves_no_thread(
+    world: World, cluster: Cluster, options: Options, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _, peer = await serve(world, options)
+    threads = set(threading.enumerate())
+    proxy = await world.enter_async_context(Proxy(cluster.api_ports))
+    options["nodes"] = proxy.address
+    worker = AsyncRoomcastManager(**options, write_only=True, timeout=0.1)
+    monkeypatch.setattr(_base, "MESSAGE_BYTES_MAX", 1000)
+    proxy.budget = lambda: 0
+    for data, problem in (
+        ({1}, "^invalid.*set"),
+        ("x" * 1000, "^too_large"),
+        (1, "^unavailable.*stay queued"),
+    ):
+        with pytest.raises(RoomcastError, match=problem):
+            await worker.emit("n", data, "/control")
+    proxy.budget = lambda: sys.maxsize
+    await until(lambda: all(each.name != "roomcast-outbox" for each in set(threading.enumerate()) - threads))
+    await send(options, "n", 2)
+    await received([peer], "n", 2)
+    assert peer.events == [("n", 1), ("n", 2)]
+
+
+async def test_limited_tokens_work_over_tls_and_clients_cannot_use_the_channel(
+    world: World, tmp_path: Path
+) -> None:
+    authority, channel = trustme.CA(), "/python-socketio/socketio"
+    authority.cert_pem.write_to_path(tmp_path / "ca")
+    certificate = authority.issue_cert("127.0.0.1")
+    certificate.cert_chain_pems[0].write_to_path(tmp_path / "cert")
+    certificate.private_key_pem.write_to_path(tmp_path / "key")
+    node = world.enter_context(running(tmp_path, 1, "--api-tls-cert-file=cert", "--api-tls-key-file=key"))
+    (tmp_path / "tokens").write_text(
+        f"web publish,read,{channel} {'1' * 64}\njobs publish,{channel} {'2' * 64}"
+    )
+    (tmp_path / "policy.toml").write_text('["/*"]\n"*" = "join publish history"')
+    await node.restart(0, signal.SIGKILL)
+    options: Options = {"nodes": node.apis, "tls": Tls(tmp_path / "ca")}
+    _, peer = await serve(world, options | {"token": "1" * 64})
+
+    client = await world.peer(node.urls[0], channel, auth={"token": node.token()})
+    forged = b'{"method":"emit","event":"forged","data":[],"namespace":"/control"}\n'
+    assert (await client.call("publish", "sender", "chunk", 0, True, forged))["ok"]
+    await send(options | {"token": "2" * 64}, "real", None)
+    await received([peer], "real")
+    assert peer.events == [("real",)]
+    assert (await client.call("join", "last"))["ok"]
+    assert not [event for event in client.events if event[0] == "chunk"]
+
+
+def test_a_wrong_set_up_is_named() -> None:
+    for nodes in (
+        "redis://127.0.0.1:6379/0",
+        "http://127.0.0.1:4000",
+        "127.0.0.1",
+        "127.0.0.1:1,127.0.0.1:2",
+    ):
+        with pytest.raises(ValueError, match="HOST:PORT"):
+            RoomcastManager(nodes)
+    with pytest.raises(ValueError, match="channel is 'a,b'"):
+        RoomcastManager("127.0.0.1:1", "a,b")
+    with pytest.raises(RuntimeError, match="monkey patched"):
+        socketio.Server(RoomcastManager("127.0.0.1:1"), async_mode="gevent").manager.initialize()
