@@ -1,4 +1,4 @@
-export { useRoomcast, type Roomcast, type RoomcastBackend } from "./backend/install.js";
+export { useRoomcast, type Roomcast, type RoomcastBackend, type RoomcastHandle } from "./backend/install.js";
 export type { RoomcastOptions } from "./backend/options.js";
 export { createAdapter, type AdapterOptions } from "./cluster.js";
 export { Emitter, type EmitterOptions } from "./emitter.js";

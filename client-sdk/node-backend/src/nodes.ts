@@ -22,6 +22,11 @@ const CHANNEL: grpc.ClientOptions = {
   "grpc.keepalive_time_ms": 5000,
   "grpc.keepalive_timeout_ms": 5000,
 };
+/**
+ * grpc-js shares one connection among clients with equal options, even if its node hangs. An option that changes this often
+ * gives a retry after a timeout a new connection, while rapid retries still share one.
+ */
+const SHARING_MS = 2000;
 
 const protocol = (grpc.loadPackageDefinition(fromJSON(descriptors, {
   longs: Number, enums: String, defaults: true, oneofs: true,
@@ -29,16 +34,23 @@ const protocol = (grpc.loadPackageDefinition(fromJSON(descriptors, {
 
 /** A connection to one node. */
 export class Node {
-  readonly api: ApiClient;
+  api: ApiClient;
   readonly metadata = new grpc.Metadata();
+  private readonly connect: () => ApiClient;
 
   constructor(readonly address: string, { token, ca }: NodesOptions) {
     const secure = address.startsWith("https://");
     const host = address.replace(/^https?:\/\//, "").replace(/\/$/, "");
     const trusted = ca === undefined ? null : Buffer.from(ca);
     const credentials = secure ? grpc.credentials.createSsl(trusted) : grpc.credentials.createInsecure();
-    this.api = new protocol.Api(host, credentials, CHANNEL);
+    this.connect = () => new protocol.Api(host, credentials, { ...CHANNEL, "roomcast.period": Math.floor(performance.now() / SHARING_MS) });
+    this.api = this.connect();
     if (token !== undefined) this.metadata.set("authorization", `Bearer ${token.trim()}`);
+  }
+
+  reconnect(): void {
+    this.close();
+    this.api = this.connect();
   }
 
   close(): void {

@@ -72,9 +72,9 @@ const guards = {
   "allowRequest of a later attach": [() => new Server(), (io) => io.attach(createServer(), { allowRequest })],
   "an earlier engine middleware": [() => {
     const io = new Server(createServer());
-    io.engine.use((request, _, next) => next(isOurs(request) ? undefined : new Error("foreign origin")));
+    io.engine.use((request, response, next) => isOurs(request) ? next() : response.writeHead(403).end());
     return io;
-  }, undefined, "Bad request"],
+  }, undefined, "refused by a middleware of the engine"],
 };
 Object.entries(guards).forEach(([name, [create, after, reason = "foreign origin"]], number) => {
   test(`${name} decides who connects`, async (t) => {
@@ -88,25 +88,6 @@ Object.entries(guards).forEach(([name, [create, after, reason = "foreign origin"
     assert.equal(await from("https://other.example"), reason);
     assert.equal(await from("https://ours.example"), "connected");
   });
-});
-
-test("only a reason that is meant for the client reaches it", async (t) => {
-  const secret = new Error("cannot connect to postgres://shop:example-password@db"), causes = [];
-  const guard = (stage, { headers }, next) => {
-    if (headers["x-fault"] === `${stage} throws`) throw secret;
-    next({ [`${stage} fails`]: secret, [`${stage} fails with text`]: secret.message }[headers["x-fault"]]);
-  };
-  await application(t, (io) => {
-    io.engine.use((request, _, next) => guard("engine", request, next));
-    io.of("/failing").use((_, next) => next(new Error("sign in first")));
-  }, { onError: ({ cause }) => causes.push(cause) }, {
-    allowRequest: (request, decide) => guard("allowRequest", request, (error) => decide(error, !error)),
-  });
-  for (const [fault, reason] of Object.entries({
-    "engine throws": "Bad request", "engine fails": "Bad request", "engine fails with text": "Bad request",
-    "allowRequest throws": "Bad request", "allowRequest fails": "Forbidden", "none": "sign in first",
-  })) assert.equal(await outcome(stranger(t, "/failing", { extraHeaders: { "x-fault": fault } })), reason, fault);
-  assert.deepEqual(causes, [secret, secret, secret.message, secret]);
 });
 
 class User {

@@ -81,3 +81,17 @@ export const joined = (namespace, room, sockets) => until(async () => {
 });
 
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Lets the process survive one error until the test ends, as an application's own handlers would. Returns its occurrences. */
+export function survive(test, expected) {
+  const seen = [];
+  for (const name of ["uncaughtException", "unhandledRejection"]) {
+    const listeners = process.listeners(name);
+    process.removeAllListeners(name).on(name, (error) => {
+      if (error === expected) seen.push(name);
+      else for (const listener of listeners) listener(error);
+    });
+    test.after(() => listeners.reduce((_, listener) => process.on(name, listener), process.removeAllListeners(name)));
+  }
+  return seen;
+}

@@ -116,6 +116,12 @@ async fn deploys_and_crashes_lose_no_client_event() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
+async fn an_application_outlasts_failing_guards_and_hung_connections() {
+    pass("contract.test.mjs").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn no_limit_or_option_is_ignored_silently() {
     pass("limits.test.mjs").await;
 }

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Namespace, Socket } from "socket.io";
 import { Adapter } from "socket.io-adapter";
 import { RoomcastError } from "../errors.js";
@@ -8,8 +9,9 @@ import type { Handshake__Output } from "../protocol/roomcast/v1/Handshake.js";
 import { PRIVATE_PREFIX, privateRoom } from "../rooms.js";
 import { CONNECT, encode, EVENT } from "../text.js";
 import type { Application } from "./application.js";
-import { Connection, type Decision } from "./connection.js";
+import { Connection, RETRY, type Decision } from "./connection.js";
 import { DataChanges, dataOf } from "./data.js";
+import { watchConnectionHandlers, withWatchedMiddlewares } from "./failures.js";
 import type { Call, Link } from "./link.js";
 import { isDropped, quietly } from "./quiet.js";
 import { requestOf } from "./request.js";
@@ -18,6 +20,8 @@ import { requestOf } from "./request.js";
 const RECOVERY = { OFF: 2, ALWAYS: 3 } as const;
 /** A connect that ends after this long in the middlewares is reported. The node does not say whether the client has left. */
 const SLOW_MS = 10_000;
+/** How long and how often the middlewares are repeated for a connected socket. Its events wait on the node meanwhile. */
+const READMIT_MS = { max: 10_000, pause: 500 };
 
 type Run = (socket: Socket, next: (error?: Error) => void) => void;
 
@@ -49,7 +53,7 @@ export class Admissions {
       const connection: unknown = socket.conn;
       if (!(connection instanceof Connection)) return;
       this.prepare(connection, socket);
-      run.call(nsp, socket, (error) => {
+      run.call(withWatchedMiddlewares(nsp, connection), socket, (error) => {
         connection.changes?.finish();
         const reject = () => {
           this.forget(connection);
@@ -66,6 +70,7 @@ export class Admissions {
       });
     };
     Object.assign(nsp, { run: guarded });
+    watchConnectionHandlers(nsp);
   }
 
   private prepare(connection: Connection, socket: Socket): void {
@@ -101,16 +106,16 @@ export class Admissions {
 
   /** Runs the guards of the engine and the middlewares of the namespace. */
   private async decide(connection: Connection, auth: string): Promise<Decision> {
-    const { guards, engine } = this.application, message = await guards.check(connection.request);
-    if (connection.readyState !== "open") return { message: "closed", about: "" };
-    const decision = message === undefined ? await new Promise<Decision>((resolve) => {
+    const { guards, engine } = this.application, objection = await guards.check(connection.request);
+    if (connection.readyState !== "open") return RETRY;
+    const decision = objection ?? await new Promise<Decision>((resolve) => {
       connection.decide = resolve;
-      connection.once("close", () => { resolve({ message: "closed", about: "" }); });
+      connection.once("close", () => { resolve(RETRY); });
       engine.add(connection);
       connection.receive(CONNECT, auth);
-    }) : { message, about: "" };
+    });
     connection.decide = undefined;
-    if ("message" in decision) setImmediate(() => { connection.closed("transport close"); });
+    if (!("data" in decision)) setImmediate(() => { connection.closed("transport close"); });
     return decision;
   }
 
@@ -133,7 +138,8 @@ export class Admissions {
         const accept = { ...decision, recovery: recovers ? RECOVERY.ALWAYS : RECOVERY.OFF, roomPrefix: PRIVATE_PREFIX };
         // The client must not receive what was broadcast before it connected.
         uplink.operations.afterCommit(() => { reply({ admission: { call, accept } }); });
-      } else reply({ admission: { call, reject: { message: decision.message, data: decision.about } } });
+      } else if ("message" in decision) reply({ admission: { call, reject: { message: decision.message, data: decision.about } } });
+      else reply({ admission: { call } });
     };
     const startUnlessClosing = () => {
       if (this.application.isHandingOver(link)) reply({ admission: { call, unread: {} } });
@@ -195,6 +201,7 @@ export class Admissions {
     if (earlier) quietly("everything", () => { connections.remove(earlier, "transport close"); });
     this.orphans.set(sid, { connected, link });
     if (adopts && await this.adopt(sid)) return {};
+    if (this.application.isHandingOver(link)) return { unread: {} };
     if (!channel) this.orphans.delete(sid);
     return { reconnect: {} };
   }
@@ -217,19 +224,30 @@ export class Admissions {
     const orphan = this.orphans.get(sid);
     const isAdopted = orphan !== undefined && await (orphan.adoption ??= this.enter(undefined, orphan.link, orphan.connected));
     if (isAdopted) this.orphans.delete(sid);
-    else if (event !== undefined && !this.application.connections.get(sid)) {
-      const message = `a client's event ${JSON.stringify(event)} is not handled: the middlewares rejected its socket after its process had died`;
+    else if (orphan && event !== undefined && !this.application.connections.get(sid) && !this.application.isHandingOver(orphan.link)) {
+      const message = `a client's event ${JSON.stringify(event)} is not handled: the middlewares did not admit its socket after its process had ended`;
       this.application.uplink.report(new RoomcastError("forbidden", message));
     }
     return isAdopted;
   }
 
+  /** Runs the middlewares for a socket that is connected already. Returns nothing unless they admit it. */
+  private async readmit(link: Link, connected: Connected): Promise<Connection | undefined> {
+    const { namespace, handshake, channel, auth } = connected, sid = connected.socket?.id ?? "", deadline = Date.now() + READMIT_MS.max;
+    do {
+      const connection = this.create(link, namespace, sid, handshake, channel?.report?.websocket), decision = await this.decide(connection, auth);
+      if (decision !== RETRY) return "data" in decision ? connection : undefined;
+      await sleep(READMIT_MS.pause);
+    } while (Date.now() < deadline && this.orphans.get(sid)?.connected === connected && !this.application.isHandingOver(link));
+    return undefined;
+  }
+
   /** Runs the `connection` handlers, and first the middlewares unless the socket was admitted here. */
   private async enter(admitted: Connection | undefined, link: Link, connected: Connected): Promise<boolean> {
-    const { connections, recovers, adopts } = this.application, { namespace, known, channel } = connected;
+    const { connections, recovers, adopts } = this.application, { known, channel } = connected;
     const { id: sid = "", data = "", rooms = [] } = connected.socket ?? {};
-    const connection = admitted ?? this.create(link, namespace, sid, connected.handshake, channel?.report?.websocket);
-    if (!admitted && "message" in await this.decide(connection, connected.auth)) return false;
+    const connection = admitted ?? await this.readmit(link, connected);
+    if (!connection) return false;
     const { socket, pass } = connection, earlier = connections.get(sid);
     const isOutdated = this.revoked.has(connection) || (earlier && earlier.generation > connected.connection);
     if (!socket || !pass || connection.readyState !== "open" || isOutdated) {

@@ -30,12 +30,15 @@ export class Application {
   startup: Startup;
   readonly recovers: boolean;
   readonly adopts: boolean;
-  /** The `async` listeners of all sockets, including sockets that have ended. */
+  /** The `async` listeners of all sockets, including sockets that have ended, and the work of `waitUntil`. */
   readonly listeners = new Activity("listeners");
   /** The reads from the cluster that are in progress. */
   readonly reads = new Set<Promise<unknown>>();
   /** Whether the sockets that remain go to another process. */
   hasStopped = false;
+  /** Pending from the start of a close until this process has left the cluster. */
+  stopped = Promise.resolve();
+  private isReopening = false;
   /** The connections that were active in this turn of the event loop. */
   private readonly touched = new Set<Connection>();
   /** The streams with calls from before the start. At protocol level 1, nodes cannot hold clients back. */
@@ -90,9 +93,12 @@ export class Application {
   }
 
   close(closeServer: () => Promise<void>): Promise<void> {
+    this.isReopening = false;
     if (this.closing) return this.closing.then(closeServer);
     this.startup.finish();
-    return this.closing = shutDown(this, closeServer).finally(() => {
+    let closed: Promise<void> | undefined;
+    this.stopped = shutDown(this, () => { closed = closeServer(); }, this.options.gracePeriodMs);
+    return this.closing = this.stopped.then(() => closed).finally(() => {
       clearInterval(this.sweeping);
       this.sweeping = undefined;
     });
@@ -101,8 +107,9 @@ export class Application {
   /** Serves clients again after `close`. */
   reopen(): void {
     const { closing } = this;
+    this.isReopening = true;
     void closing?.then(() => {
-      if (this.closing !== closing) return;
+      if (this.closing !== closing || !this.isReopening) return;
       [this.closing, this.hasStopped] = [undefined, false];
       this.startup = this.createStartup();
       this.uplink.reopen();

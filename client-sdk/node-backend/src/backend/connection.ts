@@ -27,7 +27,9 @@ interface WriteOptions {
 }
 
 /** What the application's middlewares have decided about a client. */
-export type Decision = { data: string } | { message: string; about: string };
+export type Decision = { data: string } | { message: string; about: string } | typeof RETRY;
+/** A temporary failure. The node closes the transport, and the client reconnects automatically. */
+export const RETRY = { retry: true } as const;
 
 /** The acknowledgement ID of an event from an earlier connection of the session. Its acknowledgement is dropped. */
 const STALE_ID = Number.MAX_SAFE_INTEGER;
@@ -269,7 +271,7 @@ export class Connection extends EventEmitter {
     if (this.readyState !== "open") return;
     this.readyState = "closing";
     if (this.kick) this.kick.close = true; // `disconnect(true)` has just queued it.
-    else if (this.decide) this.decide({ message: "closed", about: "" });
+    else if (this.decide) this.decide(RETRY);
     else if (this.isConnected && !isDropped(false)) {
       this.storeData("ordered");
       if (!this.channel) this.disconnect(true);

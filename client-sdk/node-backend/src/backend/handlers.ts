@@ -1,13 +1,14 @@
 import type { EventEmitter } from "node:events";
 import { types } from "node:util";
 import type { Socket } from "socket.io";
+import { keepQuiet } from "./quiet.js";
 
 type Listener = (...args: unknown[]) => unknown;
 /** The private members with which Socket.IO runs the middlewares of `socket.use`. */
 interface Middlewares { fns: unknown[]; run: (event: unknown[], next: (error?: Error) => void) => void }
 
 /** Some work never ends, such as a middleware that drops an event. It is ignored this long after the latest start. */
-const PATIENCE_MS = { middlewares: 3000, listeners: 30_000 };
+const PATIENCE_MS = { connecting: 3000, middlewares: 3000, listeners: 30_000 };
 
 /** Counts unfinished work. */
 export class Activity {
@@ -17,7 +18,12 @@ export class Activity {
   constructor(private readonly kind: keyof typeof PATIENCE_MS) {}
 
   get isRunning(): boolean {
-    return this.count > 0 && Date.now() < this.startedAt + PATIENCE_MS[this.kind];
+    return this.isRunningSince(Date.now());
+  }
+
+  /** Like `isRunning`, but the time after `time` does not use up the patience. */
+  isRunningSince(time: number): boolean {
+    return this.count > 0 && time < this.startedAt + PATIENCE_MS[this.kind];
   }
 
   /** Returns the function that ends the work. Only its first call counts. */
@@ -30,6 +36,8 @@ export class Activity {
 
 /** Counts a socket's unfinished middlewares and listeners, so that `io.close()` can wait for them. */
 export class Handlers {
+  /** The `connection` handlers. Some of them loop until the socket ends. */
+  readonly connecting = new Activity("connecting");
   readonly middlewares = new Activity("middlewares");
   readonly listeners = new Activity("listeners");
 
@@ -64,7 +72,7 @@ export class Handlers {
         if (isOnce) socket.off(name, counted);
         const ends = [this.listeners.start(), this.allListeners.start()];
         try {
-          return await listener.apply(socket, args);
+          return await keepQuiet(listener.apply(socket, args));
         } finally {
           for (const end of ends) end();
         }

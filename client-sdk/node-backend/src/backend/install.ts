@@ -8,6 +8,7 @@ import { Connection } from "./connection.js";
 import { Engine } from "./engine.js";
 import { Passage, type ListeningEngine } from "./forward.js";
 import type { GuardedEngine } from "./guards.js";
+import { HttpServers } from "./http.js";
 import { checkServer, type RoomcastOptions } from "./options.js";
 import { patternOf } from "./pattern.js";
 import { isDropped } from "./quiet.js";
@@ -20,7 +21,7 @@ export interface Roomcast {
   ready: () => Promise<void>;
 }
 
-/** What `useRoomcast` returns. Programs may implement `Roomcast`, so that type gets no new members. */
+/** Programs may implement `Roomcast`, so that type gets no new members. */
 export interface RoomcastBackend extends Roomcast {
   /** Resolves after the joins, leaves and broadcasts so far are committed, so that other services see them. */
   flush: () => Promise<void>;
@@ -28,8 +29,14 @@ export interface RoomcastBackend extends Roomcast {
   joinAfter: (socket: Socket, rooms: string | string[], after: unknown) => Promise<{ complete: boolean }>;
 }
 
+/** What `useRoomcast` returns. Unlike its base types, this type can gain members. */
+export interface RoomcastHandle extends RoomcastBackend {
+  /** Makes a closing server wait for work that is not an `async` listener. Returns the work's outcome. */
+  waitUntil: <T>(work: PromiseLike<T>) => Promise<T>;
+}
+
 /** Lets the clients of a Socket.IO server connect to Roomcast, while its handlers run in this process. */
-export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastBackend {
+export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandle {
   checkServer(io, options);
   if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");
   const application = new Application(io, options);
@@ -42,7 +49,8 @@ export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastBacke
     application.startup.request();
     return application.uplink.ready();
   };
-  return { ready, flush: () => application.uplink.committed(), joinAfter };
+  const waitUntil = <T>(work: PromiseLike<T>) => Promise.resolve(work).finally(application.listeners.start());
+  return { ready, flush: () => application.uplink.committed(), joinAfter, waitUntil };
 }
 
 async function joinAfter(socket: Socket, rooms: string | string[], after: unknown): Promise<{ complete: boolean }> {
@@ -85,10 +93,13 @@ function replaceAdapter(application: Application, options: RoomcastOptions): voi
 
 function replaceEngine(application: Application, clients: string | undefined): void {
   const { io } = application, bind = io.bind.bind(io), close = io.close.bind(io), passages: Passage[] = [];
+  const closePassages = () => { for (const passage of passages) passage.close(); };
+  const httpServers = new HttpServers(application, () => void application.close(() => Promise.resolve().then(closePassages)));
   // An engine that listens itself would keep its clients in this process.
   io.bind = (engine) => {
     passages.push(new Passage(engine as ListeningEngine, clients));
     application.guards.add(engine as GuardedEngine);
+    httpServers.add(io.httpServer);
     application.startup.watch();
     application.reopen();
     return io;
@@ -104,7 +115,7 @@ function replaceEngine(application: Application, clients: string | undefined): v
   io.close = async (callback) => {
     let failure: Error | undefined;
     await application.close(async () => {
-      for (const passage of passages.splice(0)) passage.close();
+      closePassages();
       failure = await new Promise((resolve) => { void close(resolve); });
     });
     callback?.(failure);

@@ -2,6 +2,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { inspect } from "node:util";
 import type { Server, ServerOptions } from "socket.io";
 import type { BridgeOptions } from "../bridge.js";
 import { warn, type NodesOptions } from "../nodes.js";
@@ -26,9 +27,13 @@ export interface RoomcastOptions extends NodesOptions, BridgeOptions {
    * clients at once. By default, it waits for a limited time (README.md, "Starting").
    */
   waitForListen?: boolean | undefined;
+  /** How long a closing server waits for its handlers after its last event. The default is 10,000. */
+  gracePeriodMs?: number | undefined;
 }
 
-const OWN_OPTIONS = new Set(["nodes", "token", "ca", "onError", "name", "adopt", "clients", "namespaces", "bridge", "channel", "waitForListen"]);
+const OWN_OPTIONS = new Set([
+  "nodes", "token", "ca", "onError", "name", "adopt", "clients", "namespaces", "bridge", "channel", "waitForListen", "gracePeriodMs",
+]);
 
 /** The server options without effect, each with Socket.IO's default and the nodes' setting that replaces it. */
 const IGNORED: Record<string, [unknown, string?]> = {
@@ -60,6 +65,10 @@ export function checkServer(io: Server, options: RoomcastOptions): void {
   const encode = io.encoder.encode.bind(io.encoder) as (packet: object) => unknown[];
   if (encode({ type: 2, nsp: "/", data: ["a"] })[0] !== '2["a"]') {
     throw new Error("useRoomcast: remove the server's option `parser`, and use the nodes' setting `parser` instead");
+  }
+  const { gracePeriodMs = 0 } = options;
+  if (!Number.isFinite(gracePeriodMs) || gracePeriodMs < 0) {
+    throw new Error(`useRoomcast: \`gracePeriodMs\` is ${inspect(gracePeriodMs)}; expected: a finite number that is not negative`);
   }
   for (const name of Object.keys(options)) if (!OWN_OPTIONS.has(name)) warn(`roomcast: useRoomcast has no option \`${name}\``);
 }

@@ -64,8 +64,9 @@ async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<P
     if (attempt) await sleep(RETRY_PAUSE_MS);
     const { node } = uplink.link;
     if (!node || performance.now() < retryAt) continue;
+    const { api } = node;
     const [error, page] = await new Promise<[ServiceError | null, Page?]>((resolve) => {
-      const call = node.api.FetchSockets(request, node.metadata, { deadline: Date.now() + DEADLINE_MS }, (...outcome) => {
+      const call = api.FetchSockets(request, node.metadata, { deadline: Date.now() + DEADLINE_MS }, (...outcome) => {
         clearInterval(watching);
         resolve(outcome);
       });
@@ -75,6 +76,8 @@ async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<P
     // The namespace has no connected sockets in this cell. `disconnect` handlers read them during a split, so this must not throw.
     if (error?.metadata.get("roomcast-code")[0] === "namespace_moving") break;
     if (error && PERMANENT.has(error.code)) throw error;
+    // Behind a load balancer, this connection can lead to a hung node while the stream is healthy.
+    if (uplink.link.node?.api === api) node.reconnect();
     retryAt = performance.now() + retryPause(0, retryAfterOf(error));
   }
   return undefined;

@@ -1,12 +1,16 @@
 // `io.close()`: ends this process's part without losing a client's event.
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
+import { RoomcastError } from "../errors.js";
 import { within } from "../sending.js";
+import { ACK } from "../text.js";
 import type { Application } from "./application.js";
 import { Kind } from "./channel.js";
 import type { Connection } from "./connection.js";
-import { quietly } from "./quiet.js";
+import { quietlyAtClose } from "./quiet.js";
 
-/** How long handlers may take to finish and to acknowledge their events. */
+/** The default of the option `gracePeriodMs`. */
+const GRACE_PERIOD_MS = 10_000;
+/** How long a socket stays in this process for its handlers and open acknowledgements. */
 const HANDLERS_MS = 3000;
 /** How long a new client may take to upgrade to WebSocket. */
 const UPGRADE_MS = 2000;
@@ -20,27 +24,28 @@ const CLUSTER_MS = 5000;
 const LINGER_MS = 100;
 const POLL_MS = 5;
 
-export async function shutDown(application: Application, closeServer: () => Promise<void>): Promise<void> {
-  const { uplink, connections, admissions } = application, hadClients = connections.all().length > 0;
+export async function shutDown(application: Application, closeServer: () => void, gracePeriodMs = GRACE_PERIOD_MS): Promise<void> {
+  const { uplink, connections, admissions } = application, hadClients = connections.all().length > 0, startedAt = Date.now();
   uplink.namespaces.drain();
   await within(hadClients ? CLUSTER_MS : 0, uplink.committed());
   if (!application.adopts) await releaseClients(application);
   application.hasStopped = true;
-  await until(HANDLERS_MS, () => connections.all().every((it) => !isBusy(it) || it.isEnding) && !application.listeners.isRunning);
+  const deadline = Date.now() + HANDLERS_MS, haveFinished = () => !application.listeners.isRunningSince(startedAt);
+  await until(gracePeriodMs, () => haveFinished() && (Date.now() > deadline || connections.all().every((it) => !isBusy(it) || it.isEnding)));
+  if (!haveFinished()) uplink.report(new RoomcastError("timeout", `the server closes with unfinished handlers; gracePeriodMs is ${String(gracePeriodMs)}`));
   await until(CLUSTER_MS, () => !uplink.outgoing.busy.size);
   // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
   for (const connection of connections.all()) {
     connection.storeData("background");
-    quietly("everything", () => { connections.remove(connection, "server shutting down"); });
+    quietlyAtClose(() => { connections.remove(connection, "server shutting down"); });
   }
-  const closed = closeServer();
+  closeServer();
   const isIdle = () => !application.reads.size && uplink.operations.isDrained;
   await until(CLUSTER_MS, isIdle);
   if (hadClients) await sleep(LINGER_MS).then(() => until(CLUSTER_MS, isIdle));
   await uplink.close();
   for (const connection of [...admissions.entering.values()]) connection.closed("transport close");
   admissions.orphans.clear();
-  await closed;
 }
 
 /** Asks each client to reconnect, and handles its events until it has left. */
@@ -58,15 +63,24 @@ async function releaseClients({ connections, admissions }: Application): Promise
 }
 
 /** Ends the socket of a client that has left in order to reconnect. */
-export async function endReleased({ connections }: Application, connection: Connection): Promise<void> {
+export async function endReleased({ connections, listeners }: Application, connection: Connection): Promise<void> {
   await until(LAST_EVENTS_MS, () => !connection.handlers.middlewares.isRunning);
   // After a stall of this process, the middlewares' own timers are due too.
   await setImmediate();
   connections.end(connection, "server shutting down");
+  const client = connection.socket?.client;
+  if (!client || connection.acksDue <= 0) return;
+  // An acknowledgement no longer reaches the client, but it shows that a callback-style handler has finished.
+  const write = client._packet.bind(client);
+  client._packet = (packet, options) => {
+    if ((packet as { type: number }).type === ACK) connection.acksDue--;
+    else write(packet, options);
+  };
+  await until(HANDLERS_MS, () => connection.acksDue <= 0).then(listeners.start());
 }
 
 function isBusy({ acksDue, handlers }: Connection): boolean {
-  return acksDue > 0 || handlers.middlewares.isRunning || handlers.listeners.isRunning;
+  return acksDue > 0 || handlers.connecting.isRunning || handlers.middlewares.isRunning || handlers.listeners.isRunning;
 }
 
 /** Before its upgrade, a client queues events between requests. It discards them when its connection closes. */

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { status, type CallOptions, type requestCallback, type ServiceError } from "@grpc/grpc-js";
+import { connectivityState, status, type CallOptions, type requestCallback, type ServiceError } from "@grpc/grpc-js";
 import { RoomcastError } from "../errors.js";
 import { reaches, sameLog } from "../follower.js";
 import { Nodes, warn, type Node, type NodesOptions } from "../nodes.js";
@@ -12,6 +12,8 @@ export type Call<Response> = (node: Node, options: CallOptions, done: requestCal
 const RETRY_PAUSE_MS = 200;
 /** The deadline starts short to leave a hung node, and doubles after each timeout to allow for a slow network. */
 const DEADLINE_MS = 3000, DEADLINE_MS_MAX = 24_000;
+/** No keepalive detects a node that hangs before its connection is established. */
+const CONNECTING_MS_MAX = 12_000;
 const TEMPORARY = new Set([
   status.UNAVAILABLE, status.RESOURCE_EXHAUSTED, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED, status.INTERNAL,
 ]);
@@ -47,7 +49,8 @@ export class Caller {
         const code = String(error.metadata.get("roomcast-code")[0] ?? "rejected");
         const isMalformed = code === "too_large" || /serialization failure|larger than max/.test(error.details);
         if (isMalformed || !TEMPORARY.has(error.code)) return new RoomcastError(code, error.details);
-        if (error.code === status.DEADLINE_EXCEEDED) ms = Math.min(2 * ms, DEADLINE_MS_MAX);
+        const isConnecting = node.api.getChannel().getConnectivityState(false) === connectivityState.CONNECTING;
+        if (error.code === status.DEADLINE_EXCEEDED) ms = Math.min(2 * ms, isConnecting ? CONNECTING_MS_MAX : DEADLINE_MS_MAX);
         if (this.node === node) warn(`roomcast: a call to ${node.address} failed with ${status[error.code]} and is retried`);
       }
       if (this.node === node) this.disconnect();

@@ -1,0 +1,138 @@
+// The backend contract, for what only this package has: its kinds of guards, handlers, stops and connections.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { describe, test } from "node:test";
+import { Server } from "socket.io";
+import { io as connect } from "socket.io-client";
+import { createAdapter, Emitter, useRoomcast } from "../dist/esm/index.js";
+import { proxy } from "./proxy.mjs";
+import { application, client, heard, nodes, sleep, stranger, survive, until } from "./world.mjs";
+
+const secret = new Error("cannot connect to postgres://shop:example-password@db");
+const throws = () => { throw secret; };
+const rejects = async () => throws(await null);
+const responds = (status) => (_, response) => response.writeHead(status).end(secret.message);
+const listen = (http) => once(http.listen(0, "127.0.0.1"), "listening");
+
+/** The stage that fails once, how it fails, and the client's `connect_error` if that is final. */
+const FAILURES = [
+  ...["engine", "allowRequest", "use", "connection"].flatMap((stage) => [[stage, throws], [stage, rejects]]),
+  ["engine", (_, __, next) => next(secret)],
+  ["engine", (_, __, next) => next(secret.message)],
+  ["engine", responds(503)],
+  ["engine", responds(429)],
+  ["engine", responds(401), "refused by a middleware of the engine"],
+  ["allowRequest", (_, decide) => decide(secret, false)],
+  ["allowRequest", (_, decide) => decide(String(secret), false)],
+  ["allowRequest", (_, decide) => decide("members only", false), "members only"],
+  ["allowRequest", (_, decide) => decide(null, false), "Forbidden"],
+  ["use", (socket) => socket.conn.close()],
+  ["use", (_, next) => next(new Error("sign in first")), "sign in first"],
+];
+
+test("only a deliberate rejection is final, and only its text reaches the client", async (t) => {
+  const uncaught = survive(t, secret), causes = [], served = new Set(), pending = new Map(FAILURES.entries());
+  const failing = (stage, usual) => (...args) => {
+    const index = Number((args[0].request ?? args[0]).headers["x-case"]), [at, fail] = pending.get(index) ?? [];
+    return (at === stage && pending.delete(index) ? fail : usual)(...args);
+  };
+  const use = failing("use", (_, next) => next()), serve = failing("connection", ({ id }) => served.add(id));
+  await application(t, (io) => {
+    io.engine.use(failing("engine", (_, __, next) => next()));
+    io.of("/sync").use(use).on("connection", serve);
+    io.of(/^\/async$/).use(async (...args) => use(...args)).on("connection", async (socket) => serve(socket));
+  }, { onError: ({ cause }) => causes.push(cause) }, { allowRequest: failing("allowRequest", (_, decide) => decide(null, true)) });
+  const outcomes = await Promise.all(FAILURES.map(async ([, fail], index) => {
+    const socket = stranger(t, fail === rejects ? "/async" : "/sync", { extraHeaders: { "x-case": index } }), errors = heard(socket, "connect_error");
+    await until(() => served.has(socket.id) || !socket.active);
+    return errors[0]?.message;
+  }));
+  assert.deepEqual(outcomes, FAILURES.map(([, , message]) => message));
+  assert.deepEqual([causes.filter((cause) => String(cause).includes(secret.message)).length, uncaught.length], [8, 4]);
+});
+
+describe("in namespaces of their own", { concurrency: true }, () => {
+  test("an adoption outlasts a failing middleware, and mutes only the handler itself", async (t) => {
+    const first = await application(t, (io) => io.of("/adopted"), { adopt: true }), user = await client(t, "/adopted");
+    const lines = heard(user, "line"), disconnects = heard(user, "disconnect");
+    await first.close();
+    user.emit("line", "event");
+    let failures = 2;
+    await application(t, (io) => {
+      const say = (line) => io.of("/adopted").emit("line", line);
+      io.engine.use((_, __, next) => next(failures-- > 0 ? secret : undefined));
+      io.of("/adopted").on("connection", async (socket) => {
+        socket.on("line", say);
+        say("handler");
+        setTimeout(say, 1, "timer");
+        void (async () => say(await sleep(1) ?? "loop"))();
+        await (async () => say(await sleep(1) ?? "awaited function"))();
+        say("handler after an await");
+      });
+    }, { adopt: true, onError: () => undefined });
+    await until(() => lines.length >= 3);
+    user.emit("line", "last");
+    await until(() => lines.includes("last"));
+    assert.deepEqual([lines.sort(), disconnects], [["event", "last", "loop", "timer"], []]);
+  });
+
+  test("closing the HTTP server waits for handlers, and listening serves clients again", async (t) => {
+    const http = createServer(), steps = [];
+    await application(t, (io, { waitUntil }) => {
+      io.attach(http).of("/http").on("connection", (socket) => socket.on("work", () => {
+        void waitUntil(sleep(4000).then(() => steps.push("finished")));
+        http.close(() => steps.push("closed"));
+      }));
+      return listen(http);
+    });
+    const user = (await client(t, "/http")).emit("work");
+    await until(() => steps.length === 2);
+    assert.deepEqual([steps, user.connected], [["finished", "closed"], false]);
+    await listen(http);
+    await until(() => user.connected);
+  });
+
+  test("the end of the grace period is reported", async (t) => {
+    assert.throws(() => useRoomcast(new Server(), { nodes, gracePeriodMs: "5s" }), /`gracePeriodMs` is '5s'; expected/);
+    const errors = [], options = { gracePeriodMs: 50, onError: ({ message }) => errors.push(message) };
+    await (await application(t, (_, { waitUntil }) => void waitUntil(new Promise(() => undefined)), options)).close();
+    assert.match(errors.join(), /unfinished handlers; gracePeriodMs is 50/);
+  });
+
+  test("fetchSockets leaves a hung node while the stream is healthy", async (t) => {
+    const balancer = await proxy(() => nodes[0]), io = await application(t, () => undefined, { nodes: [balancer.address] });
+    balancer.silentConnects = 1;
+    let sockets;
+    void io.of("/empty").fetchSockets().then((found) => { sockets = found; });
+    await until(() => sockets);
+  });
+
+  for (const hangsAtStart of [true, false]) {
+    test(`every part leaves a node that hangs behind one address ${hangsAtStart ? "from the start" : "later"}`, async (t) => {
+      const namespace = `/hung-${hangsAtStart}`, channel = `${namespace}-channel`, http = createServer();
+      const balancers = await Promise.all([0, 1, 2].map(() => proxy(() => nodes[0])));
+      const options = balancers.map((balancer) => ({ nodes: [Object.assign(balancer, { silentConnects: Number(hangsAtStart) }).address], channel }));
+      const adapter = new Server(http, { adapter: createAdapter({ ...options[0], bridge: true }) });
+      t.after(() => adapter.close());
+      adapter.of(namespace);
+      await listen(http);
+      const backend = await application(t, (io) => io.of(namespace), { ...options[1], bridge: true });
+      const users = [stranger(t, namespace), connect(`http://127.0.0.1:${http.address().port}${namespace}`, { transports: ["websocket"] })];
+      t.after(() => users[1].disconnect());
+      await until(() => users.every(({ connected }) => connected));
+      const emitter = new Emitter(options[2]), lines = users.map((user) => heard(user, "line"));
+      const everyPartReachesBoth = async () => {
+        for (const [index, part] of [adapter, backend, emitter].entries()) part.of(namespace).emit("line", index);
+        await until(() => lines.every(({ length }) => length >= 3));
+        for (const all of lines) assert.deepEqual(all.splice(0).sort(), [0, 1, 2]);
+      };
+      await everyPartReachesBoth();
+      if (!hangsAtStart) {
+        for (const balancer of balancers) balancer.silence();
+        await everyPartReachesBoth();
+      }
+      await emitter.close();
+    });
+  }
+});
