@@ -1,22 +1,27 @@
-// A gateway of NestJS. Its adapter is the usual one, with one line more.
+// A gateway of NestJS. Each `sleep` stands for a call to your database.
 import "reflect-metadata";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Module } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import { IoAdapter } from "@nestjs/platform-socket.io";
 import { SubscribeMessage, WebSocketGateway, WebSocketServer } from "@nestjs/websockets";
-import { useRoomcast } from "@roomcast/backend";
-import type { Server, ServerOptions, Socket } from "socket.io";
+import type { Server, Socket } from "socket.io";
+import { RoomcastAdapter } from "./nest-adapter.js";
 
 @WebSocketGateway({ connectionStateRecovery: {} })
 class Chat {
   @WebSocketServer() io!: Server;
+
+  async onModuleInit() {
+    await sleep(1500);
+  }
 
   async handleConnection(socket: Socket) {
     await socket.join("lobby");
   }
 
   @SubscribeMessage("line")
-  line(socket: Socket, text: string) {
+  async line(socket: Socket, text: string) {
+    await sleep(400 + 200 * Math.random());
     this.io.to("lobby").emit("line", `${socket.id.slice(0, 4)}: ${text}`);
     return "ok";
   }
@@ -25,15 +30,8 @@ class Chat {
 @Module({ providers: [Chat] })
 class Application {}
 
-class RoomcastAdapter extends IoAdapter {
-  override createIOServer(port: number, options?: ServerOptions): Server {
-    const io = super.createIOServer(port, options);
-    useRoomcast(io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), clients: process.env.ROOMCAST_CLIENTS, waitForListen: true });
-    return io;
-  }
-}
-
 const app = await NestFactory.create(Application, { logger: false });
 app.useWebSocketAdapter(new RoomcastAdapter(app));
+app.enableShutdownHooks();
 await app.listen(process.env.PORT ?? 8080);
 console.log("ready");
