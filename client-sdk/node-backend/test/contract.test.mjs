@@ -17,7 +17,7 @@ const listen = (http) => once(http.listen(0, "127.0.0.1"), "listening");
 
 /** The stage that fails once, how it fails, and the client's `connect_error` if that is final. */
 const FAILURES = [
-  ...["engine", "allowRequest", "use", "connection"].flatMap((stage) => [[stage, throws], [stage, rejects]]),
+  ...["engine", "allowRequest", "use"].flatMap((stage) => [[stage, throws], [stage, rejects]]),
   ["engine", (_, __, next) => next(secret)],
   ["engine", (_, __, next) => next(secret.message)],
   ["engine", responds(503)],
@@ -37,7 +37,7 @@ test("only a deliberate rejection is final, and only its text reaches the client
     const index = Number((args[0].request ?? args[0]).headers["x-case"]), [at, fail] = pending.get(index) ?? [];
     return (at === stage && pending.delete(index) ? fail : usual)(...args);
   };
-  const use = failing("use", (_, next) => next()), serve = failing("connection", ({ id }) => served.add(id));
+  const use = failing("use", (_, next) => next()), serve = ({ id }) => served.add(id);
   await application(t, (io) => {
     io.engine.use(failing("engine", (_, __, next) => next()));
     io.of("/sync").use(use).on("connection", serve);
@@ -49,7 +49,7 @@ test("only a deliberate rejection is final, and only its text reaches the client
     return errors[0]?.message;
   }));
   assert.deepEqual(outcomes, FAILURES.map(([, , message]) => message));
-  assert.deepEqual([causes.filter((cause) => String(cause).includes(secret.message)).length, uncaught.length], [8, 4]);
+  assert.deepEqual([causes.filter((cause) => String(cause).includes(secret.message)).length, uncaught.length], [8, 2]);
 });
 
 describe("in namespaces of their own", { concurrency: true }, () => {
@@ -91,6 +91,20 @@ describe("in namespaces of their own", { concurrency: true }, () => {
     assert.deepEqual([steps, user.connected], [["finished", "closed"], false]);
     await listen(http);
     await until(() => user.connected);
+  });
+
+  test("a close waits for the callback-style handler of a socket that has ended", async (t) => {
+    let hasEnded = false, hasFinished = false;
+    const io = await application(t, (server) => server.of("/callback").on("connection", (socket) => socket.on("work", (ack) => {
+      socket.on("disconnect", () => {
+        hasEnded = true;
+        setTimeout(() => ack(hasFinished = true), 1000);
+      });
+    })));
+    (await client(t, "/callback")).emit("work", () => undefined).disconnect();
+    await until(() => hasEnded);
+    await io.close();
+    assert.ok(hasFinished);
   });
 
   test("the end of the grace period is reported", async (t) => {

@@ -11,7 +11,7 @@ import { CONNECT, encode, EVENT } from "../text.js";
 import type { Application } from "./application.js";
 import { Connection, RETRY, type Decision } from "./connection.js";
 import { DataChanges, dataOf } from "./data.js";
-import { watchConnectionHandlers, withWatchedMiddlewares } from "./failures.js";
+import { watchConnectionHandlers, withWatchedMiddlewares } from "./connecting.js";
 import type { Call, Link } from "./link.js";
 import { isDropped, quietly } from "./quiet.js";
 import { requestOf } from "./request.js";

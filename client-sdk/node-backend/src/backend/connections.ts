@@ -80,6 +80,7 @@ export class Connections {
     this.ended.set(sid, { generation, isRecoverable });
     if (!isRecoverable) this.endedFinally.set(sid, true);
     this.remove(connection, reason);
+    if (connection.socket && connection.acksDue > 0) connection.handlers.watchLastAcks(connection.socket, connection.acksDue);
     this.nextWait ??= this.handlersRunning = this.waitForHandlers();
   }
 

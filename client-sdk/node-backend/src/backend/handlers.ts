@@ -1,6 +1,7 @@
 import type { EventEmitter } from "node:events";
 import { types } from "node:util";
 import type { Socket } from "socket.io";
+import { ACK } from "../text.js";
 import { keepQuiet } from "./quiet.js";
 
 type Listener = (...args: unknown[]) => unknown;
@@ -9,6 +10,8 @@ interface Middlewares { fns: unknown[]; run: (event: unknown[], next: (error?: E
 
 /** Some work never ends, such as a middleware that drops an event. It is ignored this long after the latest start. */
 const PATIENCE_MS = { connecting: 3000, middlewares: 3000, listeners: 30_000 };
+/** How long the open acknowledgements of an ended socket count as work. A handler need not acknowledge at all. */
+const LAST_ACKS_MS = 3000;
 
 /** Counts unfinished work. */
 export class Activity {
@@ -47,6 +50,16 @@ export class Handlers {
   watch(socket: Socket, dropped: (event: string) => void): void {
     this.watchMiddlewares(socket, dropped);
     this.watchListeners(socket);
+  }
+
+  /** The acknowledgements of an ended socket reach no client, but they show that callback-style handlers have finished. */
+  watchLastAcks({ client }: Socket, due: number): void {
+    const end = this.allListeners.start(), write = client._packet.bind(client);
+    setTimeout(end, LAST_ACKS_MS).unref();
+    client._packet = (packet, options) => {
+      if ((packet as { type: number }).type !== ACK) write(packet, options);
+      else if (--due === 0) end();
+    };
   }
 
   private watchMiddlewares(socket: Socket, dropped: (event: string) => void): void {

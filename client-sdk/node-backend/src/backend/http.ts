@@ -1,7 +1,8 @@
 // Ties the application's life to the HTTP servers that it is attached to.
-import type { EventEmitter } from "node:events";
 import type { Server as Listener } from "node:net";
 import type { Application } from "./application.js";
+
+interface Emitting { emit: (name: string, ...args: unknown[]) => boolean }
 
 /**
  * In Socket.IO, a closed HTTP server gets no more clients, and emits `close` after its clients have left. Roomcast's clients
@@ -18,7 +19,7 @@ export class HttpServers {
     this.all.add(listener);
     const { application } = this, close = listener.close.bind(listener);
     // Tracing libraries patch the prototype's `emit`, possibly later.
-    const owner = (Object.hasOwn(listener, "emit") ? { emit: listener.emit.bind(listener) } : Object.getPrototypeOf(listener)) as EventEmitter;
+    const owner = (Object.hasOwn(listener, "emit") ? { emit: listener.emit.bind(listener) } : Object.getPrototypeOf(listener)) as Emitting;
     const emit = (name: string, ...args: unknown[]) => owner.emit.call(listener, name, ...args);
     listener.close = (callback) => {
       if (!listener.listening) return close(callback);

@@ -2,7 +2,6 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { RoomcastError } from "../errors.js";
 import { within } from "../sending.js";
-import { ACK } from "../text.js";
 import type { Application } from "./application.js";
 import { Kind } from "./channel.js";
 import type { Connection } from "./connection.js";
@@ -63,20 +62,11 @@ async function releaseClients({ connections, admissions }: Application): Promise
 }
 
 /** Ends the socket of a client that has left in order to reconnect. */
-export async function endReleased({ connections, listeners }: Application, connection: Connection): Promise<void> {
+export async function endReleased({ connections }: Application, connection: Connection): Promise<void> {
   await until(LAST_EVENTS_MS, () => !connection.handlers.middlewares.isRunning);
   // After a stall of this process, the middlewares' own timers are due too.
   await setImmediate();
   connections.end(connection, "server shutting down");
-  const client = connection.socket?.client;
-  if (!client || connection.acksDue <= 0) return;
-  // An acknowledgement no longer reaches the client, but it shows that a callback-style handler has finished.
-  const write = client._packet.bind(client);
-  client._packet = (packet, options) => {
-    if ((packet as { type: number }).type === ACK) connection.acksDue--;
-    else write(packet, options);
-  };
-  await until(HANDLERS_MS, () => connection.acksDue <= 0).then(listeners.start());
 }
 
 function isBusy({ acksDue, handlers }: Connection): boolean {
