@@ -78,8 +78,8 @@ export class Admissions {
     rename(socket, connection.sid);
     this.entering.set(connection.sid, connection);
     connection.handlers.watch(socket, (event) => {
-      const message = `a client's event ${JSON.stringify(event)} is not handled: the server closed during its middlewares`;
-      if (this.application.isClosing) this.application.uplink.report(new RoomcastError("closed", message));
+      const message = `a client's event ${JSON.stringify(event)} is not handled: the server closed its socket during its middlewares`;
+      if (this.application.isClosing || connection.isReleased) this.application.uplink.report(new RoomcastError("closed", message));
     });
     if (this.application.recovers || this.orphans.has(connection.sid)) connection.changes = new DataChanges(socket);
     if (!this.application.recovers) return;

@@ -11,7 +11,7 @@ import { Activity } from "./handlers.js";
 import type { Call, Link } from "./link.js";
 import { warnOfLimits, type RoomcastOptions } from "./options.js";
 import { ENDED, Processes } from "./processes.js";
-import { endReleased, shutDown } from "./shutdown.js";
+import { endReleased, shutDown, SHUTTING_DOWN } from "./shutdown.js";
 import { Startup } from "./startup.js";
 import { Uplink } from "./uplink.js";
 
@@ -167,7 +167,10 @@ export class Application {
     const { orphans } = this.admissions, connection = this.connections.get(socket);
     if (generation >= (orphans.get(socket)?.connected.connection ?? 0)) orphans.delete(socket);
     if (!connection || generation < connection.generation) return;
-    if (this.isClosing && reason.startsWith("transport")) void endReleased(this, connection);
+    const isRescued = connection.isAdopted && !this.adopts;
+    if (this.isClosing && reason.startsWith("transport")) void endReleased(this, connection, SHUTTING_DOWN);
+    // A draining node, or this process after a crash, has asked the client to reconnect.
+    else if (connection.handlers.middlewares.isRunning && (reason === SHUTTING_DOWN || isRescued)) void endReleased(this, connection, reason);
     else this.connections.end(connection, reason);
   }
 

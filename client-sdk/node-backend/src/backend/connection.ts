@@ -63,6 +63,8 @@ export class Connection extends EventEmitter {
   isRecoverable = false;
   /** Whether the socket comes from another process, without a reconnect. */
   isAdopted = false;
+  /** Whether the client has left because it was asked to reconnect. */
+  isReleased = false;
   /** Whether the application has ended the socket. The node may not know that yet. */
   isEnding = false;
   /** When the socket was connected; 0 before that. */

@@ -22,6 +22,7 @@ const CLUSTER_MS = 5000;
 /** How long handlers that are not `async` functions may pause before their next emit. */
 const LINGER_MS = 100;
 const POLL_MS = 5;
+export const SHUTTING_DOWN = "server shutting down";
 
 export async function shutDown(application: Application, closeServer: () => void, gracePeriodMs = GRACE_PERIOD_MS): Promise<void> {
   const { uplink, connections, admissions } = application, hadClients = connections.all().length > 0, startedAt = Date.now();
@@ -36,7 +37,7 @@ export async function shutDown(application: Application, closeServer: () => void
   // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
   for (const connection of connections.all()) {
     connection.storeData("background");
-    quietlyAtClose(() => { connections.remove(connection, "server shutting down"); });
+    quietlyAtClose(() => { connections.remove(connection, SHUTTING_DOWN); });
   }
   closeServer();
   const isIdle = () => !application.reads.size && uplink.operations.isDrained;
@@ -62,11 +63,12 @@ async function releaseClients({ connections, admissions }: Application): Promise
 }
 
 /** Ends the socket of a client that has left in order to reconnect. */
-export async function endReleased({ connections }: Application, connection: Connection): Promise<void> {
+export async function endReleased({ connections }: Application, connection: Connection, reason: string): Promise<void> {
+  connection.isReleased = true;
   await until(LAST_EVENTS_MS, () => !connection.handlers.middlewares.isRunning);
   // After a stall of this process, the middlewares' own timers are due too.
   await setImmediate();
-  connections.end(connection, "server shutting down");
+  connections.end(connection, reason);
 }
 
 function isBusy({ acksDue, handlers }: Connection): boolean {
