@@ -80,7 +80,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill page-chat backends \
-	differential bench-node bench-python release-node python python-lint client-dependencies web web-search web-lint page-web example-react
+	differential differential-life bench-node bench-python release-node python python-lint client-dependencies web web-search web-lint page-web example-react
 
 include .ci/release.mk
 
@@ -399,6 +399,9 @@ peers: $(PEER_NODE)/node_modules
 
 differential: release-node $(NODE_BACKEND)/dist/ready ## Compare @roomcast/backend with Socket.IO in PROGRAMS random applications, from SEED
 	cd $(NODE_BACKEND) && ROOMCAST_BIN=$(RELEASE_BIN) node test/differential.test.mjs
+
+differential-life: release-node $(NODE_BACKEND)/dist/ready ## Compare how PROGRAMS random applications start, fail and stop, from SEED
+	cd $(NODE_BACKEND) && ROOMCAST_BIN=$(RELEASE_BIN) node test/life_cycle.test.mjs
 
 bench-node: release-node $(NODE_BACKEND)/dist/ready ## Measure the latency and CPU time of @roomcast/backend beside plain Socket.IO
 	cd $(NODE_BACKEND) && ROOMCAST_BIN=$(RELEASE_BIN) node test/benchmark.mjs

@@ -13,6 +13,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { differences } from "./differential/differences.mjs";
+import { Lane } from "./differential/lane.mjs";
+import { programs } from "./differential/programs.mjs";
 import { search } from "./differential/search.mjs";
 import { select, targets } from "./differential/targets.mjs";
 import { nodes, ports } from "./world.mjs";
@@ -45,7 +47,7 @@ test("the README lists exactly the allowed differences", { skip: Boolean(TARGET)
 
 for (const [index, target] of selected.entries()) {
   test(`${target.name} behaves as Socket.IO in ${settings.count} programs`, async () => {
-    const failure = await search(target, { ...settings, seed: number("SEED", 1) + index * settings.count });
+    const failure = await search(programs(settings.rarity), () => new Lane(target), { ...settings, seed: number("SEED", 1) + index * settings.count });
     if (failure) assert.fail(`seed ${failure.seed}: ${failure.difference}\nTARGET=${target.name} REPLAY='${JSON.stringify(failure.program)}'`);
   });
 }

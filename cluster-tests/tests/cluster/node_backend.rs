@@ -69,6 +69,12 @@ async fn random_applications_behave_as_on_socket_io() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
+async fn random_applications_start_fail_and_stop_as_on_socket_io() {
+    succeed(&mut node(None, "life_cycle.test.mjs")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn channels_survive_broken_streams_and_dead_nodes() {
     succeed(&mut node(None, "channels.test.mjs")).await;
 }

@@ -38,10 +38,10 @@ export const differences = {
   volatile: notGenerated("Volatile broadcasts are not ordered against other events.", "Socket.IO drops volatile events depending on timing."),
   conn: notGenerated("Each namespace of a client has its own `socket.conn`.",
     "A client uses one namespace. Handlers use only `close()` and `transport.name`."),
-  guards: notGenerated("`allowRequest` and `io.engine.use` run for each connect to a namespace.", "Programs use neither."),
+  guards: notGenerated("`allowRequest` and `io.engine.use` run for each connect to a namespace.", "Only life-cycle programs use them, and only for temporary failures."),
   transportOptions: notGenerated("Transport options belong to the nodes.", "Servers have the default transport options."),
   clientLimits: notGenerated("The nodes limit what clients send.", "Clients send small events with few arguments."),
   auth: notGenerated("The nodes interpret `auth.subscriber`, `auth.recovery` and `auth.ack`.", "Clients use other keys."),
-  close: notGenerated("`io.close()` waits until the clients have left.", "Servers outlive the programs."),
-  crash: notGenerated("After a crash, `disconnect` handlers do not run.", "Servers outlive the programs."),
+  close: notGenerated("`io.close()` waits until the clients have left.", "Life-cycle programs compare only the state after a stop."),
+  crash: notGenerated("After a crash, `disconnect` handlers do not run.", "Life-cycle programs have no `disconnect` handlers."),
 };

@@ -3,15 +3,15 @@
 import fc from "fast-check";
 import { EVENT_BYTES_MAX, ROOM_BYTES_MAX, ROOMS_MAX } from "./differences.mjs";
 
-const pick = fc.constantFrom;
-const record = (fields) => fc.record(fields, { noNullPrototype: true });
-const list = (item, maxLength, minLength = 0) => fc.array(item, { minLength, maxLength, size: "max" });
+export const pick = fc.constantFrom;
+export const record = (fields) => fc.record(fields, { noNullPrototype: true });
+export const list = (item, maxLength, minLength = 0) => fc.array(item, { minLength, maxLength, size: "max" });
 /** Takes pairs of a weight and an arbitrary. Shrinks towards the first pair. */
-const weighted = (...pairs) => fc.oneof({ withCrossShrink: true }, ...pairs.map(([weight, arbitrary]) => ({ weight, arbitrary })));
+export const weighted = (...pairs) => fc.oneof({ withCrossShrink: true }, ...pairs.map(([weight, arbitrary]) => ({ weight, arbitrary })));
 /** A field that is present once in `times`. */
-const oneIn = (times, arbitrary = pick(true)) => weighted([times - 1, pick(undefined)], [1, arbitrary]);
+export const oneIn = (times, arbitrary = pick(true)) => weighted([times - 1, pick(undefined)], [1, arbitrary]);
 const op = (name, fields) => record({ op: pick(name), ...fields });
-const step = (name, fields) => record({ step: pick(name), ...fields });
+export const step = (name, fields) => record({ step: pick(name), ...fields });
 
 /** Removes the operations, steps and optional fields that have one of the names. */
 export const without = (names, program) => JSON.parse(JSON.stringify(program), (key, value) => {
