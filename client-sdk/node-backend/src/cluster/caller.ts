@@ -49,8 +49,10 @@ export class Caller {
         const code = String(error.metadata.get("roomcast-code")[0] ?? "rejected");
         const isMalformed = code === "too_large" || /serialization failure|larger than max/.test(error.details);
         if (isMalformed || !TEMPORARY.has(error.code)) return new RoomcastError(code, error.details);
-        const isConnecting = node.api.getChannel().getConnectivityState(false) === connectivityState.CONNECTING;
-        if (error.code === status.DEADLINE_EXCEEDED) ms = Math.min(2 * ms, isConnecting ? CONNECTING_MS_MAX : DEADLINE_MS_MAX);
+        if (error.code === status.DEADLINE_EXCEEDED) {
+          const isConnecting = node.api.getChannel().getConnectivityState(false) === connectivityState.CONNECTING;
+          ms = Math.min(2 * ms, isConnecting ? CONNECTING_MS_MAX : DEADLINE_MS_MAX);
+        }
         if (this.node === node) warn(`roomcast: a call to ${node.address} failed with ${status[error.code]} and is retried`);
       }
       if (this.node === node) this.disconnect();
