@@ -1,11 +1,13 @@
 """The tests share three nodes. Each test has its own namespace."""
 
 import asyncio
+import os
 import uuid
 from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+os.environ["no_proxy"] = "127.0.0.1"
 pytest.register_assert_rewrite("listener")
 
 from cluster import Cluster, running  # noqa: E402

@@ -8,18 +8,11 @@ import os
 import signal
 import socket
 import sys
-import threading
 from typing import Any
 
-from roomcast import Publisher, PublishError, _green
+from roomcast import ALL, Publisher, PublishError
 
 library, port, namespace, secret = sys.argv[1:]
-native_thread = threading.get_native_id
-
-
-def token() -> str:
-    assert native_thread() == main_thread
-    return secret
 
 
 def copy(source: socket.socket, target: socket.socket) -> None:
@@ -42,7 +35,7 @@ def publish(number: int) -> str:
 
 
 server = socket.create_server(("127.0.0.1", 0))
-publisher = Publisher(f"127.0.0.1:{server.getsockname()[1]}", namespace=namespace, token=token)
+publisher = Publisher(f"127.0.0.1:{server.getsockname()[1]}", namespace=namespace, token=secret)
 green: Any = importlib.import_module(library)
 if library == "gevent":
     importlib.import_module("gevent.monkey").patch_all()
@@ -50,13 +43,19 @@ if library == "gevent":
 else:
     green.monkey_patch()
     pool = green.GreenPool()
-# The parent has used a thread, which its worker lacks.
-_green.call(int)
+# The parent has a connection, which its worker must not use.
+direct = Publisher(f"127.0.0.1:{port}", namespace=namespace, token=secret)
+direct.publish(ALL, "n", {"я": [1.5, b"\xff"]}, exclude="room", key="both")
 if worker := os.fork():
     sys.exit(os.waitstatus_to_exitcode(os.waitpid(worker, 0)[1]))
 
 signal.alarm(60)
-main_thread = native_thread()
 green.spawn(forward, socket.socket(fileno=server.detach()))
 with publisher:
     print(len(set(pool.imap(publish, range(50)))), publish(50))
+for size in (2 << 20, 7 << 20):
+    try:
+        direct.publish("room", "n", bytes(size))
+    except PublishError as error:
+        print(error.code)
+assert "grpc._channel" not in sys.modules

@@ -9,13 +9,15 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 import trustme
 
 from cluster import DEADLINE_S, Cluster, running
 from listener import Listener
 from proxy import Proxy
-from roomcast import AsyncPublisher, Published, Publisher, PublishError, RoomcastError, Tls
+from roomcast import ALL, AsyncPublisher, Published, Publisher, PublishError, RoomcastError, Tls
+from roomcast._proto import api_pb2 as api
 
 # Like a prefork server, it creates the publisher at import and uses it in threads of its workers.
 PREFORK = """
@@ -27,6 +29,12 @@ def work(_):
 with multiprocessing.get_context("fork").Pool(3) as pool:
     results = sum(pool.map(work, range(3)), [])
 print(len({each.offset for each in results}), sum(each.duplicate for each in results))
+"""
+PATCHED = """
+from gevent import monkey; monkey.patch_all()
+import sys, roomcast
+for node in sys.argv[1:]:
+    print(roomcast.Publisher(node).publish("room", "n").offset)
 """
 
 
@@ -98,7 +106,26 @@ def test_a_publish_blocks_no_other_greenlet(cluster: Cluster, namespace: str) ->
     worker = str(Path(__file__).with_name("green_worker.py"))
     library = os.environ.get("GREEN_LIBRARY", "gevent")
     command = [sys.executable, worker, library, str(cluster.api_ports[0]), namespace, cluster.api_token]
-    assert subprocess.check_output(command, text=True, timeout=DEADLINE_S) == "50 key_reused\n"
+    output = subprocess.check_output(command, text=True, timeout=DEADLINE_S)
+    assert output.split() == ["50", "key_reused", "too_large", "too_large"]
+    with Publisher(cluster.apis, namespace=namespace, token=cluster.api_token) as publisher:
+        assert publisher.publish(ALL, "n", {"я": [1.5, b"\xff"]}, exclude="room", key="both").duplicate
+
+
+async def test_a_greenlet_reaches_an_address_that_serves_only_grpc() -> None:
+    async def publish(*_: object) -> bytes:
+        return api.PublishResponse(offset="e.1.0").SerializeToString()
+
+    methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(publish)}
+    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("roomcast.v1.Api", methods)])
+    node = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    await server.start()
+    try:
+        command = [sys.executable, "-c", PATCHED, node, f"ipv4:{node}"]
+        output = await asyncio.to_thread(subprocess.check_output, command, timeout=DEADLINE_S)
+    finally:
+        await server.stop(None)
+    assert output.split() == [b"e.1.0"] * 2
 
 
 async def test_text_is_sent_as_utf_8(cluster: Cluster, namespace: str, publisher: AsyncPublisher) -> None:

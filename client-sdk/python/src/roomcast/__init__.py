@@ -3,6 +3,7 @@
 - `client`: a Socket.IO client that receives each event once and in order, or reports a gap.
 - `publisher`: publishes through the API port, with idempotent retries.
 - `backend`: handles the connects and events of a namespace.
+- `manager`: connects python-socketio and Flask-SocketIO servers to each other, in place of Redis.
 """
 
 from ._grpc import Tls

@@ -1,88 +1,132 @@
-"""Keeps gRPC's blocking calls from stalling the other greenlets of a gevent or eventlet worker.
+"""Publishes over HTTP in a gevent or eventlet worker, where a gRPC call would stall all greenlets.
 
-Monkey-patching cannot reach a wait in C code, so such a call runs in a native thread. It does replace the
-locks in gRPC's Python code, and those no longer work between native threads. Therefore, two calls must never
-use one channel at the same time.
+Native threads are no remedy. Monkey-patching replaces the locks of gRPC and of Python's imports, and the
+replacements deadlock between native threads.
 """
 
+import base64
 import contextlib
+import http.client
 import importlib
+import json
 import os
 import sys
-from collections.abc import Callable
-from typing import Any, cast
+import threading
+import time
+import urllib.request
+from contextlib import AbstractContextManager
+from typing import Any
 
-from ._callbacks import T
+from . import _http
+from ._grpc import Endpoints
+from ._proto import api_pb2 as api
+from ._results import Published, RoomcastError
 
-# Further calls wait in their greenlets.
-THREADS_MAX = 20
+CONNECTIONS_MAX = 20
+"""Further publishes wait in their greenlets."""
+TIMEOUT_MIN_S = 0.001
+"""A socket needs a positive timeout."""
 
 
-def library() -> str | None:
-    """Names the library that has patched this process. A worker may do so long after the import."""
+def semaphore_type() -> Any:
+    """Returns None unless this process is patched. A worker may patch long after the import."""
     if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("socket"):
-        return "gevent"
+        return importlib.import_module("gevent.lock").Semaphore
     if (patcher := sys.modules.get("eventlet.patcher")) and patcher.is_monkey_patched("socket"):
-        return "eventlet"
+        return sys.modules["eventlet"].Semaphore
     return None
 
 
-def call(function: Callable[[], T]) -> T:
-    """Blocks only the calling greenlet or thread. The function must neither log nor call the application."""
-    if not (name := library()):
-        return function()
+class NoHttp(Exception):
+    """The address has never served HTTP. It may be a proxy that forwards only gRPC."""
 
-    def outcome() -> tuple[T | None, Exception | None]:
-        """The thread would print an exception."""
+    def __init__(self, cause: Exception) -> None:
+        is_lost = isinstance(cause, ConnectionError | http.client.IncompleteRead | json.JSONDecodeError)
+        self.may_be_applied = is_lost or getattr(cause, "code", None) == "unknown_outcome"
+
+
+class Pool:
+    """The connections of one publisher in one process."""
+
+    def __init__(self, endpoints: Endpoints) -> None:
+        self._endpoints = endpoints
+        # Patched sockets and semaphores belong to one native thread. Other threads connect for each publish.
+        self._thread = threading.get_native_id()
+        self._slots: AbstractContextManager[object] = semaphore_type()(CONNECTIONS_MAX)
+        self._idle: list[tuple[str, float, http.client.HTTPConnection]] = []
+        self.nodes = set(filter(_is_direct, endpoints.nodes))
+        self._serving_http: set[str] = set()
+
+    def slot(self) -> AbstractContextManager[object]:
+        return self._slots if self._is_owner() else contextlib.nullcontext()
+
+    def publish(self, node: str, request: api.PublishRequest, timeout: float) -> Published:
+        """Raises `RoomcastError` or `NoHttp`."""
+        headers = {"content-type": "application/json", **dict(self._endpoints.metadata())}
         try:
-            return function(), None
-        except Exception as error:  # noqa: BLE001 - raised again in the caller
-            return None, error
+            published = self._post(node, _body(request), headers, max(timeout, TIMEOUT_MIN_S))
+        except (OSError, http.client.HTTPException, ValueError, LookupError, _http.NotFromNode) as error:
+            # The other connections may lead to the same hung node.
+            self.close()
+            if node not in self._serving_http and not isinstance(
+                error, TimeoutError | ConnectionRefusedError
+            ):
+                raise NoHttp(error) from error
+            if isinstance(error, RoomcastError):
+                raise
+            raise RoomcastError("unknown_outcome", f"{type(error).__name__}: {error}") from error
+        self._serving_http.add(node)
+        return published
 
-    _restore_global_lock(name)
-    result, error = _in_gevent(outcome) if name == "gevent" else _in_eventlet(outcome)
-    if error is not None:
-        raise error
-    return cast(T, result)
+    def close(self) -> None:
+        while self._idle and self._is_owner():
+            self._idle.pop()[2].close()
+
+    def _is_owner(self) -> bool:
+        return self._thread == threading.get_native_id()
+
+    def _post(self, node: str, body: bytes, headers: dict[str, str], timeout: float) -> Published:
+        with contextlib.ExitStack() as cleanup:
+            opened = cleanup.enter_context(contextlib.closing(self._take(node, timeout)))
+            # A node rejects an oversized body without reading it.
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+                opened.request("POST", "/v1/publish", body, headers)
+            with _http.response(opened) as response:
+                result = json.loads(response.read(_http.RESPONSE_BYTES_MAX))
+            if opened.sock and self._is_owner():
+                self._idle.append((node, time.monotonic(), opened))
+                cleanup.pop_all()
+            return Published(result["offset"], result["duplicate"])
+
+    def _take(self, node: str, timeout: float) -> http.client.HTTPConnection:
+        while self._idle and self._is_owner():
+            address, used_at, opened = self._idle.pop()
+            if address == node and time.monotonic() - used_at < _http.IDLE_MAX_S:
+                opened.sock.settimeout(timeout)
+                return opened
+            opened.close()
+        opened = _http.connection(node, self._endpoints.tls, timeout)
+        opened.connect()
+        return opened
 
 
-def _of_hub(hub: Any, create: Callable[[], T]) -> T:
-    """Returns a value that exists once per hub and process, because threads do not survive a fork."""
-    values: dict[int, T] = vars(hub).setdefault("roomcast_threads", {})
-    if os.getpid() not in values:
-        values[os.getpid()] = create()
-    return values[os.getpid()]
+def _is_direct(node: str) -> bool:
+    """Only gRPC understands a target such as `dns:///…`, and uses the proxy of the environment."""
+    has_proxy = any(os.environ.get(f"{kind}_proxy") for kind in ("grpc", "https", "http"))
+    return _http.is_host_and_port(node) and (not has_proxy or bool(urllib.request.proxy_bypass(node)))
 
 
-def _in_gevent(function: Callable[[], T]) -> T:
-    """The hub's own pool must stay free for DNS queries."""
-    hub, module = sys.modules["gevent"].get_hub(), importlib.import_module("gevent.threadpool")
-    return cast(T, _of_hub(hub, lambda: module.ThreadPool(THREADS_MAX, hub)).apply(function))
-
-
-def _in_eventlet(function: Callable[[], T]) -> T:
-    """eventlet has only one pool, which hangs after a fork. Each call therefore starts a thread."""
-    eventlet, results = sys.modules["eventlet"], []
-
-    def work(end: Any) -> None:
-        with end, contextlib.suppress(OSError):
-            results.append(function())
-            end.send(b".")
-
-    with _of_hub(eventlet.hubs.get_hub(), lambda: eventlet.Semaphore(THREADS_MAX)):
-        near, far = eventlet.patcher.original("socket").socketpair()
-        with contextlib.closing(eventlet.greenio.GreenSocket(near)) as done:
-            done.settimeout(None)
-            eventlet.patcher.original("_thread").start_new_thread(work, (far,))
-            done.recv(1)
-    return results[0]
-
-
-def _restore_global_lock(name: str) -> None:
-    """The calls of all channels briefly hold one lock, which must be a native one."""
-    module: Any = sys.modules.get("grpc._observability")
-    if hasattr(module, "_plugin_lock") and type(module._plugin_lock).__module__ != "_thread":
-        if name == "gevent":
-            module._plugin_lock = sys.modules["gevent.monkey"].get_original("_thread", "RLock")()
-        else:
-            module._plugin_lock = sys.modules["eventlet.patcher"].original("_thread").RLock()
+def _body(request: api.PublishRequest) -> bytes:
+    """Keeps the text of the arguments, so that an idempotency key also matches over gRPC."""
+    fields = {
+        "namespace": request.namespace,
+        "rooms": list(request.target.rooms),
+        "except": list(getattr(request.target, "except")),
+        "attachments": [base64.b64encode(each).decode() for each in request.event.attachments],
+        "key": request.key,
+    }
+    # Strict mode rejects an empty list of rooms.
+    text = json.dumps(
+        {"event": request.event.name} | {name: value for name, value in fields.items() if value}
+    )
+    return f'{text[:-1]},"args":{request.event.args}}}'.encode()

@@ -50,7 +50,7 @@ class Endpoints:
             if not node or node.startswith(("http://", "https://")):
                 raise ValueError(f"a node is {node!r}; expected the HOST:PORT of its API port")
         self._token = token
-        self._tls = tls
+        self.tls = tls
         self._ca = None
         if tls and tls.ca_file is not None:
             self._ca = Path(tls.ca_file).read_bytes()
@@ -58,12 +58,12 @@ class Endpoints:
                 raise ValueError(f"{tls.ca_file} contains no certificate; expected a PEM file")
 
     def channel(self, node: str) -> grpc.Channel:
-        if self._tls:
+        if self.tls:
             return grpc.secure_channel(node, grpc.ssl_channel_credentials(self._ca), _OPTIONS)
         return grpc.insecure_channel(node, _OPTIONS)
 
     def async_channel(self, node: str) -> grpc.aio.Channel:
-        if self._tls:
+        if self.tls:
             return grpc.aio.secure_channel(node, grpc.ssl_channel_credentials(self._ca), _OPTIONS)
         return grpc.aio.insecure_channel(node, _OPTIONS)
 

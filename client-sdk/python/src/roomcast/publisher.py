@@ -1,13 +1,13 @@
 """Publishes events through the API port. A retry goes to the next node with the same idempotency key."""
 
 import asyncio
+import contextlib
 import enum
 import os
 import random
 import time
 import uuid
 from collections.abc import Iterable
-from functools import partial
 from typing import Any, Final, Generic, Self, TypeVar
 
 import grpc
@@ -39,29 +39,32 @@ class _Attempts:
     """The retry state of one publish."""
 
     def __init__(self, request: api.PublishRequest, timeout: float, attempt_timeout: float) -> None:
-        self.request = request.SerializeToString()
+        self.request = request
         self._key = request.key
-        if len(self.request) > MESSAGE_BYTES_MAX:
+        if request.ByteSize() > MESSAGE_BYTES_MAX:
             raise PublishError("too_large", f"the request exceeds {MESSAGE_BYTES_MAX} bytes", self._key)
         self._deadline = time.monotonic() + timeout
         self._attempt_timeout = attempt_timeout
         self._delays = _retry.delays()
-        self._may_be_applied = False
+        self.may_be_applied = False
 
     def timeout(self) -> float:
         return min(self._attempt_timeout, self._deadline - time.monotonic())
 
-    def delay_after(self, node: str, error: Any) -> float:
+    def delay_after(self, node: str, error: RoomcastError) -> float:
         """Returns the delay before the next attempt, or raises the final error."""
-        metadata = dict(tuple(error.trailing_metadata() or ()))
-        code = metadata.get("roomcast-code") or _CODES.get(error.code(), "unknown_outcome")
-        self._may_be_applied |= code in _retry.OUTCOME_UNKNOWN
-        retry_after = _retry.grpc_retry_after(error)
-        delay = _retry.pause(next(self._delays), retry_after)
-        if code in _retry.TEMPORARY and time.monotonic() + delay < self._deadline:
+        self.may_be_applied |= error.code in _retry.OUTCOME_UNKNOWN
+        delay = _retry.pause(next(self._delays), error.retry_after)
+        if error.code in _retry.TEMPORARY and time.monotonic() + delay < self._deadline:
             return delay
-        last = RoomcastError(code, f"{node}: {error.details()}", retry_after=retry_after)
-        raise _retry.publish_error(last, self._key, may_be_applied=self._may_be_applied) from None
+        last = RoomcastError(error.code, f"{node}: {error.message}", retry_after=error.retry_after)
+        raise _retry.publish_error(last, self._key, may_be_applied=self.may_be_applied) from None
+
+
+def _from_grpc(error: Any) -> RoomcastError:
+    metadata = dict(tuple(error.trailing_metadata() or ()))
+    code = metadata.get("roomcast-code") or _CODES.get(error.code(), "unknown_outcome")
+    return RoomcastError(code, error.details(), retry_after=_retry.grpc_retry_after(error))
 
 
 class _Base(Generic[_Channel]):
@@ -82,6 +85,7 @@ class _Base(Generic[_Channel]):
         self._attempt_timeout = _checks.positive("attempt_timeout", attempt_timeout)
         self._node = random.choice(self._endpoints.nodes)
         self._channels_by_process: dict[int, dict[str, _Channel]] = {}
+        self._pools_by_process: dict[int, _green.Pool] = {}
 
     @property
     def _channels(self) -> dict[str, _Channel]:
@@ -112,12 +116,13 @@ class _Base(Generic[_Channel]):
         if self._node == failed:
             self._node = nodes[(nodes.index(failed) + 1) % len(nodes)]
 
-    def _call(self, channel: Any, attempts: _Attempts, metadata: object) -> Any:
+    def _call(self, channel: Any, attempts: _Attempts) -> Any:
+        metadata = self._endpoints.metadata()
         method = channel.unary_unary(_METHOD, response_deserializer=api.PublishResponse.FromString)
-        return method(attempts.request, metadata=metadata, timeout=attempts.timeout())
+        return method(attempts.request.SerializeToString(), metadata=metadata, timeout=attempts.timeout())
 
 
-class Publisher(_Base[list[grpc.Channel]]):
+class Publisher(_Base[grpc.Channel]):
     """A blocking publisher. Threads and greenlets can share it, and it can be created before a fork."""
 
     def publish(
@@ -130,36 +135,41 @@ class Publisher(_Base[list[grpc.Channel]]):
     ) -> Published:
         """Publishes the event once, or raises `PublishError`. The default key is random."""
         attempts = self._attempts(rooms, event, args, exclude, key)
+        pool = self.__pool()
         while True:
-            node = self._node
             try:
-                response = _green.call(partial(self.__attempt, node, attempts, self._endpoints.metadata()))
-                return Published(response.offset, response.duplicate)
-            except grpc.RpcError as error:
+                with pool.slot() if pool else contextlib.nullcontext():
+                    node = self._node
+                    if pool and node in pool.nodes:
+                        try:
+                            return pool.publish(node, attempts.request, attempts.timeout())
+                        except _green.NoHttp as failure:
+                            attempts.may_be_applied |= failure.may_be_applied
+                    return self.__over_grpc(node, attempts)
+            except RoomcastError as error:
                 self._rotate(node)
                 time.sleep(attempts.delay_after(node, error))
 
-    def __attempt(self, node: str, attempts: _Attempts, metadata: object) -> Any:
-        """Threads share one channel per node. A greenlet borrows a channel, as `_green` requires."""
-        channels = self._channels.setdefault(node, [])
-        if not _green.library():
-            if not channels:
-                channels.append(self._endpoints.channel(node))
-            return self._call(channels[0], attempts, metadata)
+    def __pool(self) -> _green.Pool | None:
+        pid, pools = os.getpid(), self._pools_by_process
+        if pid not in pools and _green.semaphore_type():
+            pools.setdefault(pid, _green.Pool(self._endpoints))
+        return pools.get(pid)
+
+    def __over_grpc(self, node: str, attempts: _Attempts) -> Published:
+        channel = self._channels.get(node) or self._channels.setdefault(node, self._endpoints.channel(node))
         try:
-            channel = channels.pop()
-        except IndexError:
-            channel = self._endpoints.channel(node)
-        try:
-            return self._call(channel, attempts, metadata)
-        finally:
-            channels.append(channel)
+            response = self._call(channel, attempts)
+        except grpc.RpcError as error:
+            raise _from_grpc(error) from None
+        return Published(response.offset, response.duplicate)
 
     def close(self) -> None:
         """Closes the connections. A later publish opens them again."""
+        if pool := self._pools_by_process.get(os.getpid()):
+            pool.close()
         while self._channels:
-            for channel in self._channels.popitem()[1]:
-                channel.close()
+            self._channels.popitem()[1].close()
 
     def __enter__(self) -> Self:
         return self
@@ -185,11 +195,11 @@ class AsyncPublisher(_Base[grpc.aio.Channel]):
             node, channels = self._node, self._channels
             channel = channels.get(node) or channels.setdefault(node, self._endpoints.async_channel(node))
             try:
-                response = await self._call(channel, attempts, self._endpoints.metadata())
+                response = await self._call(channel, attempts)
                 return Published(response.offset, response.duplicate)
             except grpc.RpcError as error:
                 self._rotate(node)
-                await asyncio.sleep(attempts.delay_after(node, error))
+                await asyncio.sleep(attempts.delay_after(node, _from_grpc(error)))
 
     async def close(self) -> None:
         """Closes the connections. A later publish opens them again."""
