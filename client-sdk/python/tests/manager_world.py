@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import socket
 import subprocess
@@ -68,7 +69,7 @@ class World(contextlib.AsyncExitStack):
         with socket.create_server(("127.0.0.1", 0)) as listener:
             listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             script, descriptor = str(Path(__file__).with_name("manager_server.py")), listener.fileno()
-            self._spawn([sys.executable, script, mode, str(descriptor), json.dumps(options)], descriptor)
+            self.spawn([sys.executable, script, mode, str(descriptor), json.dumps(options)], descriptor)
             return f"http://127.0.0.1:{listener.getsockname()[1]}"
 
     async def peer(
@@ -78,17 +79,23 @@ class World(contextlib.AsyncExitStack):
         peer.io.eio.request_timeout = DEADLINE_S
         self.push_async_callback(self._end, peer)
         await peer.io.connect(url, transports=[transport], wait_timeout=DEADLINE_S, **options)
+        # A reconnect would give up after one second, and could then be counted twice.
+        peer.io.connect = functools.partial(peer.io.connect, wait=False)
         return peer
 
     async def redis(self) -> str:
         port = self.enter_context(claim_ports()).getsockname()[1] + 1
-        self._spawn(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
-        await subscribed(url := f"redis://127.0.0.1:{port}", 0)
+        self.spawn(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""])
+        # By default, a stall of five seconds fails a request.
+        await subscribed(url := f"redis://127.0.0.1:{port}?socket_timeout={DEADLINE_S}", 0)
         return url
 
-    def _spawn(self, command: list[str], *descriptors: int) -> None:
-        process = subprocess.Popen(command, pass_fds=descriptors, stdout=subprocess.DEVNULL)
+    def spawn(
+        self, command: list[str], *descriptors: int, stdout: int = subprocess.DEVNULL
+    ) -> subprocess.Popen[bytes]:
+        process = subprocess.Popen(command, pass_fds=descriptors, stdout=stdout)
         self.callback(self.enter_context(process).kill)
+        return process
 
     @staticmethod
     async def _end(peer: Peer) -> None:

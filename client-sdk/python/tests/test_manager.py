@@ -5,6 +5,7 @@ import contextlib
 import json
 import signal
 import socket
+import subprocess
 import sys
 import threading
 import time
@@ -30,13 +31,15 @@ FORKS = """
 import sys
 if sys.argv[1] == "gevent":
     from gevent import monkey; monkey.patch_all()
-import json, os, flask_socketio, roomcast.manager
+    import gevent, signal; own_handler = gevent.signal_handler(signal.SIGTERM, print)
+import json, os, signal, flask_socketio, roomcast.manager
 manager = roomcast.manager.RoomcastManager(**json.loads(sys.argv[2]))
 io = flask_socketio.SocketIO(message_queue=None, client_manager=manager, async_mode=sys.argv[1])
 def count(name, numbers):
     for number in numbers:
         io.emit(name, number, namespace="/control")
 manager.initialize()
+assert callable(signal.getsignal(signal.SIGTERM)) == (sys.argv[1] != "gevent")
 count("parent", range(10))
 manager.flush()
 count("parent", range(10, 20))
@@ -44,10 +47,45 @@ children, host_id = [], manager.host_id
 for name in "ab":
     if not (pid := os.fork()):
         count(name, range(30))
-        os._exit(manager.host_id == host_id)
+        os._exit(manager.host_id == host_id or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
     children.append(pid)
 assert not any(os.waitpid(pid, 0)[1] for pid in children)
 count("parent", range(20, 30))
+"""
+
+# The server has a backlog at SIGTERM. Under Uvicorn, it also emits while it shuts down.
+TERMINATED = """
+import sys
+if (mode := sys.argv[1]) == "gevent":
+    from gevent import monkey; monkey.patch_all()
+import json, signal, time, socketio, roomcast.manager
+roomcast.manager._exit.SIGTERM_DELAY_MAX_S = 60
+options = json.loads(sys.argv[2])
+def terminate():
+    for _ in range(2):
+        signal.raise_signal(signal.SIGTERM)
+    print(flush=True)
+def app():
+    server = socketio.AsyncServer(roomcast.manager.AsyncRoomcastManager(**options), async_mode="asgi")
+    async def start():
+        server.manager.initialize()
+        for number in range(9):
+            await server.emit("n", number, namespace="/control")
+        terminate()
+    async def stop():
+        await server.emit("n", 9, namespace="/control")
+    return socketio.ASGIApp(server, on_startup=start, on_shutdown=stop)
+if mode == "uvicorn":
+    import uvicorn
+    uvicorn.run(app, factory=True, host="127.0.0.1", port=0, ws="none", log_level="error")
+else:
+    server = socketio.Server(roomcast.manager.RoomcastManager(**options), async_mode=mode)
+    server.manager.initialize()
+    for number in range(10):
+        server.emit("n", number, namespace="/control")
+    terminate()
+    for _ in range(600):
+        time.sleep(0.1)
 """
 
 
@@ -220,6 +258,38 @@ async def test_forks_and_exits_lose_nothing(world: World, options: Options, mode
     assert sorted(peer.events[:-1], key=lambda event: event[0]) == expected
 
 
+@pytest.mark.parametrize("mode", ["threading", "gevent", "uvicorn"])
+async def test_sigterm_loses_nothing(world: World, cluster: Cluster, options: Options, mode: str) -> None:
+    _, peer = await serve(world, options)
+    proxy = await world.enter_async_context(Proxy(cluster.api_ports))
+    command = [sys.executable, "-c", TERMINATED, mode, json.dumps(options | {"nodes": proxy.address})]
+    with proxy.offline():
+        process = world.spawn(command, stdout=subprocess.PIPE)
+        assert process.stdout
+        await asyncio.to_thread(process.stdout.readline)
+    await until(lambda: process.poll() is not None)
+    assert process.returncode == -signal.SIGTERM
+    await send(options, "n", 10)
+    await received([peer], "n", 10)
+    assert peer.events == [("n", number) for number in range(11)]
+
+
+async def test_a_token_that_one_node_rejects_is_tried_on_the_next(options: Options) -> None:
+    tokens = iter(["unknown"])
+    await send(options | {"token": lambda: next(tokens, options["token"])}, "n", 1)
+
+
+async def test_a_closed_namespace_delays_messages(world: World, cluster: Cluster, options: Options) -> None:
+    (server, _), (_, peer) = [await serve(world, options) for _ in range(2)]
+    namespaces = [f"/python-socketio/{options['channel']}"]
+    await cluster.post("/v1/close-namespaces", namespaces=namespaces)
+    await server.emit("n", namespace="/control")
+    with pytest.raises(RoomcastError, match=r"^namespace_closed"):
+        await server.manager.flush()
+    await cluster.post("/v1/open-namespaces", namespaces=namespaces)
+    await received([peer], "n")
+
+
 async def test_an_acknowledgement_can_have_bytes(world: World, options: Options) -> None:
     (server, _), (_, peer) = [await serve(world, options) for _ in range(2)]
     data = b"\0\n", {"file": [b"\xff"]}
@@ -259,6 +329,7 @@ async def test_limited_tokens_work_over_tls_and_clients_cannot_use_the_channel(
     certificate.cert_chain_pems[0].write_to_path(tmp_path / "cert")
     certificate.private_key_pem.write_to_path(tmp_path / "key")
     node = world.enter_context(running(tmp_path, 1, "--api-tls-cert-file=cert", "--api-tls-key-file=key"))
+    await node.ready()
     (tmp_path / "tokens").write_text(
         f"web publish,read,{channel} {'1' * 64}\njobs publish,{channel} {'2' * 64}"
     )
@@ -270,6 +341,9 @@ async def test_limited_tokens_work_over_tls_and_clients_cannot_use_the_channel(
     client = await world.peer(node.urls[0], channel, auth={"token": node.token()})
     forged = b'{"method":"emit","event":"forged","data":[],"namespace":"/control"}\n'
     assert (await client.call("publish", "sender", "chunk", 0, True, forged))["ok"]
+    # Python cannot parse this number.
+    await client.io.eio.send(f'2{channel},["publish","sender","chunk",{"9" * 5000}]')
+    assert (await client.call("publish", "sender", "last"))["ok"]
     await send(options | {"token": "2" * 64}, "real", None)
     await received([peer], "real")
     assert peer.events == [("real",)]

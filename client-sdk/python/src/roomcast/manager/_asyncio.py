@@ -9,6 +9,7 @@ from typing import Any
 
 from socketio.async_pubsub_manager import AsyncPubSubManager
 
+from . import _exit
 from ._base import CONNECT_WAIT_MAX_S, Base, Message
 from ._chunks import MessagesLost
 from ._follower import Batch
@@ -27,6 +28,7 @@ class AsyncRoomcastManager(Base[asyncio.Event], AsyncPubSubManager):  # type: ig
 
     def initialize(self) -> None:
         if not self.write_only and (pid := os.getpid()) not in self._listening:
+            _exit.defer_sigterm()
             super().initialize()
             self._listening[pid] = asyncio.Event()
             self.thread.add_done_callback(lambda _: self._listening.pop(pid))

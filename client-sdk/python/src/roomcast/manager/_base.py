@@ -15,8 +15,9 @@ from socketio.packet import Packet
 from .. import _checks
 from .._grpc import ApiToken, Endpoints, Tls
 from .._results import RoomcastError
+from . import _exit
+from ._connection import Channel
 from ._follower import Follower
-from ._http import Channel
 from ._outbox import Outbox
 
 MESSAGE_BYTES_MAX = 32 << 20
@@ -50,11 +51,13 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         if not re.fullmatch(r"[\w.:/#@-]{1,100}", channel, re.ASCII):
             raise ValueError(f"channel is {channel!r}; expected 1 to 100 letters, digits or any of _.:/#@-")
         timeout = _checks.positive("timeout", timeout)
-        self._channel = Channel(Endpoints(nodes, token, tls), tls, f"/python-socketio/{channel}", timeout)
+        self._channel = Channel(Endpoints(nodes, token, tls), f"/python-socketio/{channel}", timeout)
         # The keys are process IDs, because a forked process must not use its parent's state.
         self._outboxes: dict[int, Outbox] = {}
         self._listening: dict[int, _Event] = {}
         super().__init__(channel=channel, write_only=write_only, logger=logger, json=json)
+        if not write_only:
+            _exit.defer_sigterm()
 
     @property
     def host_id(self) -> str:
@@ -81,7 +84,9 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
             return None
         # A worker always waits, because Celery and multiprocessing end it without its exit handlers.
         watch = self.write_only or (not outbox.is_down and (not is_server or outbox.is_congested))
-        return outbox.put(self._encode(message), watch=watch)
+        stored = outbox.put(self._encode(message), watch=watch)
+        # This check comes last, because a signal can arrive at any time.
+        return stored or (outbox.flush() if _exit.has_begun() and not outbox.is_down else None)
 
     @contextlib.contextmanager
     def _reporting(self, message: Message) -> Iterator[None]:

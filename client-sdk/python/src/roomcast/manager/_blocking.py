@@ -9,6 +9,7 @@ from typing import Any
 
 from socketio import PubSubManager
 
+from . import _exit
 from ._base import CONNECT_WAIT_MAX_S, Base, Message
 from ._chunks import MessagesLost
 
@@ -25,6 +26,7 @@ class RoomcastManager(Base[threading.Event], PubSubManager):  # type: ignore[mis
         _require_monkey_patching(self.server.async_mode)
         listening = threading.Event()
         if not self.write_only and self._listening.setdefault(os.getpid(), listening) is listening:
+            _exit.defer_sigterm()
             super().initialize()
 
     def pre_connect(self, eio_sid: str, namespace: str) -> Any:

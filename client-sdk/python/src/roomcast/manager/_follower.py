@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from .. import _retry
 from .._results import RoomcastError
 from ._chunks import Assembler, Chunk, MessagesLost
-from ._http import Channel, Connection
+from ._connection import Channel, Connection
 from ._outbox import Outbox
 
 LINE_BYTES_MAX = 8 << 20
@@ -78,17 +78,17 @@ class Follower:
             if kind == b"gap":
                 raise MessagesLost("the cluster no longer retains them")
             self._offset = item["offset"]
+            if number == 0:
+                yield []
             if kind == b"event":
                 self._connection.succeeded()
                 ping, chunk = None, Chunk.from_event(item)
                 if chunk and chunk.sender != self._outbox.sender:
                     yield assembler.add(chunk)
-            elif number == 0:
-                yield []
             # A node that is cut off from its peers still sends marks, but a stored ping does not arrive.
             elif ping and ping.done() and not ping.exception():
                 raise RoomcastError("unavailable", "the node lags behind its cluster")
-            elif not ping or ping.done():
+            elif number > 0 and (not ping or ping.done()):
                 ping = self._outbox.ping()
 
 

@@ -1,6 +1,5 @@
 """Publishes the messages of one process. Only one chunk is in flight, so a retry cannot reorder them."""
 
-import atexit
 import json
 import logging
 import os
@@ -9,9 +8,10 @@ import threading
 from collections import deque
 from concurrent.futures import Future
 
+from .._http import RESPONSE_BYTES_MAX
 from .._results import RoomcastError
 from ._chunks import DROPPED, PING, Chunk
-from ._http import RESPONSE_BYTES_MAX, Channel, Connection
+from ._connection import Channel, Connection
 
 CHUNK_BYTES_MAX = 256 << 10
 """Halved until the nodes accept a chunk. The minimum fits the lowest `event_bytes_max`."""
@@ -32,6 +32,8 @@ class Outbox:
         self._logger = logger
         self._connection = Connection(channel, logger, "publishing to")
         self._chunk_bytes = CHUNK_BYTES_MAX
+        # Outlives the thread, so that a delayed attempt and its retry have the same idempotency key.
+        self._in_flight: Chunk | None = None
         # Guards all the fields after it.
         self._changed = threading.Condition()
         self._backlog = bytearray()
@@ -50,12 +52,17 @@ class Outbox:
     def is_congested(self) -> bool:
         return len(self._backlog) > BACKPRESSURE_BYTES
 
+    @property
+    def is_unflushed(self) -> bool:
+        return self._pid == os.getpid() and self._position < self._last_message_end
+
     def put(self, message: bytes, *, watch: bool) -> Future[str] | None:
         """Queues a line, or raises if the backlog is full. With `watch`, returns a future like `flush`."""
         with self._changed:
             if len(self._backlog) + len(message) > BACKLOG_BYTES_MAX:
                 if not self._is_dropping:
                     self._backlog += DROPPED + b"\n"
+                    self._last_message_end = self._position + len(self._backlog)
                     self._is_dropping = True
                 text = f"the message was dropped, because the backlog has reached {BACKLOG_BYTES_MAX} bytes"
                 raise RoomcastError("backlog_full", text)
@@ -83,10 +90,13 @@ class Outbox:
         self._wake()
         return stored
 
-    def flush_at_exit(self) -> None:
-        if self._pid == os.getpid() and (stored := self.flush()) and (error := stored.exception()):
+    def flush_at_exit(self, timeout: float | None) -> None:
+        try:
+            if stored := self.flush():
+                stored.result(timeout)
+        except (RoomcastError, TimeoutError) as error:
             text = "roomcast: the process exits with %d bytes of messages that may be lost: %s"
-            self._logger.error(text, len(self._backlog), error)
+            self._logger.error(text, len(self._backlog), str(error) or "no node has stored them in time")
 
     def _watch(self) -> Future[str]:
         stored: Future[str] = Future()
@@ -108,21 +118,21 @@ class Outbox:
             self._run(gives_up=True)
 
     def _run(self, *, gives_up: bool = False) -> None:
-        chunk = None
-        while not self._connection.stopped and (chunk := chunk or self._next_chunk()):
+        while not self._connection.stopped and (chunk := self._in_flight or self._next_chunk()):
+            self._in_flight = chunk
             try:
                 with self._connection.request("/v1/publish", chunk.to_publish(self._namespace)) as response:
                     offset = json.loads(response.read(RESPONSE_BYTES_MAX))["offset"]
             except Exception as cause:  # noqa: BLE001 - the token function can raise anything
                 if getattr(cause, "code", None) == "too_large" and len(chunk.data) > CHUNK_BYTES_MIN:
                     self._connection.close()
-                    self._chunk_bytes, chunk = len(chunk.data) // 2, None
+                    self._chunk_bytes, self._in_flight = len(chunk.data) // 2, None
                 elif not self._retries(self._connection.failed(cause), gives_up=gives_up):
                     return
             else:
                 self._connection.succeeded()
                 self._advance(chunk, offset)
-                chunk = None
+                self._in_flight = None
 
     def _retries(self, error: RoomcastError, *, gives_up: bool) -> bool:
         """Releases the waiters if the cluster is down, and pauses. A ping without a waiter is not retried."""
@@ -157,7 +167,6 @@ class Outbox:
 _RUNNING: set[Outbox] = set()
 
 
-@atexit.register
-def _flush_all() -> None:
-    for outbox in _RUNNING.copy():
-        outbox.flush_at_exit()
+def unflushed() -> list[Outbox]:
+    """Takes no lock, so a signal handler can call it."""
+    return [outbox for outbox in _RUNNING.copy() if outbox.is_unflushed]

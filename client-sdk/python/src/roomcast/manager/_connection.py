@@ -1,8 +1,4 @@
-"""A connection to the API port that fails over between nodes.
-
-It uses the standard library's HTTP client. Unlike gRPC, that client survives a fork, and gevent and eventlet
-make it cooperative.
-"""
+"""A connection to the API port that fails over between nodes."""
 
 import http.client
 import json
@@ -10,25 +6,17 @@ import logging
 import os
 import random
 import socket
-import ssl
 import time
 import weakref
 from dataclasses import dataclass
-from urllib.parse import urlsplit
 
-from .. import _retry
-from .._grpc import Endpoints, Tls
+from .. import _http, _retry
+from .._grpc import Endpoints
 from .._results import RoomcastError
 
 SILENCE_MAX_S = 5
 """A node that is silent for longer counts as hung. An idle stream has a progress mark every 3 s."""
-IDLE_MAX_S = 20
-"""A connection that was unused for longer is replaced, because the node or a firewall may have dropped it."""
 ERROR_LOG_INTERVAL_S = 30
-RESPONSE_BYTES_MAX = 64 << 10
-
-# The permanent failures that a proxy or another service reports, without a node's error body.
-_CODES = {400: "invalid", 401: "unauthenticated", 403: "forbidden", 404: "not_found", 413: "too_large"}
 
 
 @dataclass(frozen=True)
@@ -36,18 +24,12 @@ class Channel:
     """Where a manager's messages go, and how long it waits for the cluster."""
 
     endpoints: Endpoints
-    tls: Tls | None
     namespace: str
     timeout: float
 
     def __post_init__(self) -> None:
         for node in self.endpoints.nodes:
-            try:
-                address = urlsplit(f"//{node}")
-                is_valid = address.netloc == node and address.hostname and address.port
-            except ValueError:
-                is_valid = False
-            if not is_valid:
+            if not _http.is_host_and_port(node):
                 raise ValueError(f"a node is {node!r}; expected the HOST:PORT of its API port")
 
 
@@ -64,6 +46,8 @@ class Connection:
         self._purpose = purpose
         self._nodes = random.sample(channel.endpoints.nodes, len(channel.endpoints.nodes))
         self._http: http.client.HTTPConnection | None = None
+        self._socket: socket.socket | None = None
+        self._failures = 0
         self._used_at = self._next_error_at = 0.0
         self._failing_since: float | None = None
         self._delays = _retry.delays()
@@ -71,22 +55,23 @@ class Connection:
 
     def request(self, path: str, body: object = None) -> http.client.HTTPResponse:
         """Returns a response with the status 200, or raises."""
-        if time.monotonic() - self._used_at > IDLE_MAX_S:
+        if time.monotonic() - self._used_at > _http.IDLE_MAX_S:
             self.close()
         self._used_at = time.monotonic()
-        self._http = self._http or self._open()
+        self._http = self._http or _http.connection(
+            self._nodes[0], self._channel.endpoints.tls, SILENCE_MAX_S
+        )
         headers = {"content-type": "application/json", **dict(self._channel.endpoints.metadata())}
         if body is None:
             self._http.request("GET", path, headers=headers)
         else:
             self._http.request("POST", path, json.dumps(body).encode(), headers)
-        response = self._http.getresponse()
-        if response.status != http.HTTPStatus.OK:
-            with response:
-                raise _rejection(response)
-        return response
+        # After `Connection: close`, only the response would know the socket.
+        self._socket = self._http.sock
+        return _http.response(self._http)
 
     def succeeded(self) -> None:
+        self._failures = 0
         if self._failing_since is not None:
             self._logger.info("roomcast: %s %s works again", self._purpose, self._channel.namespace)
             self._failing_since, self.is_down, self._delays = None, False, _retry.delays()
@@ -101,9 +86,10 @@ class Connection:
         now, level = time.monotonic(), logging.DEBUG
         if self._failing_since is None:
             self._failing_since, level = now, logging.WARNING
-        self.is_down = (
-            error.code not in _retry.TEMPORARY or now - self._failing_since >= self._channel.timeout
-        )
+        self._failures += 1
+        # One node's rejection is not final, because the nodes reload a token file at different times.
+        is_rejected = error.code not in _retry.TEMPORARY and self._failures >= len(self._nodes)
+        self.is_down = is_rejected or now - self._failing_since >= self._channel.timeout
         if self.is_down and now >= self._next_error_at:
             self._next_error_at, level = now + ERROR_LOG_INTERVAL_S, logging.ERROR
         if not self.stopped:
@@ -124,28 +110,9 @@ class Connection:
     def abandon(self) -> None:
         """Greenlets survive a fork. They must not read from the parent's socket, or write to it."""
         self.stopped = True
-        if self._http and self._http.sock and self._http.sock.fileno() >= 0:
+        if self._socket and self._socket.fileno() >= 0:
             with socket.socket() as unconnected:
-                os.dup2(unconnected.fileno(), self._http.sock.fileno(), inheritable=False)
-
-    def _open(self) -> http.client.HTTPConnection:
-        if tls := self._channel.tls:
-            context = ssl.create_default_context(cafile=tls.ca_file)
-            return http.client.HTTPSConnection(self._nodes[0], timeout=SILENCE_MAX_S, context=context)
-        return http.client.HTTPConnection(self._nodes[0], timeout=SILENCE_MAX_S)
-
-
-def _rejection(response: http.client.HTTPResponse) -> RoomcastError:
-    retry_after = _retry.seconds(response.getheader("retry-after"), per_second=1)
-    try:
-        error = json.loads(response.read(RESPONSE_BYTES_MAX))["error"]
-        code, message = str(error["code"]), str(error["message"])
-        retry_after = _retry.seconds(error.get("retry_after_ms")) or retry_after
-    except (ValueError, LookupError, TypeError):
-        code = _CODES.get(response.status, "unavailable")
-        message = f"HTTP status {response.status}; expected a response from a node's API port"
-    # The next node need not be unavailable too.
-    return RoomcastError(code, message, retry_after=None if code == "unavailable" else retry_after)
+                os.dup2(unconnected.fileno(), self._socket.fileno(), inheritable=False)
 
 
 def _abandon_all() -> None:
