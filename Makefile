@@ -321,7 +321,7 @@ $(SOCKETIO_4)/ready: $(INTEROP)/python/requirements-v4.txt | $(VENV)/installed
 # The package @roomcast/backend, which its examples use as their dependency.
 $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts backend/*.ts cluster/*.ts) proto/proto/*.proto) \
 		$(NODE_BACKEND)/build.mjs \
-		$(NODE_BACKEND)/node_modules $(NODE_BACKEND)/examples/node_modules
+		$(NODE_BACKEND)/node_modules $(NODE_BACKEND)/examples/node_modules $(NODE_BACKEND)/examples/sails/node_modules
 	cd $(NODE_BACKEND) && npm run --silent build
 	@touch $@
 

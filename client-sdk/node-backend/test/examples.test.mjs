@@ -64,11 +64,8 @@ async function restart(t, args, emit, meanwhile) {
 test("the example with NestJS starts and stops without losing an event", (t) => (
   restart(t, ["--import=tsx", "nest.ts"], (user, text) => user.emit("line", text), (port) => chat(t, port))));
 
-// Sails takes too long to install for CI. Run `npm ci` in examples/sails, and set SAILS=1.
-if (process.env.SAILS) {
-  test("the example with Sails starts and stops without losing a request", (t) => (
-    restart(t, ["sails/app.mjs"], (user, text) => user.emit("post", { url: "/line", data: { text } }, () => undefined))));
-}
+test("the example with Sails starts and stops without losing a request", (t) => (
+  restart(t, ["sails/app.mjs"], (user, text) => user.emit("post", { url: "/line", data: { text } }, () => undefined))));
 
 for (const [name, file] of [["Express", "express.mjs"], ["Next.js", "next/server.mjs"]]) {
   test(`the example with ${name}`, async (t) => chat(t, (await start(t, file)).port));
