@@ -16,10 +16,16 @@ export class AdapterEmitter extends Emitter {
   protected override readonly reachesNodes = false;
 }
 
+export async function flushBridge(emitter: Emitter | undefined): Promise<void> {
+  if (emitter) await within(CLOSE_MS, emitter.flush());
+}
+
 /** Extends an adapter so that it repeats its operations through an emitter, which must reach only the other side. */
-export function bridged(Base: typeof Adapter, emitter: Emitter, isMuted: (isEvent: boolean) => boolean = () => false): typeof Adapter {
+export function bridged(
+  Base: typeof Adapter, emitter: Emitter, isMuted: (isEvent: boolean, options: BroadcastOptions) => boolean = () => false,
+): typeof Adapter {
   const across = ({ nsp }: Adapter, { rooms, except = new Set(), flags }: BroadcastOptions, isEvent = false) => {
-    if (flags?.local || isMuted(isEvent)) return undefined;
+    if (flags?.local || isMuted(isEvent, { rooms, except })) return undefined;
     const selected = emitter.of((nsp as Namespace).name).to([...rooms]).except([...except]);
     return flags?.volatile ? selected.volatile : selected;
   };
@@ -45,7 +51,7 @@ export function bridged(Base: typeof Adapter, emitter: Emitter, isMuted: (isEven
     }
 
     override async close(): Promise<void> {
-      await Promise.all([super.close(), within(CLOSE_MS, emitter.flush())]);
+      await Promise.all([super.close(), flushBridge(emitter)]);
     }
   };
 }

@@ -1,3 +1,4 @@
+import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { fromJSON } from "@grpc/proto-loader";
 import type { ErrorOptions } from "./errors.js";
@@ -27,10 +28,36 @@ const CHANNEL: grpc.ClientOptions = {
  * gives a retry after a timeout a new connection, while rapid retries still share one.
  */
 const SHARING_MS = 2000;
+/** How long an abandoned connection stays open for its last calls. This exceeds every call's deadline. */
+const ABANDONED_MS = 30_000;
 
 const protocol = (grpc.loadPackageDefinition(fromJSON(descriptors, {
   longs: Number, enums: String, defaults: true, oneofs: true,
 })) as unknown as ProtoGrpcType).roomcast.v1;
+
+/** grpc-js waits for the node to close an abandoned connection, which a hung node never does. Only the credentials see the socket. */
+function destroyAbandonedSockets(credentials: grpc.ChannelCredentials): void {
+  const create = credentials._createSecureConnector.bind(credentials);
+  credentials._createSecureConnector = (...args) => {
+    const connector = create(...args), connect = connector.connect.bind(connector), destroy = connector.destroy.bind(connector);
+    let current: Socket | undefined, isDestroyed = false;
+    const abandon = () => {
+      const socket = current;
+      if (socket && !socket.destroyed) setTimeout(() => socket.destroy(), socket.bytesRead ? ABANDONED_MS : 0).unref();
+    };
+    connector.connect = (socket) => {
+      current = socket;
+      if (isDestroyed) abandon();
+      return connect(socket);
+    };
+    connector.destroy = () => {
+      isDestroyed = true;
+      abandon();
+      destroy();
+    };
+    return connector;
+  };
+}
 
 /** A connection to one node. */
 export class Node {
@@ -43,6 +70,7 @@ export class Node {
     const host = address.replace(/^https?:\/\//, "").replace(/\/$/, "");
     const trusted = ca === undefined ? null : Buffer.from(ca);
     const credentials = secure ? grpc.credentials.createSsl(trusted) : grpc.credentials.createInsecure();
+    destroyAbandonedSockets(credentials);
     this.connect = () => new protocol.Api(host, credentials, { ...CHANNEL, "roomcast.period": Math.floor(performance.now() / SHARING_MS) });
     this.api = this.connect();
     if (token !== undefined) this.metadata.set("authorization", `Bearer ${token.trim()}`);

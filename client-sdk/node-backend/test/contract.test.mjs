@@ -1,13 +1,15 @@
 // The backend contract, for what only this package has: its kinds of guards, handlers, stops and connections.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer } from "node:http";
+import { Agent, createServer, get } from "node:http";
+import { createServer as createTcpServer } from "node:net";
 import { describe, test } from "node:test";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { createAdapter, Emitter, useRoomcast } from "../dist/esm/index.js";
+import { Node } from "../dist/esm/nodes.js";
 import { proxy } from "./proxy.mjs";
-import { application, client, heard, nodes, sleep, stranger, survive, until } from "./world.mjs";
+import { application, client, heard, nodes, ports, program, sleep, stranger, survive, until } from "./world.mjs";
 
 const secret = new Error("cannot connect to postgres://shop:example-password@db");
 const throws = () => { throw secret; };
@@ -52,10 +54,23 @@ test("only a deliberate rejection is final, and only its text reaches the client
   assert.deepEqual([causes.filter((cause) => String(cause).includes(secret.message)).length, uncaught.length], [8, 2]);
 });
 
+test("a close waits for the work of old waitUntil calls, and reports the end of the grace period", async (t) => {
+  const errors = [], options = { gracePeriodMs: 50, onError: ({ message }) => errors.push(message) };
+  assert.throws(() => useRoomcast(new Server(), { nodes, gracePeriodMs: "5s" }), /`gracePeriodMs` is '5s'; expected/);
+  const io = await application(t, (_, { waitUntil }) => {
+    const { mock } = t.mock.method(Date, "now", () => 0);
+    void waitUntil(new Promise(() => undefined));
+    mock.restore();
+  }, options);
+  await io.close();
+  assert.match(errors.join(), /unfinished handlers; gracePeriodMs is 50/);
+});
+
 describe("in namespaces of their own", { concurrency: true }, () => {
   test("an adoption outlasts a failing middleware, and mutes only the handler itself", async (t) => {
     const first = await application(t, (io) => io.of("/adopted"), { adopt: true }), user = await client(t, "/adopted");
     const lines = heard(user, "line"), disconnects = heard(user, "disconnect");
+    await until(() => first.of("/adopted").sockets.size);
     await first.close();
     user.emit("line", "event");
     let failures = 2;
@@ -75,6 +90,67 @@ describe("in namespaces of their own", { concurrency: true }, () => {
     user.emit("line", "last");
     await until(() => lines.includes("last"));
     assert.deepEqual([lines.sort(), disconnects], [["event", "last", "loop", "timer"], []]);
+  });
+
+  test("an adoption mutes the callbacks of a plain handler that emit through its socket", async (t) => {
+    const first = await application(t, (io) => io.of("/plain"), { adopt: true });
+    const lines = [await client(t, "/plain"), await client(t, "/plain")].map((user) => heard(user, "line"));
+    await until(() => first.of("/plain").sockets.size === 2);
+    await first.close();
+    await application(t, (io) => io.of("/plain").on("connection", (socket) => {
+      void sleep(1).then(() => {
+        for (const target of [socket, socket.broadcast, socket.nsp.to(socket.id)]) target.emit("line", "joined");
+        const timer = globalThis.setInterval(() => {
+          globalThis.clearInterval(timer);
+          socket.broadcast.emit("line", "interval");
+          socket.nsp.emit("line", "last");
+        }, 1);
+      });
+    }), { adopt: true });
+    await until(() => lines.every(({ length }) => length >= 3));
+    for (const all of lines) assert.deepEqual(all.sort(), ["interval", "last", "last"]);
+  });
+
+  test("after its HTTP server has closed, a process can still broadcast, and then exits", async (t) => {
+    await application(t, (io) => io.of("/after-close"));
+    const counts = heard(await client(t, "/after-close"), "sockets"), child = await program(t, "http_closer.mjs");
+    await until(() => counts.length && child.exitCode !== null);
+    assert.deepEqual([counts, child.exitCode], [[1], 0]);
+  });
+
+  test("servers that share an HTTP server follow it through a failed listen, but a closed server stays closed", async (t) => {
+    const http = createServer(), taken = createServer(), served = [];
+    const start = (name, path) => application(t, (io) => {
+      io.attach(http, { path }).of(path).on("connection", () => served.push(name));
+    }, { waitForListen: true });
+    const old = await start("old", "/shared-a");
+    await start("other", "/shared-b");
+    await listen(taken.unref());
+    await once(http.listen(taken.address().port, "127.0.0.1"), "error");
+    await listen(http.close());
+    await old.close();
+    await start("new", "/shared-a");
+    await listen(http);
+    await client(t, "/shared-b");
+    for (let count = 0; count < 6; count++) await client(t, "/shared-a");
+    await until(() => served.length >= 7);
+    assert.deepEqual(new Set(served), new Set(["other", "new"]));
+  });
+
+  test("a proxied client cannot hold a closed HTTP server open", async (t) => {
+    const http = createServer(), agent = new Agent({ keepAlive: true, maxSockets: 1 });
+    t.after(() => agent.destroy());
+    await application(t, (io) => listen(io.attach(http).httpServer), { clients: ports[0] });
+    const url = `http://127.0.0.1:${http.address().port}/socket.io/?EIO=4&transport=polling`;
+    let isClosed = false;
+    // The connection is busy when the server closes, and it carries a handshake afterwards.
+    http.once("request", (_, response) => {
+      http.close(() => { isClosed = true; });
+      setTimeout(() => response.end(), 500);
+    });
+    const request = (to) => once(get(to, { agent }), "response").then(([response]) => response.resume(), () => undefined);
+    await request(new URL("/", url));
+    await until(() => request(url).then(() => isClosed || sleep(200)));
   });
 
   test("closing the HTTP server waits for handlers, and listening serves clients again", async (t) => {
@@ -107,19 +183,24 @@ describe("in namespaces of their own", { concurrency: true }, () => {
     assert.ok(hasFinished);
   });
 
-  test("the end of the grace period is reported", async (t) => {
-    assert.throws(() => useRoomcast(new Server(), { nodes, gracePeriodMs: "5s" }), /`gracePeriodMs` is '5s'; expected/);
-    const errors = [], options = { gracePeriodMs: 50, onError: ({ message }) => errors.push(message) };
-    await (await application(t, (_, { waitUntil }) => void waitUntil(new Promise(() => undefined)), options)).close();
-    assert.match(errors.join(), /unfinished handlers; gracePeriodMs is 50/);
-  });
-
   test("fetchSockets leaves a hung node while the stream is healthy", async (t) => {
     const balancer = await proxy(() => nodes[0]), io = await application(t, () => undefined, { nodes: [balancer.address] });
     balancer.silentConnects = 1;
     let sockets;
     void io.of("/empty").fetchSockets().then((found) => { sockets = found; });
     await until(() => sockets);
+  });
+
+  test("an abandoned connection to a hung node is closed", async (t) => {
+    const hung = createTcpServer().unref();
+    await listen(hung);
+    const node = new Node(`https://localhost:${hung.address().port}`, { nodes });
+    node.api.History({}, () => undefined);
+    const [socket] = await once(hung, "connection");
+    t.after(() => socket.destroy());
+    await once(socket.on("error", () => undefined), "data");
+    node.close();
+    await until(() => socket.destroyed);
   });
 
   for (const hangsAtStart of [true, false]) {

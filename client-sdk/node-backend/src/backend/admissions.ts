@@ -13,7 +13,7 @@ import { Connection, RETRY, type Decision } from "./connection.js";
 import { DataChanges, dataOf } from "./data.js";
 import { watchConnectionHandlers, withWatchedMiddlewares } from "./connecting.js";
 import type { Call, Link } from "./link.js";
-import { isDropped, quietly } from "./quiet.js";
+import { connectQuietly, disconnectQuietly, isDropped } from "./quiet.js";
 import { requestOf } from "./request.js";
 
 /** The numbers of `Admission.Recovery`. */
@@ -90,7 +90,7 @@ export class Admissions {
       const { type, id, data } = packet as { type: number; id?: number; data: unknown[] };
       const isKept = connection.isRecoverable && connection.placedAt && type === EVENT && id === undefined && !options?.volatile;
       if (connection.readyState === "open") write(packet, options);
-      else if (isKept && !isDropped(true)) connection.publish(encode(data), false);
+      else if (isKept && !isDropped(true, connection.sid)) connection.publish(encode(data), false);
     };
   }
 
@@ -198,7 +198,7 @@ export class Admissions {
       this.orphans.delete(sid);
       return await this.enter(admitted, link, connected) ? {} : { reconnect: {} };
     }
-    if (earlier) quietly("everything", () => { connections.remove(earlier, "transport close"); });
+    if (earlier) disconnectQuietly(() => { connections.remove(earlier, "transport close"); });
     this.orphans.set(sid, { connected, link });
     if (adopts && await this.adopt(sid)) return {};
     if (this.application.isHandingOver(link)) return { unread: {} };
@@ -267,7 +267,7 @@ export class Admissions {
       connection.place(rooms, data);
       pass();
     };
-    if (known) quietly("events", start);
+    if (known) connectQuietly(adopts ? sid : undefined, start);
     else start();
     return true;
   }

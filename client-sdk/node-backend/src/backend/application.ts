@@ -21,7 +21,7 @@ const LISTENER_MS = { max: 3000, step: 10 };
 
 /** A Socket.IO server whose clients are connected to Roomcast. */
 export class Application {
-  readonly engine = new Engine(() => { if (!this.closing) void this.close(() => Promise.resolve()); });
+  readonly engine = new Engine(() => { if (!this.closing || this.isPausing) void this.close(() => Promise.resolve()); });
   readonly guards: Guards;
   readonly uplink: Uplink;
   readonly connections = new Connections(this);
@@ -30,14 +30,18 @@ export class Application {
   startup: Startup;
   readonly recovers: boolean;
   readonly adopts: boolean;
-  /** The `async` listeners of all sockets, including sockets that have ended, and the work of `waitUntil`. */
+  /** The `async` listeners of all sockets, including sockets that have ended. */
   readonly listeners = new Activity("listeners");
+  /** The work of `waitUntil`. */
+  readonly declaredWork = new Activity("declared");
   /** The reads from the cluster that are in progress. */
   readonly reads = new Set<Promise<unknown>>();
   /** Whether the sockets that remain go to another process. */
   hasStopped = false;
   /** Pending from the start of a close until this process has left the cluster. */
   stopped = Promise.resolve();
+  /** Whether the close in progress belongs to `pause`. */
+  isPausing = false;
   private isReopening = false;
   /** The connections that were active in this turn of the event loop. */
   private readonly touched = new Set<Connection>();
@@ -69,8 +73,8 @@ export class Application {
   }
 
   /** Call this before the uplink connects, so that the first Hello already reports an immediate start. */
-  private createStartup(): Startup {
-    return new Startup(this.io, this.options.waitForListen, {
+  private createStartup(waitForListen = this.options.waitForListen): Startup {
+    return new Startup(this.io, waitForListen, {
       countGuards: () => this.guards.count,
       started: () => {
         this.uplink.namespaces.start();
@@ -93,7 +97,7 @@ export class Application {
   }
 
   close(closeServer: () => Promise<void>): Promise<void> {
-    this.isReopening = false;
+    this.isReopening = this.isPausing = false;
     if (this.closing) return this.closing.then(closeServer);
     this.startup.finish();
     let closed: Promise<void> | undefined;
@@ -101,6 +105,19 @@ export class Application {
     return this.closing = this.stopped.then(() => closed).finally(() => {
       clearInterval(this.sweeping);
       this.sweeping = undefined;
+    });
+  }
+
+  /** Stops like `close`, and then returns to the state before `listen()`: the server has no clients, but can still broadcast. */
+  pause(closeServer: () => Promise<void>): Promise<void> {
+    if (this.closing) return this.stopped;
+    const closing = this.close(closeServer);
+    this.isPausing = true;
+    return this.stopped = closing.then(async () => {
+      if (!this.isPausing) return this.uplink.close();
+      [this.closing, this.hasStopped, this.isPausing] = [undefined, false, false];
+      this.startup = this.createStartup(true);
+      this.uplink.reopen({ isBackground: true });
     });
   }
 
@@ -112,7 +129,7 @@ export class Application {
       if (this.closing !== closing || !this.isReopening) return;
       [this.closing, this.hasStopped] = [undefined, false];
       this.startup = this.createStartup();
-      this.uplink.reopen();
+      this.uplink.reopen({ isBackground: false });
       this.startup.watch();
     });
   }

@@ -202,7 +202,7 @@ export class Connection extends EventEmitter {
       const { message = "", data } = JSON.parse(packet.data) as { message?: unknown; data?: unknown };
       this.decide?.({ message: String(message), about: data === undefined ? "" : JSON.stringify(data) });
     } else if (!this.placedAt) this.early.push([packet, options]);
-    else if (this.isEnding || isDropped(packet.type === EVENT)) return;
+    else if (this.isEnding || isDropped(packet.type === EVENT, this.sid)) return;
     else if (packet.type === EVENT) this.sendEvent(packet, options);
     else if (packet.type === ACK) this.sendAck(packet);
     else if (packet.type === DISCONNECT) this.disconnect(false);

@@ -5,7 +5,7 @@ import type { Application } from "./application.js";
 import type { Connection } from "./connection.js";
 import { ExpiringMap } from "./expiring.js";
 import type { Link } from "./link.js";
-import { quietly } from "./quiet.js";
+import { disconnectQuietly } from "./quiet.js";
 import { listSockets } from "./remote.js";
 
 /** How long the nodes may pause while they confirm this process's sockets on a new stream. */
@@ -118,7 +118,7 @@ export class Connections {
     for (const connection of doubted) {
       if (this.confirming !== confirming || !connection.link.welcome || !this.unconfirmed.has(connection)) continue;
       // If the client is still connected, the events of its `disconnect` handlers would be untrue.
-      if (states?.get(connection.sid) ?? !states) quietly("everything", () => { this.remove(connection, "transport close"); });
+      if (states?.get(connection.sid) ?? !states) disconnectQuietly(() => { this.remove(connection, "transport close"); });
       else this.end(connection, "transport close");
     }
   }

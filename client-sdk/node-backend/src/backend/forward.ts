@@ -1,5 +1,5 @@
 import { request as ask, type IncomingMessage, type ServerResponse } from "node:http";
-import { connect } from "node:net";
+import { connect, type Server as Listener } from "node:net";
 import type { Duplex } from "node:stream";
 import type { GuardedEngine } from "./guards.js";
 
@@ -16,14 +16,16 @@ export class Passage {
   private readonly open = new Set<{ destroy: () => void }>();
   private readonly host: string;
   private readonly port: number;
+  private wasClosed = false;
 
-  constructor(engine: ListeningEngine, clients: string | undefined) {
+  constructor(engine: ListeningEngine, clients: string | undefined, private readonly listener: Listener | undefined) {
     const to = clients === undefined ? undefined : new URL(clients);
     this.host = to?.hostname ?? "";
     this.port = Number(to?.port ?? 80) || 80;
     const handle = engine.handleRequest.bind(engine), [cors] = engine.opts?.cors ? engine.middlewares ?? [] : [];
     engine.handleRequest = (request, response) => {
       if (!to) response.writeHead(503, { "content-type": "text/plain" }).end(NOWHERE);
+      else if (this.isClosed) response.destroy();
       // Without a query this is not a client's request, and Engine.IO rejects it.
       else if (!request.url?.includes("?")) handle(request, response);
       else if (!cors) this.pass(request, response, false);
@@ -33,13 +35,19 @@ export class Passage {
       });
     };
     engine.handleUpgrade = (request, socket, head) => {
-      if (to) this.upgrade(request, socket, head);
+      if (to && !this.isClosed) this.upgrade(request, socket, head);
       else socket.end("HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\n\r\n");
     };
   }
 
+  /** A keep-alive connection can still bring requests to a closed server, which would then never emit `close`. */
+  private get isClosed(): boolean {
+    return this.wasClosed && this.listener?.listening === false;
+  }
+
   /** Ends what goes through: its clients connect anew. */
   close(): void {
+    this.wasClosed = true;
     for (const one of this.open) one.destroy();
   }
 

@@ -2,14 +2,13 @@ import type { EventEmitter } from "node:events";
 import { types } from "node:util";
 import type { Socket } from "socket.io";
 import { ACK } from "../text.js";
-import { keepQuiet } from "./quiet.js";
 
 type Listener = (...args: unknown[]) => unknown;
 /** The private members with which Socket.IO runs the middlewares of `socket.use`. */
 interface Middlewares { fns: unknown[]; run: (event: unknown[], next: (error?: Error) => void) => void }
 
 /** Some work never ends, such as a middleware that drops an event. It is ignored this long after the latest start. */
-const PATIENCE_MS = { connecting: 3000, middlewares: 3000, listeners: 30_000 };
+const PATIENCE_MS = { connecting: 3000, middlewares: 3000, listeners: 30_000, declared: Infinity };
 /** How long the open acknowledgements of an ended socket count as work. A handler need not acknowledge at all. */
 const LAST_ACKS_MS = 3000;
 
@@ -85,7 +84,7 @@ export class Handlers {
         if (isOnce) socket.off(name, counted);
         const ends = [this.listeners.start(), this.allListeners.start()];
         try {
-          return await keepQuiet(listener.apply(socket, args));
+          return await listener.apply(socket, args);
         } finally {
           for (const end of ends) end();
         }

@@ -11,8 +11,8 @@ interface Emitting { emit: (name: string, ...args: unknown[]) => boolean }
 export class HttpServers {
   private readonly all = new Set<Listener>();
 
-  /** `stop` starts to close the application. */
-  constructor(private readonly application: Application, private readonly stop: () => void) {}
+  /** `stopped` runs after the clients have left. */
+  constructor(private readonly application: Application, private readonly stopped: () => Promise<void>) {}
 
   add(listener: Listener | undefined): void {
     if (!listener || this.all.has(listener)) return;
@@ -24,13 +24,18 @@ export class HttpServers {
     listener.close = (callback) => {
       if (!listener.listening) return close(callback);
       close(callback);
-      if (![...this.all].some(({ listening }) => listening)) this.stop();
-      return listener.once("listening", () => { application.reopen(); });
+      if (![...this.all].some(({ listening }) => listening)) void this.pause();
+      return listener;
     };
     listener.emit = (name: string, ...args: unknown[]) => {
       if (name !== "close" || !application.isClosing) return emit(name, ...args);
       void application.stopped.then(() => { process.nextTick(emit, name); });
       return true;
     };
+  }
+
+  private async pause(): Promise<void> {
+    await this.application.pause(this.stopped);
+    for (const listener of this.all) this.application.startup.watch(listener);
   }
 }

@@ -1,6 +1,6 @@
 import type { EventEmitter } from "node:events";
 import type { Namespace, Server, Socket } from "socket.io";
-import { AdapterEmitter, bridged } from "../bridge.js";
+import { AdapterEmitter, bridged, flushBridge } from "../bridge.js";
 import { warn } from "../nodes.js";
 import { BackendAdapter } from "./adapter.js";
 import { Application } from "./application.js";
@@ -39,17 +39,17 @@ export interface RoomcastHandle extends RoomcastBackend {
 export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandle {
   checkServer(io, options);
   if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");
-  const application = new Application(io, options);
+  const application = new Application(io, options), bridge = options.bridge ? new AdapterEmitter(options) : undefined;
   // The nodes limit the time for a connect. This timer only removes a client that they never connect.
   io.connectTimeout(45_000);
-  replaceEngine(application, options.clients);
+  replaceEngine(application, options.clients, bridge);
   servePatterns(application);
-  replaceAdapter(application, options);
+  replaceAdapter(application, bridge);
   const ready = () => {
     application.startup.request();
     return application.uplink.ready();
   };
-  const waitUntil = <T>(work: PromiseLike<T>) => Promise.resolve(work).finally(application.listeners.start());
+  const waitUntil = <T>(work: PromiseLike<T>) => Promise.resolve(work).finally(application.declaredWork.start());
   return { ready, flush: () => application.uplink.committed(), joinAfter, waitUntil };
 }
 
@@ -70,14 +70,14 @@ function servePatterns({ io, uplink: { namespaces } }: Application): void {
   }) as typeof io.of;
 }
 
-function replaceAdapter(application: Application, options: RoomcastOptions): void {
+function replaceAdapter(application: Application, bridge: AdapterEmitter | undefined): void {
   const { io } = application, before = [...io._nsps.values()].map((nsp) => [nsp, nsp.adapter] as const);
   const own = class extends BackendAdapter {
     constructor(nsp: Namespace) {
       super(nsp, application);
     }
   };
-  const adapter = options.bridge ? bridged(own, new AdapterEmitter(options), isDropped) : own;
+  const adapter = bridge ? bridged(own, bridge, isDropped) : own;
   const warnOfAdapter = () => { warn("roomcast: `io.adapter` has no effect, because useRoomcast provides the adapter"); };
   if (!["Adapter", "SessionAwareAdapter"].includes(io.adapter()?.name ?? "")) warnOfAdapter();
   io.adapter(adapter);
@@ -91,13 +91,15 @@ function replaceAdapter(application: Application, options: RoomcastOptions): voi
   }) as typeof io.adapter;
 }
 
-function replaceEngine(application: Application, clients: string | undefined): void {
+function replaceEngine(application: Application, clients: string | undefined, bridge: AdapterEmitter | undefined): void {
   const { io } = application, bind = io.bind.bind(io), close = io.close.bind(io), passages: Passage[] = [];
-  const closePassages = () => { for (const passage of passages) passage.close(); };
-  const httpServers = new HttpServers(application, () => void application.close(() => Promise.resolve().then(closePassages)));
+  const httpServers = new HttpServers(application, () => {
+    for (const passage of passages) passage.close();
+    return flushBridge(bridge);
+  });
   // An engine that listens itself would keep its clients in this process.
   io.bind = (engine) => {
-    passages.push(new Passage(engine as ListeningEngine, clients));
+    passages.push(new Passage(engine as ListeningEngine, clients, io.httpServer));
     application.guards.add(engine as GuardedEngine);
     httpServers.add(io.httpServer);
     application.startup.watch();
@@ -115,7 +117,7 @@ function replaceEngine(application: Application, clients: string | undefined): v
   io.close = async (callback) => {
     let failure: Error | undefined;
     await application.close(async () => {
-      closePassages();
+      for (const passage of passages) passage.close();
       failure = await new Promise((resolve) => { void close(resolve); });
     });
     callback?.(failure);

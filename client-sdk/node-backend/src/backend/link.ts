@@ -46,7 +46,8 @@ export class Link {
   private setReady: () => void = () => undefined;
   private readonly running: Promise<void>;
 
-  constructor(private readonly options: NodesOptions, private readonly handler: LinkHandler) {
+  /** A background link does not keep the process alive. */
+  constructor(private readonly options: NodesOptions, private readonly handler: LinkHandler, readonly isBackground = false) {
     for (const address of options.nodes) urlOf(address.trim());
     this.ready = new Promise((resolve) => { this.setReady = resolve; });
     this.running = this.run(new Nodes(options));
@@ -61,7 +62,7 @@ export class Link {
     await new Promise(setImmediate);
     for (let pause = REDIAL_PAUSE_MS.min; !this.isClosed; pause = Math.min(pause * 2, REDIAL_PAUSE_MS.max)) {
       if (await this.serve(nodes.dial())) pause = REDIAL_PAUSE_MS.min;
-      await sleep(pause * (0.5 + Math.random()));
+      await sleep(pause * (0.5 + Math.random()), undefined, { ref: !this.isBackground });
     }
   }
 
@@ -79,6 +80,7 @@ export class Link {
         else this.handler.notified?.(message);
       }
     });
+    if (this.isBackground) stream.unref();
     stream.write([{ hello: this.handler.hello() }]);
     const reason = await stream.ended, wasWelcomed = this.welcome !== undefined;
     this.stream = this.node = this.welcome = undefined;
@@ -141,6 +143,7 @@ export class Link {
       await within(GOODBYE_MS, this.running);
     }
     this.stream?.close("");
-    await this.running;
+    // The timer keeps the process alive for a background link.
+    await within(GOODBYE_MS, this.running);
   }
 }

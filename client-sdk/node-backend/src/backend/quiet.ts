@@ -1,11 +1,12 @@
 // Drops the operations of handlers that run although their client stays connected: `connection` for a socket that this
 // process takes over, and `disconnect` for a socket that goes to another process.
-import { AsyncLocalStorage } from "node:async_hooks";
+import { AsyncLocalStorage, executionAsyncResource } from "node:async_hooks";
+import type { BroadcastOptions } from "socket.io-adapter";
 
 interface Scope {
-  drops: "nothing" | "events" | "everything";
-  /** Whether the scope covers only the code that a handler awaits. */
-  isNarrow: boolean;
+  /** After the `connection` handlers have returned, only "own events" are dropped. */
+  drops: "nothing" | "own events" | "events" | "everything";
+  socket?: string | undefined;
 }
 
 const scopes = new AsyncLocalStorage<Scope>();
@@ -16,22 +17,22 @@ const MARKER = "roomcast:quiet";
 const marked = { [MARKER]: async (result: unknown) => await result }[MARKER];
 
 /**
- * Runs handlers, and drops their own operations for up to one second. A timer or loop that they start may serve other
- * sockets too, so its operations are carried out.
+ * Runs `connection` handlers, and drops their events for one second. Work that they start without awaiting it may serve other
+ * sockets too. It loses only the events that it emits through `socket`, and an interval loses none.
  */
-export function quietly(drops: "events" | "everything", run: () => void): void {
-  const scope = { drops, isNarrow: false };
+export function connectQuietly(socket: string | undefined, run: () => void): void {
+  const scope: Scope = { drops: "events", socket };
   try {
     enter(scope, run);
   } finally {
     // Socket.IO calls the `connection` handlers in the tick before this one.
-    process.nextTick(() => { scope.isNarrow = true; });
+    process.nextTick(() => { scope.drops = "own events"; });
   }
 }
 
-/** For the last handlers of a closed server. No other socket remains, so this also covers the work that they start. */
-export function quietlyAtClose(run: () => void): void {
-  enter({ drops: "everything", isNarrow: false }, run);
+/** Runs `disconnect` handlers. Their operations, and those of the work that they start, are dropped for one second. */
+export function disconnectQuietly(run: () => void): void {
+  enter({ drops: "everything" }, run);
 }
 
 function enter(scope: Scope, run: () => void): void {
@@ -41,13 +42,25 @@ function enter(scope: Scope, run: () => void): void {
 
 /** Takes the promise of an `async` handler. If the handler has started quietly, it stays quiet after its awaits. */
 export function keepQuiet(result: unknown): unknown {
-  return scopes.getStore()?.isNarrow === false ? marked(result) : result;
+  return scopes.getStore()?.drops === "events" ? marked(result) : result;
 }
 
-export function isDropped(isEvent: boolean): boolean {
+/** `target` is a socket's ID, or the options of a broadcast. */
+export function isDropped(isEvent: boolean, target?: string | BroadcastOptions): boolean {
   const scope = scopes.getStore();
-  if (!scope || scope.drops === "nothing" || (scope.drops === "events" && !isEvent)) return false;
-  return !scope.isNarrow || isAwaitedByHandler();
+  if (!scope || scope.drops === "nothing") return false;
+  if (scope.drops === "everything") return true;
+  return isEvent && (scope.drops === "events" || (namesSocket(target, scope) && !isInInterval()) || isAwaitedByHandler());
+}
+
+function namesSocket(target: string | BroadcastOptions | undefined, { socket }: Scope): boolean {
+  if (socket === undefined) return false;
+  if (typeof target !== "object") return target === socket;
+  return target.except?.has(socket) === true || (target.rooms.size === 1 && target.rooms.has(socket));
+}
+
+function isInInterval(): boolean {
+  return Boolean((executionAsyncResource() as { _repeat?: unknown })._repeat);
 }
 
 /** Everything that a handler starts inherits its scope. Only V8's asynchronous stack trace shows what the handler awaits. */

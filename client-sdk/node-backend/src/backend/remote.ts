@@ -77,7 +77,7 @@ async function readPage(uplink: Uplink, request: FetchSocketsRequest): Promise<P
     if (error?.metadata.get("roomcast-code")[0] === "namespace_moving") break;
     if (error && PERMANENT.has(error.code)) throw error;
     // Behind a load balancer, this connection can lead to a hung node while the stream is healthy.
-    if (uplink.link.node?.api === api) node.reconnect();
+    if (error?.code === status.DEADLINE_EXCEEDED && uplink.link.node?.api === api) node.reconnect();
     retryAt = performance.now() + retryPause(0, retryAfterOf(error));
   }
   return undefined;

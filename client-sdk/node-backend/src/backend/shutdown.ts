@@ -5,7 +5,7 @@ import { within } from "../sending.js";
 import type { Application } from "./application.js";
 import { Kind } from "./channel.js";
 import type { Connection } from "./connection.js";
-import { quietlyAtClose } from "./quiet.js";
+import { disconnectQuietly } from "./quiet.js";
 
 /** The default of the option `gracePeriodMs`. */
 const GRACE_PERIOD_MS = 10_000;
@@ -30,20 +30,21 @@ export async function shutDown(application: Application, closeServer: () => void
   await within(hadClients ? CLUSTER_MS : 0, uplink.committed());
   if (!application.adopts) await releaseClients(application);
   application.hasStopped = true;
-  const deadline = Date.now() + HANDLERS_MS, haveFinished = () => !application.listeners.isRunningSince(startedAt);
+  const deadline = Date.now() + HANDLERS_MS;
+  const haveFinished = () => !application.listeners.isRunningSince(startedAt) && !application.declaredWork.isRunning;
   await until(gracePeriodMs, () => haveFinished() && (Date.now() > deadline || connections.all().every((it) => !isBusy(it) || it.isEnding)));
   if (!haveFinished()) uplink.report(new RoomcastError("timeout", `the server closes with unfinished handlers; gracePeriodMs is ${String(gracePeriodMs)}`));
   await until(CLUSTER_MS, () => !uplink.outgoing.busy.size);
   // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
   for (const connection of connections.all()) {
     connection.storeData("background");
-    quietlyAtClose(() => { connections.remove(connection, SHUTTING_DOWN); });
+    disconnectQuietly(() => { connections.remove(connection, SHUTTING_DOWN); });
   }
   closeServer();
   const isIdle = () => !application.reads.size && uplink.operations.isDrained;
   await until(CLUSTER_MS, isIdle);
   if (hadClients) await sleep(LINGER_MS).then(() => until(CLUSTER_MS, isIdle));
-  await uplink.close();
+  await (application.isPausing ? uplink.leave() : uplink.close());
   for (const connection of [...admissions.entering.values()]) connection.closed("transport close");
   admissions.orphans.clear();
 }

@@ -32,9 +32,8 @@ export class Startup {
     setImmediate(() => { this.check(0); });
   }
 
-  /** Watches the HTTP server that was attached last, if there is one. */
-  watch(): void {
-    const listener = this.io.httpServer as Listener | undefined;
+  /** Watches an HTTP server, by default the one that was attached last. */
+  watch(listener = this.io.httpServer as Listener | undefined): void {
     if (!listener || this.isFinished || this.listeners.has(listener)) return;
     this.listeners.add(listener.on("listening", this.listening));
     if (listener.listening) this.listening();

@@ -27,6 +27,7 @@ export class Stream {
   readonly ended: Promise<string>;
   private readonly session: ClientHttp2Session;
   private readonly call: ClientHttp2Stream;
+  private readonly pinging: NodeJS.Timeout;
   private chunks: Buffer[] = [];
   private missingBytes = 0;
   private silentPings = 0;
@@ -50,9 +51,9 @@ export class Stream {
     session.on("error", fail);
     this.call.on("error", fail).on("response", readStatus).on("trailers", readStatus);
     this.call.on("data", (chunk: Buffer) => { this.read(chunk); }).on("end", () => { this.close(CLOSED); });
-    const pinging = setInterval(() => { this.ping(); }, PING_MS);
+    this.pinging = setInterval(() => { this.ping(); }, PING_MS);
     this.ended = new Promise((resolve) => this.call.on("close", () => {
-      clearInterval(pinging);
+      clearInterval(this.pinging);
       this.close(CLOSED);
       resolve(this.reason ?? "");
     }));
@@ -66,6 +67,12 @@ export class Stream {
   /** Sends messages in one write. */
   write(messages: readonly FromBackend[]): void {
     if (this.call.writable) this.call.write(encodeAll(messages));
+  }
+
+  /** Lets the process exit while the stream is open. */
+  unref(): void {
+    this.session.unref();
+    this.pinging.unref();
   }
 
   close(reason: string): void {

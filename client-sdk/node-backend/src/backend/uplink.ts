@@ -1,11 +1,12 @@
 import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import { report, RoomcastError } from "../errors.js";
 import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { Limits__Output } from "../protocol/roomcast/v1/Limits.js";
 import type { Registration } from "../protocol/roomcast/v1/Registration.js";
 import type { Report__Output } from "../protocol/roomcast/v1/Report.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
-import { eventBytes } from "../sending.js";
+import { eventBytes, within } from "../sending.js";
 import type { NamedEvent } from "../text.js";
 import { Outgoing } from "./channel.js";
 import { Link, type Call } from "./link.js";
@@ -31,6 +32,8 @@ const WINDOW = 4096;
 const EXTRA_STREAMS_MAX = 15;
 /** The most operations that wait for the cluster. Further events are reported as not sent. */
 const PENDING_MAX = 1_000_000;
+/** How long unfinished work on a background link keeps the process alive. */
+const BACKGROUND_MS = 5000, POLL_MS = 20;
 const VOLATILE = 1;
 
 /** This process's connection to the cluster. */
@@ -49,6 +52,7 @@ export class Uplink {
   private readonly name: string;
   private instance = "";
   private keys = 0;
+  private keepingAlive: Promise<void> | undefined;
 
   constructor(private readonly options: RoomcastOptions, private readonly handler: UplinkHandler) {
     this.name = options.name ?? "socket.io";
@@ -56,7 +60,7 @@ export class Uplink {
     this.link = this.connect();
   }
 
-  private connect(): Link {
+  private connect(isBackground = false): Link {
     let attempt = 0;
     this.instance = randomBytes(12).toString("base64url");
     return new Link(this.options, {
@@ -81,24 +85,34 @@ export class Uplink {
         this.operations.lost();
       },
       collect: () => this.collect(),
-    });
+    }, isBackground);
   }
 
   private collect(): FromBackend[] {
     this.handler.beforeWrite();
     const packets = this.outgoing.collect();
     if (this.isClosed && !this.link.welcome) this.operations.fail(() => true, "closed", "the server is closed");
+    if (this.link.isBackground) this.keepAlive();
     if (!this.link.welcome) return [];
     const messages = this.hasChannels ? packets : [];
     this.operations.collect(messages);
     return messages;
   }
 
+  private keepAlive(): void {
+    if (!this.operations.size) return;
+    this.keepingAlive ??= (async () => {
+      const deadline = Date.now() + BACKGROUND_MS;
+      while (this.operations.size && Date.now() < deadline) await sleep(POLL_MS);
+      this.keepingAlive = undefined;
+    })();
+  }
+
   /** Opens a stream for more namespaces. Returns false at the limit. */
   addStream(namespaces: Registration[]): boolean {
     if (this.extraLinks.length >= EXTRA_STREAMS_MAX) return false;
-    const welcomed = () => { this.handler.welcomed(link); };
-    const link = new Link(this.options, { hello: () => ({ name: this.name, namespaces }), welcomed, called: this.handler.called });
+    const welcomed = () => { this.handler.welcomed(link); }, { isBackground } = this.link;
+    const link = new Link(this.options, { hello: () => ({ name: this.name, namespaces }), welcomed, called: this.handler.called }, isBackground);
     this.extraLinks.push(link);
     return true;
   }
@@ -109,6 +123,7 @@ export class Uplink {
   }
 
   async ready(): Promise<void> {
+    if (this.link.isBackground) await within(BACKGROUND_MS, this.link.ready);
     await this.link.ready;
     await this.committed();
     await Promise.all(this.extraLinks.map(({ ready }) => ready));
@@ -153,15 +168,21 @@ export class Uplink {
     });
   }
 
-  async close(): Promise<void> {
+  close(): Promise<void> {
     this.isClosed = true;
+    return this.leave();
+  }
+
+  /** Ends the streams. Unless the uplink is closed, operations wait for `reopen`. */
+  async leave(): Promise<void> {
     await Promise.all([this.link, ...this.extraLinks.splice(0)].map((link) => link.close()));
     this.link.schedule();
   }
 
-  reopen(): void {
+  reopen({ isBackground }: { isBackground: boolean }): void {
     this.isClosed = false;
     this.namespaces.reset();
-    this.link = this.connect();
+    this.link = this.connect(isBackground);
+    this.link.schedule();
   }
 }
