@@ -37,6 +37,8 @@ const protocol = (grpc.loadPackageDefinition(fromJSON(descriptors, {
 
 /** grpc-js waits for the node to close an abandoned connection, which a hung node never does. Only the credentials see the socket. */
 function destroyAbandonedSockets(credentials: grpc.ChannelCredentials): void {
+  // A later version may lack this internal method.
+  if (typeof credentials._createSecureConnector !== "function") return;
   const create = credentials._createSecureConnector.bind(credentials);
   credentials._createSecureConnector = (...args) => {
     const connector = create(...args), connect = connector.connect.bind(connector), destroy = connector.destroy.bind(connector);

@@ -44,8 +44,6 @@ struct Shared {
     in_namespace: AtomicBool,
     /// Set when the node drains. The session closes as soon as the client loses nothing by it.
     draining: AtomicBool,
-    /// Whether the client was asked to close the connection.
-    asked_to_close: AtomicBool,
     /// The discriminant of the session's [`ClientKind`].
     client: AtomicU8,
     counters: Arc<Counters>,
@@ -94,7 +92,6 @@ impl SessionHandle {
             on_closed: Notify::new(),
             in_namespace: AtomicBool::new(false),
             draining: AtomicBool::new(false),
-            asked_to_close: AtomicBool::new(false),
             client: AtomicU8::new(ClientKind::Unjudged as u8),
             counters,
         }))
@@ -213,13 +210,12 @@ impl SessionHandle {
         self.request_drain();
     }
 
-    /// Makes the JavaScript client close the connection. Returns false for any other client, and
-    /// for one that was already asked.
+    /// Makes the JavaScript client close the connection. Returns false for any other client.
     ///
     /// A browser or a proxy drops what the client sends after a server's close. The client
     /// therefore gets a second OPEN packet, whose heartbeat deadline has already passed.
     pub(crate) fn ask_to_close(&self) -> bool {
-        if !self.client().is_javascript() || self.0.asked_to_close.swap(true, Relaxed) {
+        if !self.client().is_javascript() {
             return false;
         }
         let (sid, max_payload) = (self.sid().reveal(), limits::MAX_PAYLOAD_BYTES);

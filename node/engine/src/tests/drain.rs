@@ -100,3 +100,12 @@ async fn a_client_is_told_to_leave_after_its_backlog_or_at_the_deadline() {
         assert_eq!(start.elapsed().as_secs(), expected.as_secs());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_lets_a_client_close_first_that_a_deploy_has_already_asked_to() {
+    let rig = stock_rig().await;
+    rig.session.set_client(ClientKind::Browser);
+    assert!(rig.session.ask_to_close() && rig.session.request_drain());
+    sleep(ROUND_TRIP).await;
+    assert!(!rig.session.is_closed());
+}
