@@ -79,7 +79,7 @@ export class Process {
     const hasRun = (index, ...calls) => calls.every((call) => order.indexOf(call) <= index);
     // Socket.IO also admits clients without checks if a reachable server pauses.
     const pauses = order.map((call, index) => pausesAfter.includes(call) && !hasRun(index, "attach", "listen"));
-    // README.md, "Starting": by default, a server without an HTTP server starts with its first handler.
+    // client-sdk/node-backend/README.md, "Starting": by default, a server without an HTTP server starts with its first handler.
     if (pauses.some((pause, index) => pause && hasRun(index, "useRoomcast", "handlers") && !hasRun(index, "attach"))) waitForListen = true;
     for (const [index, call] of order.entries()) {
       SETUP[call](this, waitForListen);
