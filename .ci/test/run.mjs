@@ -48,11 +48,11 @@ function cpuSecondsIn(output) {
  * @param {Stage} stage
  * @param {boolean} isFirstLane
  */
-async function runStage({ target, about, after = [], flags = [] }, isFirstLane) {
+async function runStage({ target, about, after = [], flags = [], niceness = 10 }, isFirstLane) {
   for (const other of after) if (!results.has(other)) await once(finished, other);
   if (after.every((other) => results.get(other)?.word === "ok")) {
     if (isFirstLane) console.log(`== ${elapsed()} make ${target}: ${about}`);
-    const priority = isFirstLane ? [] : ["nice", "-n", "10"];
+    const priority = isFirstLane ? [] : ["nice", "-n", String(niceness)];
     const done = [...after, ...COVERED].flatMap((other) => ["-o", other]);
     const command = [...priority, "make", "--no-print-directory", ...done, ...flags, target];
     const { ok, output, seconds } = await run([...TIMED, ...command], { env, echo: isFirstLane });

@@ -9,6 +9,7 @@
  * @property {string} about
  * @property {string[]} [after] The stages that must have passed.
  * @property {string[]} [flags] Further arguments for make.
+ * @property {number} [niceness] Its priority outside the first lane. The default is 10.
  * @property {boolean} [prepares] Whether it only builds or installs.
  */
 
@@ -69,7 +70,8 @@ export const SUITES = {
       { target: "deny", about: "licences and sources of dependencies", after: INSTALLED },
       { target: "guard", about: "instruction counts of hot paths", after: BUILT },
       { target: "doc-tests", about: "the examples of the Rust documentation", after: BUILT },
-      { target: "verify", about: "formatting, lints and types", after: INSTALLED },
+      // The lints yield to the builds for which the first lane waits.
+      { target: "verify", about: "formatting, lints and types", after: INSTALLED, niceness: 19 },
       { target: "sim-check", about: "the deterministic simulation", after: ["sim-program"] },
     ],
   ],
