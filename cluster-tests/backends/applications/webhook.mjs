@@ -18,5 +18,11 @@ const server = createServer(async (request, response) => {
   const [status, body] = await json(request).then(handle).then((it) => [200, JSON.stringify(it)], (error) => [500, error.stack]);
   response.writeHead(status, { connection: server.listening ? "keep-alive" : "close" }).end(body);
 });
-process.on("SIGTERM", () => server.close(() => process.exit()));
+const sockets = [];
+server.on("connection", (socket) => sockets.push(socket));
+process.on("SIGTERM", () => {
+  server.close(() => process.exit());
+  // `close` would wait for a pooled connection that has never carried a request.
+  for (const socket of sockets) if (!socket.bytesRead) socket.destroy();
+});
 server.listen(Number(process.env.PORT), "127.0.0.1", () => query(`ready ${process.env.PORT}`));
