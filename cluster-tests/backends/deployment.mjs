@@ -6,9 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
+import { proxy } from "../../client-sdk/node-backend/test/proxy.mjs";
 import { database } from "./database.mjs";
-import { claimPorts, loadBalancer } from "./network.mjs";
 import { io } from "./packages.mjs";
+import { claimPorts } from "./ports.mjs";
 
 /** With this delay, a busy client always has events in flight. */
 const CLIENT_DELAY_MS = 25;
@@ -32,6 +33,7 @@ const responds = (port) => globalThis.fetch(`http://${at(port)}/readyz`).then(({
 export class Deployment {
   sockets = [];
   #children = [];
+  #streamNode;
   #folder = mkdtempSync(join(root, "deployment-"));
   #log = openSync(join(this.#folder, "log"), "a");
 
@@ -41,9 +43,12 @@ export class Deployment {
     it.db = await database();
     it.nodes = [1, 2, 3].map((id) => ({ id, client: ports.pop(), api: ports.pop(), peer: ports.pop(), isUp: true }));
     it.sparePorts = ports;
-    it.front = await loadBalancer(() => it.firstNode.client, CLIENT_DELAY_MS);
-    it.api = await loadBalancer(() => it.firstNode.api);
-    it.hooks = await loadBalancer(() => it.application?.port ?? ports[0]);
+    it.front = await proxy(() => at(it.firstNode.client), CLIENT_DELAY_MS);
+    it.api = await proxy(() => {
+      it.#streamNode = it.firstNode;
+      return at(it.#streamNode.api);
+    });
+    it.hooks = await proxy(() => at(it.application?.port ?? ports[0]));
     return it;
   }
 
@@ -54,7 +59,7 @@ export class Deployment {
 
   /** The node of the application's stream. Webhooks and embedded handlers have no stream, so any node will do. */
   get applicationNode() {
-    return this.nodes.find(({ api }) => api === this.api.lastTarget) ?? this.firstNode;
+    return this.#streamNode ?? this.firstNode;
   }
 
   get log() {
@@ -70,7 +75,7 @@ export class Deployment {
   }
 
   async startNode(node) {
-    node.process = this.#spawn([...this.kind.node(at(this.hooks.port)), "--mode", "development", "--groups", 1,
+    node.process = this.#spawn([...this.kind.node(this.hooks.address), "--mode", "development", "--groups", 1,
       "--node-id", node.id, "--data-dir", join(this.#folder, `node-${node.id}`), "--client-addr", at(node.client),
       "--api-addr", at(node.api), "--peer-addr", at(node.peer),
       "--initial-cluster", this.nodes.map(({ id, peer }) => `${id}=${at(peer)}`).join()]);
@@ -88,7 +93,7 @@ export class Deployment {
   /** Starts a process of the application, and returns the previous one. */
   async startApplication() {
     const previous = this.application, port = this.sparePorts.pop(), step = `ready ${port}`;
-    const started = this.#spawn(this.kind.application, { PORT: port, NODE_API: at(this.api.port) });
+    const started = this.#spawn(this.kind.application, { PORT: port, NODE_API: this.api.address });
     await until("the application is ready", () => this.db.count(step));
     this.application = Object.assign(started, { port });
     return previous;
@@ -96,7 +101,7 @@ export class Deployment {
 
   /** Returns an unmodified client. `seen` has everything that it received. */
   client(name, node = undefined, options = {}) {
-    const socket = io(`http://${at(node?.client ?? this.front.port)}`, {
+    const socket = io(`http://${node ? at(node.client) : this.front.address}`, {
       auth: { name }, query: { name }, forceNew: true, transports: ["websocket"], reconnectionDelayMax: 1000, ...options,
     });
     socket.seen = [];

@@ -38,7 +38,7 @@ async function startHandler({ db }, socket) {
 
 /** Returns a client whose session is on the last node, and whose WebSocket is tunnelled through the first. */
 async function tunnelled(it) {
-  const release = it.db.hold("admit tunnelled"), transportOptions = { websocket: { port: it.front.port } };
+  const release = it.db.hold("admit tunnelled"), transportOptions = { websocket: { port: it.front.address.split(":")[1] } };
   const socket = it.client("tunnelled", it.nodes.at(-1), { ...UNHURRIED, transports: ["polling", "websocket"], transportOptions });
   // A session cannot move during its admission.
   await until("the WebSocket is tunnelled", async () => {

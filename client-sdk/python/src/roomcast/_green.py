@@ -62,7 +62,7 @@ class Pool:
 
     def publish(self, node: str, request: api.PublishRequest, timeout: float) -> Published:
         """Raises `RoomcastError` or `NoHttp`."""
-        headers = {"content-type": "application/json", **dict(self._endpoints.metadata())}
+        headers = _http.headers(self._endpoints)
         try:
             published = self._post(node, _body(request), headers, max(timeout, TIMEOUT_MIN_S))
         except (OSError, http.client.HTTPException, ValueError, LookupError, _http.NotFromNode) as error:

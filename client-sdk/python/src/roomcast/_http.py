@@ -9,7 +9,7 @@ import ssl
 from urllib.parse import urlsplit
 
 from . import _retry
-from ._grpc import Tls
+from ._grpc import Endpoints, Tls
 from ._results import RoomcastError
 
 IDLE_MAX_S = 20
@@ -36,6 +36,10 @@ def connection(node: str, tls: Tls | None, timeout: float) -> http.client.HTTPCo
         return http.client.HTTPConnection(node, timeout=timeout)
     context = ssl.create_default_context(cafile=tls.ca_file)
     return http.client.HTTPSConnection(node, timeout=timeout, context=context)
+
+
+def headers(endpoints: Endpoints) -> dict[str, str]:
+    return {"content-type": "application/json", **dict(endpoints.metadata())}
 
 
 def response(opened: http.client.HTTPConnection) -> http.client.HTTPResponse:

@@ -61,7 +61,7 @@ class Connection:
         self._http = self._http or _http.connection(
             self._nodes[0], self._channel.endpoints.tls, SILENCE_MAX_S
         )
-        headers = {"content-type": "application/json", **dict(self._channel.endpoints.metadata())}
+        headers = _http.headers(self._channel.endpoints)
         if body is None:
             self._http.request("GET", path, headers=headers)
         else:
