@@ -1,6 +1,7 @@
 //! The node's access to its machine, and its telemetry. This crate contains no protocol logic.
 //!
 //! - `admission`: when new work may begin.
+//! - `cadence`: the instants at which a node does its periodic work.
 //! - `clock`: the wall clock.
 //! - `denials`: recently rejected clients, for diagnostics.
 //! - `edge`: sockets, threads and signals, which the simulation replaces.
@@ -19,6 +20,7 @@
 //! - `request`: one HTTP request on a connection of its own.
 //! - `shares`: each user's share of a common resource.
 //! - `shutdown`: cancellation and tracking of tasks.
+//! - `strand`: several futures in one task.
 //! - `tls`: certificates and TLS for every port.
 //! - `traces`: OpenTelemetry traces of events.
 //! - `write_timeout`: the timeout for writes to a client that does not read.
@@ -26,6 +28,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod admission;
+pub mod cadence;
 pub mod clock;
 pub mod denials;
 pub mod edge;
@@ -44,6 +47,7 @@ pub mod rates;
 pub mod request;
 pub mod shares;
 pub mod shutdown;
+pub mod strand;
 pub mod tls;
 pub mod traces;
 pub mod write_timeout;

@@ -24,7 +24,7 @@ use tonic::Status;
 
 use crate::api::{
     Config, Following, GroupStatus, ProposeError, ReadError, SnapshotError, StartError,
-    StateMachine, Timings,
+    StateMachine,
 };
 use crate::gateways::{Gateway, StatusReports};
 use crate::group::Group;
@@ -201,6 +201,7 @@ impl Consensus {
         let repaired = small_files::repair_at_start(&files).await;
         let rate = config.transfer_bytes_per_second;
         let peers = Peers::new(config.node_id, &config.initial_cluster, rate, memory);
+        let peers = peers.with_heartbeat(config.timings.heartbeat);
         let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
         peers.contacts.load(&config.data_dir);
         let generations = startup::begin_generation(&config, &files, stored.as_ref()).await?;
@@ -234,7 +235,7 @@ impl Consensus {
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
         catch_up::allow_elections(&local.generations.barrier, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());
-        spawn_tasks(&local, &wal, config.timings, &token);
+        spawn_tasks(&local, &wal, &token);
         let first = groups[0].clone();
         let watch = Prober {
             peers,
@@ -682,6 +683,13 @@ impl Consensus {
         }
     }
 
+    /// The instants of this node's heartbeats, at which its other periodic work should run too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cadence(&self) -> roomcast_platform::cadence::Cadence {
+        self.peers().cadence
+    }
+
     /// The epoch that a group's latest rollback requires. The log may already have it.
     #[must_use]
     #[doc(hidden)]
@@ -765,14 +773,23 @@ impl Consensus {
 }
 
 /// Starts the background tasks of a member whose groups have started.
-fn spawn_tasks(local: &Arc<LocalNode>, wal: &Wal, timings: Timings, stop: &CancellationToken) {
+fn spawn_tasks(local: &Arc<LocalNode>, wal: &Wal, stop: &CancellationToken) {
     let writes = local.writes.clone();
     edge::spawn(other_cluster::watch(local.clone(), stop.clone()));
-    edge::spawn(space::watch(wal.clone(), writes, stop.clone()));
+    edge::spawn(space::watch(
+        wal.clone(),
+        writes,
+        local.peers.cadence,
+        stop.clone(),
+    ));
     edge::spawn(catch_up::watch(local.clone(), wal.clone(), stop.clone()));
     edge::spawn(repair::watch(local.clone(), wal.clone(), stop.clone()));
     edge::spawn(members::watch(local.clone(), stop.clone()));
-    edge::spawn(ticker::run(local.started().to_vec(), timings, stop.clone()));
+    edge::spawn(ticker::run(
+        local.started().to_vec(),
+        local.peers.cadence,
+        stop.clone(),
+    ));
 }
 
 /// Starts all groups. If one fails, the others are stopped again.

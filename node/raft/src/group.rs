@@ -16,6 +16,7 @@ use openraft::storage::Snapshot;
 use openraft::{Instant as _, Raft, ServerState};
 use parking_lot::Mutex;
 use roomcast_platform::files::DirectoryWrites;
+use roomcast_platform::strand::Strand;
 use roomcast_platform::{edge, probe};
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::{oneshot, watch};
@@ -135,7 +136,8 @@ impl Group {
             format!("group {id} to replay its log: entry {applied} of {end}")
         };
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
-        let raft = progress::with_progress(&peers.waits, replayed, raft).await;
+        let strand = Strand::default();
+        let raft = progress::with_progress(&peers.waits, replayed, strand.scope(raft)).await;
         let raft = raft.map_err(|e| failed(&e))?;
         // After this call the metrics have the membership of the log.
         raft.with_raft_state(|_| ()).await.map_err(|e| failed(&e))?;
@@ -149,7 +151,7 @@ impl Group {
             stopping: stopping.clone(),
             on_fatal: config.on_fatal.clone(),
         };
-        edge::spawn(publisher.run(raft.metrics()));
+        strand.spawn(Box::pin(publisher.run(raft.metrics())));
         Ok(Self {
             id,
             state,
@@ -433,9 +435,9 @@ impl Group {
     /// The voters and their addresses.
     pub(crate) fn voters(&self) -> Vec<(NodeId, String)> {
         let membership = self.stored_membership();
-        let voters: Vec<NodeId> = membership.voter_ids().collect();
+        let configs = membership.get_joint_config();
         let mut members = self.members();
-        members.retain(|(id, _)| voters.contains(id));
+        members.retain(|(id, _)| configs.iter().any(|voters| voters.contains(id)));
         members
     }
 

@@ -4,6 +4,7 @@
 //! - `consensus`: [`Consensus`], the handle to all groups.
 //! - `group`: one Raft group.
 //! - `status`: derives a group's status from openraft's metrics.
+//! - `runtime`: runs openraft's tasks in strands.
 //! - `ticker`: triggers the heartbeats of all groups together.
 //! - `history`: reads and backfills entries from other members.
 //! - `absence`: establishes that no member has an entry.
@@ -54,6 +55,7 @@ pub mod peers;
 mod progress;
 mod repair;
 mod rules;
+mod runtime;
 mod safety;
 mod service;
 mod settings;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_platform::edge::is_planted;
@@ -20,13 +21,15 @@ use crate::gateways::Feed;
 use crate::group::Group;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
-use crate::network::heartbeat::report_disk;
+use crate::network::heartbeat::{UNANSWERED_MAX, report_disk};
 use crate::network::promises;
-use crate::peers::{AppendStream, CopyStream, FollowStream, RaftHandler, SnapshotStream};
+use crate::peers::{AppendStream, CopyStream, FollowStream, Peers, RaftHandler, SnapshotStream};
 use crate::repair;
+use crate::safety::generation::Generations;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
 use crate::transfer::Incoming;
+use crate::types::TypeConfig;
 use crate::wal::Wal;
 
 fn in_doubt() -> Status {
@@ -55,6 +58,35 @@ fn reject_own_vote(group: &Group, vote: Option<pb::Vote>) -> Result<(), Status> 
 
 fn second_leader() -> Status {
     Status::unavailable("this node has followed another leader in the same term")
+}
+
+/// Checks whether this node may pass entries or a heartbeat to a group.
+fn admit_append(
+    peers: &Peers,
+    generations: &Generations,
+    group: &Group,
+    request: pb::AppendRequest,
+) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+    peers.check(request.header.as_ref())?;
+    if request.group != group.id {
+        return Err(Status::invalid_argument(
+            "all appends on a stream must belong to the same group",
+        ));
+    }
+    reject_own_vote(group, request.vote)?;
+    space::admit(&group.wal, group.id, &request.entries)?;
+    if !generations.barrier.accepts_entries() {
+        return Err(in_doubt());
+    }
+    let mut request = append_from_wire(request)?;
+    if is_planted("deliver-before-commit") {
+        let last = request.entries.last().map(|entry| entry.log_id);
+        request.leader_commit = request.leader_commit.max(last);
+    }
+    match group.may_follow(&request.vote) {
+        true => Ok(request),
+        false => Err(second_leader()),
+    }
 }
 
 /// The first error in a request stream. It ends that stream and is sent as the last response.
@@ -108,28 +140,7 @@ impl RaftHandler for LocalNode {
         let requests = stream::once(async { Ok(first) }).chain(rest);
         let requests = paced(requests, group.wal.clone(), peers.memory.log_queue_bytes());
         let requests = tokio_stream::StreamExt::map_while(requests, move |item| {
-            let request = item.and_then(|request: pb::AppendRequest| {
-                peers.check(request.header.as_ref())?;
-                if request.group != id {
-                    return Err(Status::invalid_argument(
-                        "all appends on a stream must belong to the same group",
-                    ));
-                }
-                reject_own_vote(&follower, request.vote)?;
-                space::admit(&follower.wal, follower.id, &request.entries)?;
-                if !generations.barrier.accepts_entries() {
-                    return Err(in_doubt());
-                }
-                let mut request = append_from_wire(request)?;
-                if is_planted("deliver-before-commit") {
-                    let last = request.entries.last().map(|entry| entry.log_id);
-                    request.leader_commit = request.leader_commit.max(last);
-                }
-                match follower.may_follow(&request.vote) {
-                    true => Ok(request),
-                    false => Err(second_leader()),
-                }
-            });
+            let request = item.and_then(|it| admit_append(&peers, &generations, &follower, it));
             record_fault(&at_input, request)
         });
         let responses = group.raft.stream_append(requests);
@@ -152,8 +163,31 @@ impl RaftHandler for LocalNode {
         let responses = responses.chain(fault).boxed();
         Ok(match has_entries {
             true => responses,
-            false => report_disk(responses, group.log.clone(), group.wal.clone(), reads_lag),
+            false => {
+                let report = move |response| report_disk(response, &group, reads_lag).map(Ok);
+                responses
+                    .map_ok(report)
+                    .try_buffered(UNANSWERED_MAX)
+                    .boxed()
+            }
         })
+    }
+
+    async fn on_heartbeat(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
+        if !request.entries.is_empty() {
+            return Err(Status::invalid_argument("a heartbeat must have no entries"));
+        }
+        let group = self.group(request.group)?;
+        reject_if_leading_alone(group)?;
+        let request = admit_append(&self.peers, &self.generations, group, request)?;
+        let term = request.vote.leader_id.term;
+        let outcome = group.raft.append_entries(request).await;
+        let outcome = outcome.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+        if let Ok(last) = outcome {
+            promises::entries(group.id, term, last);
+            group.heard.now();
+        }
+        Ok(report_disk(outcome_to_wire(outcome), group, true).await)
     }
 
     async fn on_vote(

@@ -36,7 +36,16 @@ pub(crate) struct StatusPublisher {
 
 /// Returns when the leader's lease ends, or `None` for a sole voter.
 pub(crate) fn lease_end(metrics: &RaftMetrics<TypeConfig>, lease: Duration) -> Option<Instant> {
-    if metrics.membership_config.voter_ids().count() == 1 {
+    // This runs for every change of the metrics, and `voter_ids` would build three sets.
+    let mut voters = metrics
+        .membership_config
+        .get_joint_config()
+        .iter()
+        .flatten();
+    if voters
+        .next()
+        .is_some_and(|first| voters.all(|id| id == first))
+    {
         return None;
     }
     // A lease that no quorum has acknowledged counts as expired.

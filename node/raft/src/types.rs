@@ -28,6 +28,7 @@ openraft::declare_raft_types!(
         LeaderId = leader_id_std::LeaderId<u64, NodeId>,
         Payload = Payload,
         Entry = LogEntry,
+        AsyncRuntime = crate::runtime::Runtime,
 );
 
 pub(crate) type LeaderId = leader_id_std::LeaderId<u64, NodeId>;

@@ -96,7 +96,7 @@ async fn run(cluster: Arc<Cluster>, mut recorded: u64) {
                 Err(error) => tracing::debug!(%error, "cannot record the size of the state"),
             }
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        cluster.consensus().cadence().sleep(CHECK_INTERVAL).await;
     }
 }
 

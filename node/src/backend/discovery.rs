@@ -22,14 +22,14 @@ use super::tunnel::Tunnel;
 /// Subscribes to every other node, including new ones, until the node stops.
 pub(super) async fn run(hub: Arc<Hub>) {
     let mut followed: HashMap<NodeId, JoinHandle<()>> = HashMap::new();
-    let mut every = tokio::time::interval(limits::BACKEND_MEMBERS_EVERY);
+    let cadence = hub.cluster.consensus().cadence();
     loop {
-        every.tick().await;
         followed.retain(|_, task| !task.is_finished());
         for node in hub.cluster.other_nodes() {
             let start = || edge::spawn(follow(Arc::clone(&hub), node));
             followed.entry(node).or_insert_with(start);
         }
+        cadence.sleep(limits::BACKEND_MEMBERS_EVERY).await;
     }
 }
 

@@ -152,14 +152,14 @@ impl GatewayWatch {
         let observe = async {
             loop {
                 self.observe(cluster);
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                cluster.consensus().cadence().sleep(CHECK_INTERVAL).await;
             }
         };
         let poll = async {
             loop {
                 self.probe_new_gateways(cluster).await;
                 self.poll_members(cluster).await;
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                cluster.consensus().cadence().sleep(CHECK_INTERVAL).await;
             }
         };
         tokio::join!(observe, poll);

@@ -29,11 +29,9 @@ pub(crate) async fn run(
     });
     metrics::build_info(env!("CARGO_PKG_VERSION")).set(1.0);
     metrics::memory_max_bytes().set(cluster.memory().limit() as f64);
-    let mut every = tokio::time::interval(EVERY);
     let mut leaders = vec![None; cluster.groups().len()];
     let mut measured = BTreeSet::new();
     for tick in (0..STATE_TICKS).cycle() {
-        every.tick().await;
         if tick == 0 {
             states(&cluster);
             super::hidden_events::sample(&cluster);
@@ -45,6 +43,7 @@ pub(crate) async fn run(
         groups(&cluster, &mut leaders);
         round_trips(&cluster, &mut measured);
         recorder.run_upkeep();
+        cluster.consensus().cadence().sleep(EVERY).await;
     }
 }
 

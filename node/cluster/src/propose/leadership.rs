@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_platform::clock::unix_ms;
@@ -368,12 +369,11 @@ impl Leadership {
     }
 
     async fn run_checks(&self) {
-        let mut interval = tokio::time::interval(CHECK_INTERVAL);
-        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut pause = None;
         let (mut acted, mut limited) = (None, None);
         let mut statuses = self.consensus.watch(self.group);
         loop {
-            interval.tick().await;
+            OptionFuture::from(pause.take()).await;
             let now = self.clock.lock().sample();
             let status = self.consensus.status(self.group);
             if !status.leading {
@@ -386,6 +386,7 @@ impl Leadership {
                 }
                 continue;
             }
+            pause = Some(self.consensus.cadence().sleep(CHECK_INTERVAL));
             self.leads.notify_one();
             self.admission.expire_grants();
             if self.replica.read(GroupState::has_backlog) {

@@ -77,7 +77,7 @@ pub(crate) async fn run(local: Arc<LocalNode>, replicas: Vec<WholeReplica>) {
             || (has_everything(&local) && local.consensus.store_received_entries().await);
         is_complete = is_stored && has_everything(&local);
         local.consensus.set_complete(is_complete);
-        tokio::time::sleep(pause).await;
+        local.consensus.cadence().sleep(pause).await;
     }
 }
 

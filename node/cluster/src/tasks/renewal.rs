@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use roomcast_platform::edge;
 use roomcast_proto::peer::{self, RenewRequest};
-use roomcast_raft::peers::Class;
 use roomcast_types::ids::NodeId;
 use tokio::time::Instant;
 
@@ -16,8 +15,8 @@ use crate::group::{Group, lease_length};
 use crate::local::LocalNode;
 use crate::propose::lease::Renewal;
 
-/// How often leases are renewed and checked.
-const RENEW_INTERVAL: Duration = Duration::from_millis(500);
+/// How often leases are renewed and checked. By default, it rounds to three heartbeats: 450 ms.
+const RENEW_INTERVAL: Duration = Duration::from_millis(400);
 /// After this long without a renewal, a gateway suspects that its upstream replica is partitioned.
 /// It still has time to switch to another replica before the lease expires.
 const SUSPECT_AFTER: Duration = Duration::from_millis(1500);
@@ -26,11 +25,8 @@ const RENEW_DEADLINE: Duration = Duration::from_millis(1500);
 
 /// Runs until the node stops.
 pub(crate) async fn run(local: Arc<LocalNode>, balancer: Arc<LeaderBalancer>) {
-    let mut every = tokio::time::interval(RENEW_INTERVAL);
-    every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut has_warned = false;
     loop {
-        every.tick().await;
         for group in &local.groups {
             let level = group.feature_level();
             if level > local.supported_level && !has_warned {
@@ -54,6 +50,7 @@ pub(crate) async fn run(local: Arc<LocalNode>, balancer: Arc<LeaderBalancer>) {
             }
         }
         renew_all(&local, &balancer);
+        local.consensus.cadence().sleep(RENEW_INTERVAL).await;
     }
 }
 
@@ -104,9 +101,6 @@ async fn renew_at(
     groups: Vec<Arc<Group>>,
 ) {
     let peers = local.consensus.peers();
-    let Some(mut client) = peers.client(leader, Class::Control) else {
-        return;
-    };
     let lease = |group: &Arc<Group>| peer::Lease {
         group: group.id,
         incarnation: group.pending.incarnation(),
@@ -122,7 +116,7 @@ async fn renew_at(
         state_capacity: peers.memory.state_bytes() as u64,
     };
     let sent = Instant::now();
-    let response = tokio::time::timeout(RENEW_DEADLINE, client.renew(request)).await;
+    let response = tokio::time::timeout(RENEW_DEADLINE, peers.renew(leader, request)).await;
     let Ok(Ok(response)) = response else {
         tracing::debug!(leader, "the leader did not respond to a lease renewal");
         return;
@@ -130,7 +124,7 @@ async fn renew_at(
     let peer::RenewResponse {
         renewed,
         refuses_events,
-    } = response.into_inner();
+    } = response;
     // In the leader's message, "this node" means the leader.
     let refuses_events = refuses_events.replace("this node's", &format!("node {leader}'s"));
     let refuses = Some(refuses_events).filter(|reason| !reason.is_empty());

@@ -222,6 +222,10 @@ impl RaftHandler for GatewayHandler {
         Err(no_log())
     }
 
+    async fn on_heartbeat(&self, _: pb::AppendRequest) -> Result<pb::AppendResponse, Status> {
+        Err(no_log())
+    }
+
     async fn on_vote(
         &self,
         _from: NodeId,

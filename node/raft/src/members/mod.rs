@@ -473,7 +473,7 @@ impl Group {
         Membership {
             // In a joint configuration, the last set is the target.
             voters: configs.last().cloned().unwrap_or_default(),
-            committed_voters: committed.voter_ids().filter(in_all).collect(),
+            committed_voters: committed.membership().voter_ids().filter(in_all).collect(),
             nodes: effective.nodes().map(address).collect(),
             is_settled: is_committed && configs.len() == 1,
         }

@@ -49,12 +49,10 @@ pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
             let pending = u32::try_from(pending(&memberships(&local)).len()).unwrap_or(u32::MAX);
             roomcast_platform::metrics::membership_change_pending().set(f64::from(pending));
             let is_idle = pending == 0 && local.leaving.lock().is_empty();
-            sleep(if is_idle {
-                CHECK_EVERY
-            } else {
-                CHECK_DURING_CHANGE
-            })
-            .await;
+            match is_idle {
+                true => local.peers.cadence.sleep(CHECK_EVERY).await,
+                false => sleep(CHECK_DURING_CHANGE).await,
+            }
         }
     };
     let all = async {

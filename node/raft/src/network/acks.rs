@@ -12,8 +12,9 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt, stream};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use parking_lot::{Mutex, MutexGuard};
+use roomcast_platform::cadence::Cadence;
 use roomcast_types::limits;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use crate::settings::APPEND_TIMEOUT;
 use crate::types::{LogId, TypeConfig};
@@ -42,7 +43,7 @@ impl LastAck {
 /// and only while the follower owes one, so an idle stream stays open. It grows with the bytes that
 /// the follower has to receive and write.
 #[derive(Debug)]
-pub(crate) struct PendingAcks(Mutex<Ends>);
+pub(crate) struct PendingAcks(Mutex<Ends>, Cadence);
 
 #[derive(Debug)]
 struct Ends {
@@ -63,14 +64,17 @@ impl Ends {
 }
 
 impl PendingAcks {
-    pub(crate) fn new() -> Self {
-        Self(Mutex::new(Ends {
-            sent: None,
-            acknowledged: None,
-            sizes: VecDeque::new(),
-            is_finished: false,
-            since: Instant::now(),
-        }))
+    pub(crate) fn new(cadence: Cadence) -> Self {
+        Self(
+            Mutex::new(Ends {
+                sent: None,
+                acknowledged: None,
+                sizes: VecDeque::new(),
+                is_finished: false,
+                since: Instant::now(),
+            }),
+            cadence,
+        )
     }
 
     /// Records each append when the transport takes it, and the end of the stream.
@@ -136,7 +140,7 @@ impl PendingAcks {
             } else {
                 APPEND_TIMEOUT / 4
             };
-            match timeout(step, response.as_mut()).await {
+            match timeout_at(self.1.after(step), response.as_mut()).await {
                 Ok(response) => return Some(response),
                 Err(_) if self.is_late() => return None,
                 Err(_) if is_owed => meanwhile(),
@@ -177,7 +181,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_large_append_gets_more_time() {
-        let (pending, mut large) = (PendingAcks::new(), append(5, 6));
+        let (pending, mut large) = (PendingAcks::new(Cadence::new(CHECK_EVERY)), append(5, 6));
         large.entries[0].content = Content::Command(vec![0; 1 << 20].into());
         pending.sent(&large);
         pending.sent(&append(6, 7));
@@ -200,7 +204,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_waits_for_its_first_append_and_for_entries_but_not_for_commits() {
-        let pending = PendingAcks::new();
+        let pending = PendingAcks::new(Cadence::new(CHECK_EVERY));
         pending.sent(&append(5, 5));
         assert!(gives_up(&pending).await, "the first one");
         pending.acknowledged(Some(log_id(1, 5)));
@@ -218,7 +222,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_follower_that_does_not_end_a_finished_stream_times_out() {
-        let pending = Arc::new(PendingAcks::new());
+        let pending = Arc::new(PendingAcks::new(Cadence::new(CHECK_EVERY)));
         let mut appends = pending.clone().track(stream::iter([append(5, 7)]));
         appends.next().await.unwrap();
         pending.acknowledged(Some(log_id(1, 7)));

@@ -1,7 +1,7 @@
 //! The client side of Raft: openraft's network traits over tonic.
 //!
-//! Appends are pipelined on one stream per peer and group, and heartbeats on another. Votes and
-//! snapshots use separate connections.
+//! Appends are pipelined on one stream per peer and group. Heartbeats, votes and snapshots use
+//! separate connections.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::convert::{
     append_to_wire, log_id_to_wire, outcome_from_wire, vote_response_from_wire, vote_to_wire,
 };
 use crate::network::acks::PendingAcks;
-use crate::network::heartbeat::{HeartbeatStream, LaggingDisks};
+use crate::network::heartbeat::{Heartbeats, LaggingDisks};
 use crate::network::lent::lend;
 use crate::peers::{Class, Peers};
 use crate::safety::generation::Generations;
@@ -63,7 +63,7 @@ pub(crate) struct GroupClient {
     target: NodeId,
     /// Whether the client carries entries, heartbeats or snapshots.
     class: Class,
-    heartbeats: HeartbeatStream,
+    heartbeats: Heartbeats,
     lagging_disks: Arc<LaggingDisks>,
     vote_timeout: Duration,
     transfers: Arc<OutgoingSnapshots>,
@@ -88,7 +88,7 @@ impl Network {
             group: self.group,
             target,
             class,
-            heartbeats: HeartbeatStream::default(),
+            heartbeats: Heartbeats::new(),
             lagging_disks: self.lagging_disks.clone(),
             vote_timeout: self.vote_timeout,
             transfers: self.transfers.clone(),
@@ -242,7 +242,7 @@ impl GroupClient {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let pending = Arc::new(PendingAcks::new());
+        let pending = Arc::new(PendingAcks::new(self.peers.cadence));
         let (header, group) = (self.peers.header(self.target), self.group);
         // openraft purges nothing that an open stream needs. A stream that cannot pass a damaged
         // entry therefore fails, and the follower receives a snapshot after the purge.

@@ -1,164 +1,140 @@
-//! Heartbeats of one group to one node, over one call that stays open: a call for each would cost
-//! several times as much, and an idle cluster does nothing else.
+//! Decides what openraft learns about the heartbeats of one group to one node.
 //!
-//! openraft sends one heartbeat at a time, so the leader's lease would have to outlast two round
-//! trips and one interval. Here each heartbeat ends after one interval, and they are pipelined: if
-//! the response to the current one is slow, a recent response to an earlier one is reported.
-//! The leader's lease then runs from about the time at which a response arrived. That is safe
-//! because the lease only decides when a leader stops accepting work. Nothing may take the
-//! lease or a heartbeat as proof of leadership, as openraft's linearizable reads do.
+//! openraft sends one heartbeat at a time, and expects a response to each. Here a recent response
+//! to an earlier heartbeat can stand in for it, in two cases:
+//!
+//! - The response arrives late. Otherwise the leader's lease would have to outlast two round trips.
+//! - The node has just sent a request of its own, so it is alive. It then responds only to every
+//!   third heartbeat, and to any that it rejects.
+//!
+//! That is safe because the leader's lease only decides when it stops accepting work. Nothing may
+//! take the lease or a heartbeat as proof of leadership, as openraft's linearizable reads do.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryFutureExt};
 use parking_lot::Mutex;
 use roomcast_platform::edge::is_planted;
+use roomcast_platform::probe;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::append_response::Outcome;
 use roomcast_types::ids::NodeId;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout, timeout_at};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status};
+use tokio::time::{Instant, timeout};
+use tonic::Status;
 
-use crate::peers::{Class, Peers};
-use crate::storage::log_store::LogStore;
-use crate::wal::Wal;
+use crate::group::Group;
+use crate::peers::{Peers, Receipt};
 
-/// Heartbeats that may be in flight. With more, the call is considered stuck and is replaced.
-const UNANSWERED_MAX: usize = 8;
+/// The heartbeats of one group whose responses can be pending.
+pub(crate) const UNANSWERED_MAX: usize = 16;
 /// The response to a heartbeat older than this does not show that the node still follows.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
-type Responses = BoxStream<'static, Result<pb::AppendResponse, Status>>;
+type Response = Result<pb::AppendResponse, Status>;
 
-/// The open call, if there is one.
-#[derive(Default)]
-pub(crate) struct HeartbeatStream(Option<Call>);
-
-struct Call {
-    requests: mpsc::Sender<pb::AppendRequest>,
-    /// Never locked: the mutex only makes the stream `Sync`, which openraft requires.
-    responses: Mutex<Responses>,
-    /// Heartbeats whose responses have not been read, oldest first.
-    unanswered: VecDeque<Sent>,
+/// The heartbeats of one leader to one node.
+pub(crate) struct Heartbeats {
+    sender: mpsc::Sender<Receipt>,
+    receipts: mpsc::Receiver<Receipt>,
+    /// The last response if it was a success, and when its heartbeat was sent.
+    confirmed: Option<(Instant, pb::AppendResponse)>,
+    /// When a success was last assumed. The receipts of earlier heartbeats must not count again.
+    assumed_at: Option<Instant>,
 }
 
-struct Sent {
-    at: Instant,
-    prev_log_id: Option<pb::LogId>,
-}
+impl Heartbeats {
+    pub(crate) fn new() -> Self {
+        let (sender, receipts) = mpsc::channel(UNANSWERED_MAX);
+        Self {
+            sender,
+            receipts,
+            confirmed: None,
+            assumed_at: None,
+        }
+    }
 
-impl HeartbeatStream {
-    /// Sends a heartbeat and waits for its response, or, after half of `interval`, for the response
-    /// to any recent heartbeat. Fails after `interval`, and leaves the heartbeat in flight.
+    /// Sends a heartbeat. Fails after `interval`, and leaves the heartbeat in flight.
     pub(crate) async fn send(
         &mut self,
         peers: &Peers,
         target: NodeId,
         heartbeat: pb::AppendRequest,
         interval: Duration,
-    ) -> Result<pb::AppendResponse, Status> {
-        let call = match self.0.take().filter(Call::is_open) {
-            Some(call) => call,
-            None => Call::open(peers, target)?,
-        };
-        let response = timeout(interval, self.0.insert(call).send(heartbeat, interval / 2)).await;
-        let response =
-            response.map_err(|_| Status::deadline_exceeded("the heartbeat timed out"))?;
-        // After a rejection the other end sends nothing more.
-        if !response.as_ref().is_ok_and(is_success) {
-            self.0 = None;
-        }
-        response
-    }
-}
-
-impl Call {
-    /// Opening takes a round trip, so it is part of the stream and outlives the first heartbeat.
-    fn open(peers: &Peers, target: NodeId) -> Result<Self, Status> {
-        let mut client = peers.try_client(target, Class::Control)?;
-        let (requests, queued) = mpsc::channel(UNANSWERED_MAX);
-        let opened = async move { client.append(ReceiverStream::new(queued)).await };
-        let responses = opened.map_ok(Response::into_inner).try_flatten_stream();
-        Ok(Self::new(requests, responses.boxed()))
+    ) -> Response {
+        let is_alive = peers.contacts.is_heard_within(target, interval * 5 / 4);
+        let (prev_log_id, receipts) = (heartbeat.prev_log_id, self.sender.clone());
+        let send = |wants| peers.send_heartbeat(target, heartbeat, wants, receipts);
+        self.exchange(prev_log_id, is_alive, interval, send).await
     }
 
-    fn new(requests: mpsc::Sender<pb::AppendRequest>, responses: Responses) -> Self {
-        Self {
-            requests,
-            responses: Mutex::new(responses),
-            unanswered: VecDeque::new(),
-        }
-    }
-
-    fn is_open(&self) -> bool {
-        self.unanswered.len() < UNANSWERED_MAX && !self.requests.is_closed()
-    }
-
-    async fn send(
+    /// The argument of `send` says whether a success needs a response.
+    async fn exchange(
         &mut self,
-        heartbeat: pb::AppendRequest,
-        patience: Duration,
-    ) -> Result<pb::AppendResponse, Status> {
-        let (at, prev_log_id) = (Instant::now(), heartbeat.prev_log_id);
-        // The queue has room for all heartbeats that may be in flight.
-        self.requests.try_send(heartbeat).map_err(|_| ended())?;
-        self.unanswered.push_back(Sent { at, prev_log_id });
-        let mut earlier = None;
-        loop {
-            let next = self.responses.get_mut().next();
-            let next = match earlier {
-                None => next.await,
-                Some(earlier) => match timeout_at(at + patience, next).await {
-                    Ok(next) => next,
-                    Err(_) => return Ok(earlier),
-                },
-            };
-            let response = next.ok_or_else(ended)??;
-            let sent = self.unanswered.pop_front().ok_or_else(ended)?;
-            if self.unanswered.is_empty() {
-                return Ok(response);
-            }
-            if !is_success(&response) {
-                // Openraft takes a conflict to be about the entry that the current heartbeat names.
-                let applies = sent.prev_log_id == prev_log_id;
-                return applies.then_some(response).ok_or_else(ended);
-            }
-            earlier = (sent.at.elapsed() < AGE_MAX).then_some(response);
+        prev_log_id: Option<pb::LogId>,
+        is_alive: bool,
+        interval: Duration,
+        send: impl FnOnce(bool) -> Result<(), Status>,
+    ) -> Response {
+        let (now, mut late) = (Instant::now(), None);
+        while let Ok(receipt) = self.receipts.try_recv() {
+            late = self.read(receipt, prev_log_id).and_then(Result::ok);
         }
+        let is_recent = |(sent, _): &(Instant, _)| is_alive && now - *sent < interval * 5 / 2;
+        let assumed = self.confirmed.filter(is_recent).map(|(_, it)| it);
+        send(assumed.is_none())?;
+        if let Some(assumed) = assumed {
+            probe!("heartbeat without a response");
+            self.assumed_at = Some(Instant::now());
+            return Ok(assumed);
+        }
+        let next = async {
+            while late.is_none() {
+                let receipt = self.receipts.recv().await.expect("this holds a sender");
+                let is_current = receipt.sent >= now;
+                let response = self.read(receipt, prev_log_id);
+                late = response.filter(|it| is_current || it.is_ok()).transpose()?;
+            }
+            Ok::<_, Status>(())
+        };
+        timeout(interval, next).await.unwrap_or(Ok(()))?;
+        late.ok_or_else(|| Status::deadline_exceeded("the heartbeat timed out"))
+    }
+
+    /// Returns a receipt's response if it is news for the current heartbeat.
+    fn read(&mut self, receipt: Receipt, prev_log_id: Option<pb::LogId>) -> Option<Response> {
+        let Receipt { sent, response, .. } = receipt;
+        let success = response.as_ref().ok().filter(|it| is_success(it));
+        self.confirmed = success.map(|success| (sent, *success));
+        let is_reported = self.assumed_at.is_some_and(|at| sent <= at);
+        let is_news = match success {
+            Some(_) => sent.elapsed() < AGE_MAX && !is_reported,
+            // openraft takes a conflict to be about the entry that the current heartbeat names.
+            None => receipt.prev_log_id == prev_log_id && sent.elapsed() < AGE_MAX,
+        };
+        is_news.then_some(response)
     }
 }
 
-/// On a follower, adds the state of its disk to each response. A slow disk thus costs the leader no
+/// On a follower, adds the state of its disk to a response. A slow disk thus costs the leader no
 /// quorum, and the leader still does not transfer a group to it.
 ///
 /// A response waits for the disk only if the log is stalled, or if the leader runs a version that
 /// does not read the report. The leader then treats this node as silent.
 pub(crate) fn report_disk(
-    responses: Responses,
-    log: LogStore,
-    wal: Wal,
+    mut response: pb::AppendResponse,
+    Group { log, wal, .. }: &Group,
     is_read: bool,
-) -> Responses {
-    let reported = responses.map(move |response| {
-        let waits = !is_read || wal.is_stalled() || is_planted("leader-ignores-slow-disk");
-        let flushed = waits.then(|| log.flushed());
-        let disk_lags = wal.lags();
-        async move {
-            let response = response?;
-            if let Some(flushed) = flushed.filter(|_| is_success(&response)) {
-                flushed.await;
-            }
-            Ok(pb::AppendResponse {
-                disk_lags,
-                ..response
-            })
+) -> impl Future<Output = pb::AppendResponse> + use<> {
+    let waits = !is_read || wal.is_stalled() || is_planted("leader-ignores-slow-disk");
+    let flushed = (waits && is_success(&response)).then(|| log.flushed());
+    response.disk_lags = wal.lags();
+    async move {
+        if let Some(flushed) = flushed {
+            flushed.await;
         }
-    });
-    reported.buffered(UNANSWERED_MAX).boxed()
+        response
+    }
 }
 
 /// On a leader, the followers whose last response reported a lagging disk.
@@ -186,10 +162,6 @@ fn is_success(response: &pb::AppendResponse) -> bool {
     response.outcome() == Outcome::Success
 }
 
-fn ended() -> Status {
-    Status::unavailable("the heartbeat stream has ended")
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::time::sleep;
@@ -200,40 +172,47 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_millis(150);
 
-    /// A call whose responses the test supplies.
+    /// A node whose responses the test supplies.
     struct Rig {
-        call: Call,
-        responses: mpsc::Sender<Result<pb::AppendResponse, Status>>,
-        _requests: mpsc::Receiver<pb::AppendRequest>,
+        heartbeats: Heartbeats,
+        is_alive: bool,
+        /// The time and the entry of each heartbeat without a response.
+        unanswered: Vec<(Instant, Option<pb::LogId>)>,
     }
 
     impl Rig {
         fn new() -> Self {
-            let (requests, _requests) = mpsc::channel(UNANSWERED_MAX);
-            let (responses, received) = mpsc::channel(UNANSWERED_MAX);
             Self {
-                call: Call::new(requests, ReceiverStream::new(received).boxed()),
-                responses,
-                _requests,
+                heartbeats: Heartbeats::new(),
+                is_alive: false,
+                unanswered: Vec::new(),
             }
         }
 
-        fn respond(&self, outcome: Outcome) {
-            let response = pb::AppendResponse {
+        /// Responds to the oldest heartbeat.
+        fn respond(&mut self, outcome: Outcome) {
+            let (sent, prev_log_id) = self.unanswered.remove(0);
+            let response = Ok(pb::AppendResponse {
                 outcome: outcome.into(),
                 ..pb::AppendResponse::default()
+            });
+            let receipt = Receipt {
+                sent,
+                prev_log_id,
+                response,
             };
-            self.responses.try_send(Ok(response)).unwrap();
+            self.heartbeats.sender.try_send(receipt).unwrap();
         }
 
-        /// The outcome that openraft sees within one interval, if any.
+        /// Lasts one interval, and returns the outcome that openraft sees, if any.
         async fn send(&mut self, index: u64) -> Option<Outcome> {
-            let heartbeat = pb::AppendRequest {
-                prev_log_id: Some(log_id_to_wire(&log_id(1, index))),
-                ..pb::AppendRequest::default()
-            };
-            let response = timeout(INTERVAL, self.call.send(heartbeat, INTERVAL / 2)).await;
-            Some(response.ok()?.ok()?.outcome())
+            let (end, entry) = (sleep(INTERVAL), Some(log_id_to_wire(&log_id(1, index))));
+            self.unanswered.push((Instant::now(), entry));
+            let sent = self
+                .heartbeats
+                .exchange(entry, self.is_alive, INTERVAL, |_| Ok(()));
+            let (response, ()) = tokio::join!(sent, end);
+            Some(response.ok()?.outcome())
         }
     }
 
@@ -251,12 +230,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_response_to_the_current_heartbeat_takes_precedence() {
-        let mut rig = Rig::new();
-        assert_eq!(rig.send(1).await, None);
-        rig.respond(Outcome::Success);
-        rig.respond(Outcome::HigherVote);
-        assert_eq!(rig.send(1).await, Some(Outcome::HigherVote));
+    async fn a_success_is_assumed_at_most_twice_and_only_for_a_node_that_sends_requests() {
+        for is_alive in [true, false] {
+            let mut rig = Rig {
+                is_alive,
+                ..Rig::new()
+            };
+            assert_eq!(rig.send(1).await, None);
+            rig.respond(Outcome::Success);
+            assert_eq!(rig.send(1).await, Some(Outcome::Success));
+            assert_eq!(rig.send(1).await, is_alive.then_some(Outcome::Success));
+            assert_eq!(rig.send(1).await, None);
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -270,17 +255,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn heartbeats_to_a_silent_node_time_out_until_the_call_counts_as_stuck() {
-        let (rig, peers) = (
-            Rig::new(),
-            Peers::new(1, &[], 0, roomcast_platform::memory::Memory::of_machine()),
-        );
-        let mut stream = HeartbeatStream(Some(rig.call));
-        for _ in 0..UNANSWERED_MAX {
-            let sent = stream.send(&peers, 2, pb::AppendRequest::default(), INTERVAL);
-            let error = timeout(INTERVAL * 2, sent).await.unwrap().unwrap_err();
-            assert_eq!(error.code(), tonic::Code::DeadlineExceeded);
+    async fn the_response_to_an_assumed_success_counts_only_if_it_is_a_rejection() {
+        let (success, rejection) = (Outcome::Success, Outcome::HigherVote);
+        for (outcome, reported) in [(success, None), (rejection, Some(rejection))] {
+            let mut rig = Rig {
+                is_alive: true,
+                ..Rig::new()
+            };
+            assert_eq!(rig.send(1).await, None);
+            rig.respond(success);
+            assert_eq!(rig.send(1).await, Some(success));
+            rig.respond(outcome);
+            rig.is_alive = outcome == rejection;
+            assert_eq!(rig.send(1).await, reported);
         }
-        assert!(!stream.0.unwrap().is_open());
     }
 }

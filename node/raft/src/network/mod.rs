@@ -3,7 +3,7 @@
 //! - `client`: openraft's network traits.
 //! - `lent`: takes a request stream back from a call that was given up.
 //! - `acks`: which appends are acknowledged, and when an acknowledgement is overdue.
-//! - `heartbeat`: pipelined heartbeats.
+//! - `heartbeat`: when a heartbeat counts as acknowledged.
 //! - `promises`: tells the simulation what a response promises.
 //! - `survey`: `Identify` requests, which ask a node for its cluster and its logs.
 

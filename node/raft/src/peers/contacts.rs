@@ -122,6 +122,12 @@ impl Contacts {
         self.nodes.lock().entry(node).or_default().heard = Some(Instant::now());
     }
 
+    /// Whether a node has sent a request, or responded to a probe, within this time.
+    pub(crate) fn is_heard_within(&self, node: NodeId, time: Duration) -> bool {
+        let heard = self.nodes.lock().get(&node).and_then(|it| it.heard);
+        heard.is_some_and(|at| at.elapsed() < time)
+    }
+
     /// The members of any cluster that were heard within this time, with the addresses that they
     /// advertise. Gateways do not count: they outlive a cluster that is replaced on purpose.
     pub(crate) fn callers(&self, within: Duration) -> Vec<(NodeId, Vec<String>)> {

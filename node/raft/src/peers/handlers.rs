@@ -36,6 +36,8 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
         first: pb::AppendRequest,
         rest: Streaming<pb::AppendRequest>,
     ) -> Result<AppendStream, Status>;
+    /// Handles one group's heartbeat, whose header has not been checked.
+    async fn on_heartbeat(&self, request: pb::AppendRequest) -> Result<pb::AppendResponse, Status>;
     /// Handles a vote or pre-vote request.
     async fn on_vote(
         &self,

@@ -3,6 +3,8 @@
 //! - `settings`: timeouts and HTTP/2 window sizes.
 //! - `peers`: the address book, the connection pool and request headers.
 //! - `liveness`: ends a node's data connections with its control connection.
+//! - `keepalive`: when the peer port sends pings.
+//! - `heartbeats`: one message for the heartbeats of all groups and the lease renewal.
 //! - `bandwidth`: the rate limit for bulk transfers.
 //! - `contacts`: the reachability and the addresses of other nodes.
 //! - `prober`: the task that probes the other members.
@@ -15,6 +17,8 @@
 
 mod settings;
 
+mod heartbeats;
+mod keepalive;
 mod liveness;
 mod peers;
 
@@ -36,6 +40,7 @@ pub use handlers::{
     BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
     UpgradeStream,
 };
+pub(crate) use heartbeats::Receipt;
 pub use peers::PeerAddress;
 pub use peers::{Class, Directory};
 pub(crate) use peers::{Peers, connect_lazily, peer_client};

@@ -11,9 +11,11 @@ use futures_util::TryFutureExt;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use roomcast_platform::cadence::Cadence;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::memory::Memory;
+use roomcast_platform::strand::Strand;
 use roomcast_platform::tls::{MaybeTlsStream, MemberTls};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
@@ -28,12 +30,14 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 
 use super::bandwidth::Bandwidth;
 use super::contacts::{Contacts, PeerContact, Waits};
+use super::heartbeats::Call;
 use super::liveness::{Liveness, Watched};
 use super::settings::{
-    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_DATA_TIMEOUT,
-    KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, TLS_CONNECT_TIMEOUT,
-    stream_window_bytes,
+    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_DATA_INTERVAL,
+    KEEPALIVE_DATA_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
+    TLS_CONNECT_TIMEOUT, stream_window_bytes,
 };
+use crate::api::Timings;
 
 /// The ID and address of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,6 +95,10 @@ pub struct Peers {
     channels: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
     /// Notified when the control connection to a node ends.
     lost: Mutex<BTreeMap<NodeId, Arc<Notify>>>,
+    /// The heartbeat stream to each member.
+    pub(super) heartbeats: Mutex<BTreeMap<NodeId, Call>>,
+    /// The instants of this node's heartbeats.
+    pub(crate) cadence: Cadence,
     /// The rate limit for sending snapshots and history.
     pub bulk: Bandwidth,
     /// This node's memory.
@@ -121,6 +129,8 @@ impl Peers {
             contacts: Contacts::default(),
             channels: Mutex::default(),
             lost: Mutex::default(),
+            heartbeats: Mutex::default(),
+            cadence: Cadence::new(Timings::regional().heartbeat),
             bulk: Bandwidth::new(bulk_rate),
             tls: None,
             memory,
@@ -130,6 +140,12 @@ impl Peers {
     /// Reports to `waits` what this node is waiting for.
     pub(crate) fn with_waits(self, waits: Waits) -> Self {
         Self { waits, ..self }
+    }
+
+    /// Sets the heartbeat interval.
+    pub(crate) fn with_heartbeat(self, interval: Duration) -> Self {
+        let cadence = Cadence::new(interval);
+        Self { cadence, ..self }
     }
 
     /// Sets the TLS configuration.
@@ -316,7 +332,10 @@ impl Peers {
             _ => Liveness::Data(lost),
         };
         let window = stream_window_bytes(&self.memory);
-        let channel = lazy_channel(&address, self.tls.as_ref(), liveness, window)?;
+        // The other classes have many streams or much data, and can use several threads.
+        let is_lean = matches!(class, Class::Control | Class::Append | Class::Traffic);
+        let strand = is_lean.then(Strand::default);
+        let channel = lazy_channel(&address, self.tls.as_ref(), liveness, window, strand)?;
         channels.insert((node, class), (address, channel.clone()));
         Some(channel)
     }
@@ -340,18 +359,22 @@ impl Peers {
             .lock()
             .retain(|(node, _), _| present.contains(node));
         self.lost.lock().retain(|node, _| present.contains(node));
+        self.heartbeats
+            .lock()
+            .retain(|node, _| present.contains(node));
         self.contacts.forget_gateways_except(&present);
     }
 
     /// Clears the pool. Each connection closes when its last user drops it.
     pub(crate) fn disconnect(&self) {
+        self.heartbeats.lock().clear();
         self.channels.lock().clear();
     }
 }
 
 /// Creates a channel that connects on first use and reconnects after a failure.
 pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<Channel> {
-    lazy_channel(address, tls, Liveness::Alone, STREAM_WINDOW_BYTES)
+    lazy_channel(address, tls, Liveness::Alone, STREAM_WINDOW_BYTES, None)
 }
 
 fn lazy_channel(
@@ -359,6 +382,7 @@ fn lazy_channel(
     tls: Option<&MemberTls>,
     liveness: Liveness,
     stream_window: u32,
+    strand: Option<Strand>,
 ) -> Option<Channel> {
     let endpoint = match Endpoint::from_shared(format!("http://{address}")) {
         Ok(endpoint) => endpoint,
@@ -367,12 +391,17 @@ fn lazy_channel(
             return None;
         }
     };
+    let (ping_interval, ping_timeout) = match liveness {
+        Liveness::Alone | Liveness::Control(_) => (KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT),
+        Liveness::Data(_) => (KEEPALIVE_DATA_INTERVAL, KEEPALIVE_DATA_TIMEOUT),
+    };
+    let endpoint = match strand {
+        Some(strand) => endpoint.executor(strand),
+        None => endpoint,
+    };
     let endpoint = endpoint
-        .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(match liveness {
-            Liveness::Alone | Liveness::Control(_) => KEEPALIVE_TIMEOUT,
-            Liveness::Data(_) => KEEPALIVE_DATA_TIMEOUT,
-        })
+        .http2_keep_alive_interval(ping_interval)
+        .keep_alive_timeout(ping_timeout)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(stream_window)
         .initial_connection_window_size(CLIENT_WINDOW_BYTES);

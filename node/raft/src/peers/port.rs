@@ -6,23 +6,32 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use http::Request;
+use hyper::body::Incoming;
+use hyper::rt::Executor;
 use hyper::server::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::listener::accept;
 use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::strand::Strand;
 use roomcast_platform::tls::MaybeTlsStream;
 use roomcast_proto::peer::peer_server::PeerServer;
 use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
+use tokio_util::io::InspectReader;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::handlers::{PeerHandler, RaftHandler};
+use super::keepalive::SilenceTimer;
 use super::peers::Peers;
 use super::settings::{
     KEEPALIVE_DATA_TIMEOUT, KEEPALIVE_SERVER_INTERVAL, SERVER_WINDOW_BYTES, STREAM_COUNT_MAX,
@@ -31,9 +40,12 @@ use super::settings::{
 
 /// How long to wait for the server task after its connections are told to close.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The frequent calls that only pass messages on.
+const LEAN_CALLS: [&str; 5] = ["/Append", "/Propose", "/Heartbeats", "/Renew", "/Contact"];
 static REJECTIONS: LogThrottle = LogThrottle::new();
 
 /// The gRPC service for other nodes.
+#[derive(Clone)]
 pub(crate) struct PeerPort {
     /// Verifies request headers.
     pub(crate) peers: Arc<Peers>,
@@ -100,7 +112,7 @@ impl PeerPort {
                             Some(tls) => tls.accept(stream).await,
                         };
                         match link {
-                            Ok(link) => serve_connection(link, service, window).await,
+                            Ok(link) => Strand::run(serve(link, service, window).boxed()).await,
                             Err(error) => log_rejection(remote, &error),
                         }
                     });
@@ -123,9 +135,34 @@ fn log_rejection(remote: SocketAddr, error: &io::Error) {
     });
 }
 
-async fn serve_connection(stream: MaybeTlsStream, service: PeerServer<PeerPort>, window: u32) {
-    let served = http2::Builder::new(TokioExecutor::new())
-        .timer(TokioTimer::new())
+/// Runs a call in its connection's strand if it is one of [`LEAN_CALLS`], and otherwise in a task.
+/// hyper passes each call to the service directly before the executor.
+#[derive(Clone, Default)]
+struct CallExecutor {
+    is_lean: Arc<AtomicBool>,
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for CallExecutor {
+    fn execute(&self, call: F) {
+        match Strand::current().filter(|_| self.is_lean.load(Relaxed)) {
+            Some(strand) => strand.execute(call),
+            None => drop(edge::spawn(call)),
+        }
+    }
+}
+
+async fn serve(stream: MaybeTlsStream, service: PeerServer<PeerPort>, window: u32) {
+    let (executor, timer) = (CallExecutor::default(), SilenceTimer::new());
+    let (is_lean, silence) = (Arc::clone(&executor.is_lean), timer.clone());
+    let stream = InspectReader::new(stream, move |_: &[u8]| silence.received());
+    let service = TowerToHyperService::new(service);
+    let service = service_fn(move |request: Request<Incoming>| {
+        let path = request.uri().path();
+        is_lean.store(LEAN_CALLS.iter().any(|it| path.ends_with(it)), Relaxed);
+        service.call(request)
+    });
+    let served = http2::Builder::new(executor)
+        .timer(timer)
         .keep_alive_interval(KEEPALIVE_SERVER_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_DATA_TIMEOUT)
         .initial_stream_window_size(window)
@@ -133,7 +170,7 @@ async fn serve_connection(stream: MaybeTlsStream, service: PeerServer<PeerPort>,
         .max_concurrent_streams(STREAM_COUNT_MAX)
         // Many forwarded clients can disconnect at once; that is not a reset attack.
         .max_pending_accept_reset_streams(STREAM_COUNT_MAX as usize)
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(service))
+        .serve_connection(TokioIo::new(stream), service)
         .await;
     if let Err(e) = served {
         tracing::debug!(error = %e, "a peer connection ended with an error");

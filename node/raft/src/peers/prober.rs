@@ -14,7 +14,7 @@ use roomcast_platform::files::{DirectoryWrites, SmallFiles};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -50,14 +50,13 @@ pub(crate) struct Prober<Members> {
 
 impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
     pub(crate) async fn run(self, stop: CancellationToken) {
-        let mut every = interval(PROBE_INTERVAL);
-        every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut due = Instant::now();
         let (mut logged_at, mut known) = (BTreeMap::new(), BTreeSet::new());
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                _ = every.tick() => {}
+                () = sleep_until(due) => due = self.peers.cadence.after(PROBE_INTERVAL),
                 () = self.peers.contacts.probe_now.notified() => {}
             }
             let members = (self.members)().into_iter();

@@ -11,6 +11,7 @@ use super::handlers::{
     AppendStream, BackendStream, BackendsStream, CopyStream, EffectsStream, FollowStream,
     PieceStream, ProposeStream, SnapshotStream, UpgradeStream,
 };
+use super::heartbeats;
 use super::port::PeerPort;
 
 /// Splits a stream into its first message, which carries the header, and the rest.
@@ -32,6 +33,7 @@ fn prepend<M: Send + 'static>(
 #[async_trait]
 impl Peer for PeerPort {
     type AppendStream = AppendStream;
+    type HeartbeatsStream = BoxStream<'static, Result<pb::HeartbeatsResponse, Status>>;
     type SnapshotStream = SnapshotStream;
     type CopySnapshotStream = CopyStream;
     type FollowStream = FollowStream;
@@ -94,6 +96,26 @@ impl Peer for PeerPort {
         let (first, rest) = split_first(request).await?;
         self.peers.check(first.header.as_ref())?;
         self.raft.on_append(first, rest).await.map(Response::new)
+    }
+
+    async fn heartbeats(
+        &self,
+        request: Request<Streaming<pb::HeartbeatsRequest>>,
+    ) -> Result<Response<Self::HeartbeatsStream>, Status> {
+        let (first, rest) = split_first(request).await?;
+        self.peers.check(first.header.as_ref())?;
+        let (raft, port) = (self.raft.clone(), self.clone());
+        Ok(Response::new(heartbeats::serve(
+            rest.boxed(),
+            Box::new(move |heartbeat| {
+                let raft = raft.clone();
+                Box::pin(async move { raft.on_heartbeat(heartbeat).await })
+            }),
+            Box::new(move |renewal| {
+                let port = port.clone();
+                Box::pin(async move { Ok(port.renew(Request::new(renewal)).await?.into_inner()) })
+            }),
+        )))
     }
 
     async fn vote(

@@ -16,8 +16,11 @@ pub(super) const FAILURE_STALE_AFTER: Duration = Duration::from_millis(200);
 /// the connection dead permanently. Heartbeats and lease renewals are more frequent, so they make
 /// pings unnecessary on a busy connection.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The server's ping interval. The server only needs to discard abandoned connections.
-pub(super) const KEEPALIVE_SERVER_INTERVAL: Duration = Duration::from_secs(3);
+/// The same for a connection that also ends with the control connection to its node.
+pub(super) const KEEPALIVE_DATA_INTERVAL: Duration = Duration::from_secs(3);
+/// The server's ping interval. The server only needs to discard abandoned connections, and the
+/// client's pings come first.
+pub(super) const KEEPALIVE_SERVER_INTERVAL: Duration = Duration::from_secs(4);
 /// The connection is closed if a ping gets no response within this time.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a connection on which a ping can wait behind megabytes, and for the server, which

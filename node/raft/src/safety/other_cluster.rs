@@ -10,7 +10,7 @@ use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::NODE_ID_MAX;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::StartError;
@@ -188,7 +188,7 @@ pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
                 Some(_) => 2.0,
                 None => f64::from(u8::from(is_alarmed)),
             });
-            sleep(CHECK_EVERY).await;
+            local.peers.cadence.sleep(CHECK_EVERY).await;
             if is_alarmed || is_called_by_stranger(&local) || round == SURVEY_ROUNDS - 1 {
                 let fork = fork(&local, &survey(&local, QUERY_TIMEOUT).await);
                 // Twice in a row, because a leader's view of its own last change can lag.

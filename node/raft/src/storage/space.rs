@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use roomcast_platform::cadence::Cadence;
 use roomcast_platform::edge;
 use roomcast_platform::files::DirectoryWrites;
 use roomcast_proto::command::command::Body;
@@ -18,7 +19,7 @@ use roomcast_proto::peer as pb;
 use roomcast_types::ids::GroupId;
 use roomcast_types::limits;
 use tokio::task::JoinHandle;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -33,16 +34,20 @@ pub(crate) const OVERDRAFT_FOR: Duration = Duration::from_secs(10);
 const OVERDRAFT_RESERVE_BYTES: u64 = 4 << 20;
 
 /// Checks the disk's space and speed until the node stops.
-pub(crate) async fn watch(wal: Wal, writes: DirectoryWrites, stop: CancellationToken) {
-    let mut every = interval(CHECK_EVERY);
-    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn watch(
+    wal: Wal,
+    writes: DirectoryWrites,
+    cadence: Cadence,
+    stop: CancellationToken,
+) {
+    let mut due = Instant::now();
     let mut stalled = false;
     let mut checking: Option<JoinHandle<()>> = None;
     loop {
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            _ = every.tick() => {}
+            () = sleep_until(due) => due = cadence.after(CHECK_EVERY),
         }
         // On a hanging disk even this check may never return.
         if checking.as_ref().is_none_or(JoinHandle::is_finished) {

@@ -21,7 +21,7 @@ use roomcast_proto::peer::RenewRequest;
 use roomcast_raft::ProposeError;
 use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_types::limits;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, timeout};
 
 use self::backoff::LeadershipBackoff;
 use self::rule::{LeaderView, Transfer};
@@ -262,13 +262,11 @@ impl LeaderBalancer {
 pub(crate) async fn run(local: Arc<LocalNode>, leaders: Arc<LeaderBalancer>) {
     let consensus = &local.consensus;
     let own = consensus.node_id();
-    let mut every = interval(CHECK_INTERVAL);
-    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut seen = (LeaderView::default(), Instant::now());
     let mut led = BTreeSet::new();
     let (mut since, mut kept_up) = (Instant::now(), Instant::now());
     loop {
-        every.tick().await;
+        consensus.cadence().sleep(CHECK_INTERVAL).await;
         leaders.note_lost(&local, &mut led);
         let voters = || consensus.voters(0).len();
         if !consensus.is_disk_queue_full() || !leaders.view(&local).0.majority_keeps_up(voters()) {
