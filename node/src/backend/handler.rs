@@ -398,6 +398,7 @@ async fn ask_to_admit(
         claims,
         socket,
         session,
+        ..
     } = attempt;
     let io = Io::new(Arc::clone(&hub.cluster), request.namespace.into());
     let executor = Executor::for_server(hub, io, backend);

@@ -210,6 +210,18 @@ impl Authorizer {
         self.tracked.lock().sockets.remove(&socket.connection_id());
     }
 
+    /// Like [`Self::grants`], for a client that has no socket yet.
+    pub(super) fn grants_at_connect(
+        &self,
+        namespace: &str,
+        claims: Option<&Claims>,
+    ) -> Option<Grants> {
+        let permissions = self.file.get();
+        let grants = || permissions.grants(namespace, claims).ok().flatten();
+        let is_covered = !self.allows_unlisted || permissions.lists(namespace);
+        is_covered.then(|| grants().unwrap_or_else(Grants::void))
+    }
+
     /// Returns what a socket may do. `None` allows everything, because the application's own code
     /// admitted the socket.
     pub(super) fn grants(&self, socket: &Socket) -> Option<Arc<Grants>> {

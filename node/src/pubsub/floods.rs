@@ -55,8 +55,18 @@ impl Floods {
         socket: &Socket,
         rooms: &[String],
     ) -> Option<PendingRooms> {
+        self.admit_at_once(socket.namespace(), rooms.len(), || socket.room_count())
+    }
+
+    /// The same without a socket. `existing` counts the namespace's rooms.
+    pub(super) fn admit_at_once(
+        &self,
+        namespace: &str,
+        rooms: usize,
+        existing: impl FnOnce() -> usize,
+    ) -> Option<PendingRooms> {
         match &self.rooms {
-            Some(limit) => limit.admit_at_once(socket, rooms.len()).map(Some),
+            Some(limit) => limit.admit_at_once(namespace, rooms, existing).map(Some),
             None => Some(None),
         }
     }

@@ -13,7 +13,9 @@ use super::room_limit::PendingRooms;
 use super::{Pubsub, checks, request, with};
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::rooms::boundary;
-use crate::socketio::{Ack, AckTiming, Event, Joined, Operation, Socket, replay_request};
+use crate::socketio::{
+    Ack, AckTiming, Event, GrantedRooms, Joined, NamedRooms, Operation, Socket, replay_request,
+};
 use crate::spelling;
 
 #[derive(Deserialize, Default)]
@@ -77,6 +79,22 @@ pub(crate) fn retries_by_reconnect(socket: &Socket, event: &Event, refusal: &Ref
 }
 
 impl Pubsub {
+    /// Returns the rooms that a plain `join` would get without waiting.
+    pub(super) fn join_at_connect(&self, rooms: &mut NamedRooms<'_>) -> Option<GrantedRooms> {
+        let mut names = std::mem::take(&mut rooms.names);
+        let authorizer = self.authorizer.as_ref();
+        let grants = authorizer.and_then(|it| it.grants_at_connect(rooms.namespace, rooms.claims));
+        names.retain(|room| checks::check_join(grants.as_ref(), room).is_ok());
+        let count = || rooms.room_count();
+        let pending = self
+            .floods
+            .admit_at_once(rooms.namespace, names.len(), count)?;
+        Some(GrantedRooms {
+            names,
+            _pending: pending.map(Arc::new),
+        })
+    }
+
     /// Authorizes a join, and then charges its rooms.
     async fn admit_join(
         &self,

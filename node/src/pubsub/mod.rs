@@ -57,7 +57,7 @@ use roomcast_types::limits;
 
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::{
-    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Rejection, Socket,
+    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, NamedRooms, Rejection, Socket,
     TokenPolicy, Unadmitted,
 };
 use crate::spelling;
@@ -170,6 +170,10 @@ impl Handler for Pubsub {
             admission,
             ..permitted.unwrap_or_else(|| self.without_policy())
         })
+    }
+
+    fn grant_named_rooms(&self, rooms: &mut NamedRooms<'_>) {
+        rooms.granted = self.join_at_connect(rooms).unwrap_or_default();
     }
 
     async fn on_connect(&self, socket: &Socket) {

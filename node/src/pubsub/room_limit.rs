@@ -77,12 +77,17 @@ impl RoomLimit {
     }
 
     /// Admits a request without a query, if it would fit even if all of its rooms were new.
-    pub(super) fn admit_at_once(&self, socket: &Socket, rooms: usize) -> Option<Charge> {
-        let namespace = User::new(socket.namespace());
+    pub(super) fn admit_at_once(
+        &self,
+        namespace: &str,
+        rooms: usize,
+        existing: impl FnOnce() -> usize,
+    ) -> Option<Charge> {
+        let namespace = User::new(namespace);
         let charge = self.pending.charge(namespace, rooms);
         // This order can count an operation that is just completing twice, but cannot miss it.
         let pending = self.pending.used(namespace);
-        let fits = pending + socket.room_count() <= self.max / 2;
+        let fits = pending + existing() <= self.max / 2;
         (fits && pending < self.max / SHARE_DIVISOR).then_some(charge)
     }
 

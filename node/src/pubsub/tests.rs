@@ -6,6 +6,7 @@ mod fairness;
 mod join_replay;
 mod meta;
 mod moderation;
+mod named_rooms;
 mod notices;
 mod policy_model;
 mod policy_namespaces;

@@ -51,6 +51,7 @@ pub(crate) use handler::callbacks::{Callbacks, ConnectAttempt, SharedCallbacks, 
 pub use handler::compat::Opener;
 #[doc(hidden)]
 pub use handler::gate::Gate;
+pub(crate) use handler::named_rooms::{GrantedRooms, NamedRooms};
 pub use handler::namespaces::Namespaces;
 pub(crate) use handler::namespaces::Resolver;
 pub use handler::{

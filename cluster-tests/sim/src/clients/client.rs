@@ -166,6 +166,9 @@ impl Client {
                     reached("subscriber taken over by its own abandoned connection");
                     return Err("the subscriber was taken over".to_owned());
                 }
+                Some(packet) if packet.data[0] == "roomcast:session" => {
+                    self.session.announced(&packet)
+                }
                 Some(packet) if packet.kind == '2' => self.session.event(&packet),
                 Some(packet) if packet.kind == '3' => self.session.acknowledged(link, &packet),
                 _ => fail("protocol", format!("{} received {text}", self.seat.name)),

@@ -20,6 +20,8 @@ use crate::run::Run;
 use crate::world::{clock, fail, one_in, pick, random, reached};
 
 const PUBLISHES_IN_FLIGHT_MAX: usize = 4;
+/// The ID of the join that is part of the connect. Requests have IDs from 1.
+const JOIN_IN_CONNECT: u64 = 0;
 
 #[derive(Debug, Clone)]
 struct Publish {
@@ -40,6 +42,8 @@ pub(super) struct Session {
     run: &'static Run,
     seat: Rc<Seat>,
     is_durable: bool,
+    /// Whether the client names its first room in each connect.
+    names_room: bool,
     /// Whether the client has resumed by its name alone, and may receive its events again.
     expects_repeats: bool,
     is_connected: bool,
@@ -71,6 +75,7 @@ impl Session {
             run,
             seat,
             is_durable: one_in(4),
+            names_room: one_in(2),
             expects_repeats: false,
             is_connected: false,
             socket: String::new(),
@@ -115,6 +120,9 @@ impl Session {
         let mut auth = json!({ "identity": self.seat.name });
         if self.is_durable {
             auth["subscriber"] = json!("durable");
+        }
+        if self.names_room {
+            auth["roomcast:join"] = json!(ROOMS[0]);
         }
         // A new process of a durable subscriber knows only its name.
         let is_by_name = self.is_durable && self.number().is_some() && one_in(4);
@@ -172,6 +180,11 @@ impl Session {
             self.generation = self.book().oracle.fresh(number, &socket);
             self.joined.clear();
             self.to_join = [ROOMS[0]].into();
+            if self.names_room {
+                self.to_join.clear();
+                self.book().oracle.joining(number, ROOMS[0]);
+                self.calls.insert(JOIN_IN_CONNECT, Call::Join(ROOMS[0]));
+            }
             self.received.clear();
             self.position = Offset::default();
         }
@@ -184,6 +197,27 @@ impl Session {
         (self.pid, self.socket, self.is_connected) = (pid, socket, true);
         self.make_request(link);
         is_recovered
+    }
+
+    /// Handles `roomcast:session`, which acknowledges a join that was part of the connect.
+    pub(super) fn announced(&mut self, packet: &Packet) {
+        let Some(Call::Join(room)) = self.calls.remove(&JOIN_IN_CONNECT) else {
+            return;
+        };
+        let offset = packet.text("/1/offset");
+        if offset.is_none() || packet.data[1]["rooms"] != json!([room]) {
+            return self.repeat(Call::Join(room));
+        }
+        reached("room joined in the connect");
+        let at = self.book().position(offset);
+        self.has_joined(room, at);
+    }
+
+    fn has_joined(&mut self, room: &'static str, at: Offset) {
+        let number = self.number().expect("the client is registered");
+        self.advance(at, "the acknowledgement of a join");
+        self.joined.entry(room).or_insert(at);
+        self.book().oracle.joined(number, self.generation, room, at);
     }
 
     /// A recovered session has the rooms that it had in the backup. Only the first is certain.
@@ -411,11 +445,7 @@ impl Session {
                 self.check_first_attempt(link, &publish, at);
                 self.book().settled(publish.id, Outcome::Acked(at));
             }
-            Call::Join(room) => {
-                self.advance(at, "the acknowledgement of a join");
-                self.joined.entry(room).or_insert(at);
-                self.book().oracle.joined(number, self.generation, room, at);
-            }
+            Call::Join(room) => self.has_joined(room, at),
             Call::Leave(room) => {
                 self.advance(at, "the acknowledgement of a leave");
                 self.book().oracle.left(number, self.generation, room, at);

@@ -93,6 +93,7 @@ impl<S: SocketHooks> Fanout<S> {
                 resume_rejection,
                 is_subscriber,
                 has_marker,
+                names_rooms,
                 ..
             } => {
                 let epoch = self.replica.epoch();
@@ -106,8 +107,10 @@ impl<S: SocketHooks> Fanout<S> {
                 }
                 // Roomcast's own client reads CONNECT, and its releases would pass the event on.
                 let is_refused = *is_subscriber && start.is_none() || loss.is_some();
-                if socket.meta.is_some() || is_refused && !socket.session.client().takes_codes() {
-                    socket.announce_session(verdict(loss), &rooms, epoch);
+                let has_asked = socket.meta.is_some() || *names_rooms;
+                if has_asked || is_refused && !socket.session.client().takes_codes() {
+                    let has_joined = *names_rooms && start.is_none();
+                    socket.announce_session(verdict(loss), &rooms, has_joined, epoch);
                 }
             }
             Opening::Moved {

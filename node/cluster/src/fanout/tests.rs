@@ -90,6 +90,7 @@ fn connecting_as(
             is_gated: false,
             resume_rejection: None,
             has_marker: false,
+            names_rooms: false,
             is_subscriber: false,
         },
         reply,

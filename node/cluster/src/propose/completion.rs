@@ -102,6 +102,8 @@ pub enum Opening {
         is_subscriber: bool,
         /// Whether CONNECT has a marker in place of a `pid`.
         has_marker: bool,
+        /// Whether the client has named rooms, and needs to know which of them it is in.
+        names_rooms: bool,
     },
     /// The connection moved here. The client already received CONNECT from the previous node.
     Moved {

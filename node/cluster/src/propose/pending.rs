@@ -233,6 +233,7 @@ mod tests {
                 is_gated: false,
                 resume_rejection: None,
                 has_marker: false,
+                names_rooms: false,
                 is_subscriber: false,
             },
             reply,

@@ -63,11 +63,13 @@ impl LocalSocket {
     }
 
     /// Repeats the content of CONNECT in an event, because most libraries hide that packet.
-    /// `rooms` shows a recovered client the removals that it has missed.
+    /// `rooms` shows a recovered client the removals that it has missed. If the connect `has_joined`
+    /// rooms that the client named, the event takes the place of a join's acknowledgement.
     pub(crate) fn announce_session(
         self: &Arc<Self>,
         resume: Resume,
         rooms: &[Arc<str>],
+        has_joined: bool,
         epoch: u64,
     ) {
         let prefix = if self.recoverable {
@@ -87,7 +89,10 @@ impl LocalSocket {
         if let Some(identity) = &self.identity {
             session["identity_hash"] = identity_hash(identity).into();
         }
-        if reason.is_none() {
+        if has_joined {
+            session["offset"] = self.delivery.lock().offset(epoch).to_string().into();
+        }
+        if reason.is_none() || has_joined {
             session["rooms"] = self.shown_rooms(rooms).collect();
         }
         self.notify("roomcast:session", &session, epoch);

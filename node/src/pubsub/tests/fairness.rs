@@ -9,7 +9,7 @@ use super::client::Client;
 use super::*;
 use crate::config::{CountedAddresses, RatesSection};
 
-const NO_LIMITS: RatesSection = RatesSection {
+pub(super) const NO_LIMITS: RatesSection = RatesSection {
     rooms_per_namespace: None,
     publishes_per_namespace: None,
     counted_addresses: CountedAddresses::Public,

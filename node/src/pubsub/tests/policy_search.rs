@@ -239,7 +239,10 @@ impl World<'_> {
     async fn connect(&mut self, who: usize) {
         let user = &mut self.users[who];
         let (auth, is_admitted) = user.next_token(self.random, &self.policy, self.step);
-        let resume = user.away.clone().map_or(json!({}), |(_, resume)| resume);
+        let mut resume = user.away.clone().map_or(json!({}), |(_, resume)| resume);
+        let mut named = Vec::from_iter((0..self.random.below(4)).map(|_| one(self.random, &ROOMS)));
+        resume["roomcast:join"] = json!(named);
+        named.retain(|room| user.away.is_none() && user.by_policy(&self.policy, room, "join"));
         user.client = Client::connect_to(&self.guarded, user.namespace, &merged(auth, &resume))
             .await
             .ok();
@@ -249,6 +252,7 @@ impl World<'_> {
                 user.away.take().is_none_or(|(id, _)| id == client.id),
                 "the resume failed"
             );
+            user.rooms.extend(named);
             user.recheck(&self.policy);
         }
     }

@@ -17,6 +17,7 @@ pub(super) mod errors;
 pub(super) mod payload;
 pub(super) mod queue;
 
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,7 @@ use super::connection::slot::Slot;
 use super::connection::token_renewal::enforce_expiry;
 use super::handler::callbacks::{ConnectAttempt, SharedCallbacks};
 use super::handler::catch_panic::catch_panic;
+use super::handler::named_rooms::{self, GrantedRooms};
 use super::handler::{
     Admission, ChannelOptions, ConnectRequest, Decision, Recovery, Rejection, Unadmitted,
 };
@@ -95,6 +97,8 @@ pub(super) struct ConnectParams {
     pub(super) manual: bool,
     /// The rooms that a new session starts in.
     pub(super) rooms: Vec<String>,
+    /// Set if the client has named rooms. A new session also starts in the granted ones.
+    pub(super) named_rooms: Option<GrantedRooms>,
     /// Set if a backend with channels has admitted the client.
     pub(super) channel: Option<ChannelOptions>,
     /// The rooms that the client may be in, or `None` for any. A resume leaves the other rooms that
@@ -148,15 +152,20 @@ impl ConnectParams {
             is_gated: self.channel.is_some(),
             is_subscriber: self.subscriber_name().is_some(),
             has_marker: self.has_marker,
+            names_rooms: self.named_rooms.is_some(),
         }
     }
 
     /// Returns the rooms that a new session with this ID starts in.
-    fn first_rooms(&self, id: SocketId) -> Vec<String> {
+    fn first_rooms(&self, id: SocketId, named: &[String]) -> Vec<String> {
         let prefix = self.channel.as_ref().map(|channel| &channel.room_prefix);
         let prefix = prefix.filter(|prefix| !prefix.is_empty());
         let own = prefix.map(|prefix| format!("{prefix}{id}"));
-        self.rooms.iter().cloned().chain(own).collect()
+        self.rooms.iter().chain(named).cloned().chain(own).collect()
+    }
+
+    fn granted_rooms(&self) -> &[String] {
+        self.named_rooms.as_ref().map_or(&[], |rooms| &rooms.names)
     }
 
     /// Returns the name of the durable subscriber, unless the client asks to end it.
@@ -270,7 +279,8 @@ impl Connecting {
         let params = ConnectParams {
             resumable: recoverable || is_offered && payload.meta,
             has_marker: !recoverable && is_offered && self.is_browser(),
-            meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
+            meta: payload.meta.then(|| take(&mut decision.senders)),
+            named_rooms: named_rooms::field(&payload.auth).map(|_| take(&mut decision.named_rooms)),
             seen_index,
             seen_session,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
@@ -282,7 +292,7 @@ impl Connecting {
             Ok(attached) => {
                 let mut connection =
                     ConnectionState::of(payload.auth.to_string().as_bytes(), token);
-                drop(payload.auth);
+                drop((payload.auth, params));
                 connection.lost_rooms = lost_rooms(&attached, before).into();
                 if let Some(served_by) = served_by {
                     connection.extensions.insert(served_by);
@@ -317,7 +327,7 @@ impl Connecting {
         let _work = self
             .session
             .account()
-            .first_work(1 + params.rooms.len() / 2);
+            .first_work(1 + (params.rooms.len() + params.granted_rooms().len()) / 2);
         match before {
             Ok(rooms) => (self.attach(params, previous, new_id, deadline).await, rooms),
             Err(failure) => (Err(failure.into()), Vec::new()),
@@ -372,7 +382,11 @@ impl Connecting {
                 name,
             },
         );
-        Ok(found.await.or(Err(OperationError::Unavailable))?.1)
+        // Boxed, because only durable subscribers need this large future.
+        Ok(Box::pin(found)
+            .await
+            .or(Err(OperationError::Unavailable))?
+            .1)
     }
 
     fn group(&self) -> &Arc<Group> {
@@ -433,6 +447,7 @@ impl Connecting {
             claims,
             socket: id,
             session: &self.session,
+            named_rooms: named_rooms::field(auth).map(|field| (field, &**self.group())),
         };
         let _share = self.admission_permit(claims).await?;
         let decided = catch_panic("admit", self.handler.admit(&attempt)).await;
@@ -532,7 +547,19 @@ impl Connecting {
             }
         }
         self.connect_queue.yield_to_resumes().await;
-        self.connect(params, rejection, new_id, deadline).await
+        let mut named = params.granted_rooms();
+        loop {
+            match self
+                .connect(params, named, rejection, new_id, deadline)
+                .await
+            {
+                // The session alone may still fit.
+                Err(
+                    AttachError::TooManyRooms(_) | AttachError::Failed(OperationError::Overloaded),
+                ) if !named.is_empty() => named = &[],
+                result => return result,
+            }
+        }
     }
 
     async fn resume(
@@ -602,6 +629,7 @@ impl Connecting {
     async fn connect(
         &self,
         params: &ConnectParams,
+        named_rooms: &[String],
         rejection: Option<(ResumeRefusal, u64)>,
         id: SocketId,
         deadline: Instant,
@@ -616,7 +644,7 @@ impl Connecting {
             data: params.data.clone(),
             data_from_token: params.data_from_token,
             recoverable: params.resumable,
-            rooms: params.first_rooms(id),
+            rooms: params.first_rooms(id, named_rooms),
             subscriber: params.subscriber.as_ref().map(|of| of.name.clone()),
             manual: params.manual,
             end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),

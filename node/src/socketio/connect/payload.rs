@@ -99,8 +99,8 @@ impl ConnectPayload {
     pub(crate) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
         let parsed = auth.and_then(|auth| plain::read::<Map<String, Value>>(&auth).ok());
         let mut auth = parsed.unwrap_or_default();
-        let (offset, replayed) = read_offset(optional(auth.remove("offset").as_ref()));
-        let presented = optional(auth.remove("pid").as_ref());
+        let (offset, replayed) = read_offset(optional(auth.remove("offset")));
+        let presented = optional(auth.remove("pid"));
         let text = presented.as_str().unwrap_or_default();
         let plain = text.strip_prefix(PLAIN_PID_PREFIX);
         let pid = Pid::parse(plain.unwrap_or(text));
@@ -133,10 +133,8 @@ impl ConnectPayload {
 }
 
 /// Returns `null` for every spelling of an absent field.
-fn optional(field: Option<&Value>) -> Value {
-    field
-        .and_then(|it| spelling::optional(it).ok())
-        .unwrap_or_default()
+fn optional(field: Option<Value>) -> Value {
+    field.filter(|it| it != "").unwrap_or_default()
 }
 
 /// Reads a switch from `auth` and from the query. Any other value belongs to the application.
@@ -161,7 +159,7 @@ fn read_subscriber(auth: &Map<String, Value>) -> Result<Option<Subscriber>, Stri
     if name.is_empty() || name.len() > bytes_max {
         return Err(format!("auth.subscriber must have 1 to {bytes_max} bytes"));
     }
-    let ack = optional(auth.get("ack"));
+    let ack = optional(auth.get("ack").cloned());
     if !ack.is_null() && ack != MANUAL && ack != PONG {
         return Err(format!("auth.ack must be \"{MANUAL}\" or \"{PONG}\""));
     }

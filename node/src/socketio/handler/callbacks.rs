@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use roomcast_cluster::Group;
 use roomcast_engine::SessionHandle;
 use roomcast_platform::shares::User;
 use roomcast_types::ids::SocketId;
+use serde_json::Value;
 
+use super::named_rooms::NamedRooms;
 use super::{ConnectRequest, Decision, Event, ExpiredSession, Known, SharedHandler, Unadmitted};
 use crate::auth::jwt::Claims;
 use crate::socketio::{Ack, Answer, Io, Outcome, Socket};
@@ -19,6 +22,8 @@ pub(crate) struct ConnectAttempt<'a> {
     /// The ID that the client's socket is expected to get.
     pub(crate) socket: SocketId,
     pub(crate) session: &'a SessionHandle,
+    /// The rooms that the client has named, and the Raft group of the namespace.
+    pub(crate) named_rooms: Option<(&'a Value, &'a Group)>,
 }
 
 /// Serves one namespace. [`Handler`](super::Handler) describes the methods of the same names.
@@ -68,7 +73,17 @@ impl Callbacks for HandlerCallbacks {
             claims: attempt.claims,
             socket: Some(attempt.socket),
         };
-        self.0.decide_with(&attempt.request, known)
+        let deciding = self.0.decide_with(&attempt.request, known);
+        let Some((field, group)) = attempt.named_rooms else {
+            return deciding;
+        };
+        Box::pin(async move {
+            let mut decision = deciding.await?;
+            let mut rooms = NamedRooms::read(attempt, group, field, &decision.rooms);
+            self.0.grant_named_rooms(&mut rooms);
+            decision.named_rooms = rooms.granted;
+            Ok(decision)
+        })
     }
 
     fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {

@@ -3,6 +3,7 @@
 //! - `callbacks`: the private trait through which the server calls every handler.
 //! - `compat`: the released admission methods.
 //! - `gate`: the application's filter for Engine.IO handshakes.
+//! - `named_rooms`: the rooms that a client names in its connect.
 //! - `namespaces`: maps namespace names to handlers.
 //! - `catch_panic`: contains panics in handlers.
 
@@ -10,6 +11,7 @@ pub(super) mod callbacks;
 pub(super) mod catch_panic;
 pub(super) mod compat;
 pub(super) mod gate;
+pub(super) mod named_rooms;
 pub(super) mod namespaces;
 
 use std::sync::Arc;
@@ -23,6 +25,7 @@ use roomcast_types::ids::SocketId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use self::named_rooms::{GrantedRooms, NamedRooms};
 use super::arguments::{self, ArgumentError};
 use super::io::Io;
 use super::namespace::Outcome;
@@ -76,6 +79,11 @@ pub trait Handler: Send + Sync + 'static {
 
     #[doc(hidden)]
     async fn on_channel_ack(&self, _socket: &Socket, _id: u64, _ack: super::Answer) {}
+
+    /// Only the built-in handler grants rooms. This is not part of `decide_with`, because a handler
+    /// that wraps the built-in one may have its own checks of the event `join`.
+    #[doc(hidden)]
+    fn grant_named_rooms(&self, _rooms: &mut NamedRooms<'_>) {}
 
     /// Called after the client has sent a fresh token, so [`Socket::claims`] may have changed. The
     /// default does nothing.
@@ -163,6 +171,7 @@ pub struct Decision {
     /// The session leaves its other rooms as part of the recovery, and gets no further events from
     /// them. Rooms that the server joined it to are kept.
     pub may_stay: Option<RoomSet>,
+    pub(crate) named_rooms: GrantedRooms,
     /// The backend that made the decision.
     pub(crate) served_by: Option<ServedBy>,
     /// Set if that backend uses channels.

@@ -239,6 +239,7 @@ mod tests {
             claims: None,
             socket: roomcast_types::ids::SocketId([1; 16]),
             session: &crate::socketio::testing::session(1),
+            named_rooms: None,
         };
         let decision = handler.admit(&attempt).await;
         decision

@@ -144,6 +144,7 @@ impl World {
                 is_gated: false,
                 resume_rejection: None,
                 has_marker: false,
+                names_rooms: false,
                 is_subscriber: false,
             },
             reply,

@@ -1,0 +1,83 @@
+//! The rooms that a client names in its connect, so that one commit creates its session and joins
+//! them. The client joins the rooms that it did not get with `join`, which reports the reason.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use roomcast_cluster::Group;
+use roomcast_platform::shares::Charge;
+use roomcast_state::TARGETS_MAX;
+use roomcast_types::ids::SocketId;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::callbacks::ConnectAttempt;
+use crate::auth::jwt::Claims;
+use crate::spelling::Name;
+
+/// Returns the field of `auth` that names the rooms.
+pub(crate) fn field(auth: &Value) -> Option<&Value> {
+    auth.get("roomcast:join").filter(|it| !it.is_null())
+}
+
+/// The valid rooms that a connect names, for the handler to decide about.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct NamedRooms<'a> {
+    pub(crate) namespace: &'a str,
+    pub(crate) claims: Option<&'a Claims>,
+    group: &'a Group,
+    pub(crate) names: Vec<String>,
+    /// Set by the handler.
+    pub(crate) granted: GrantedRooms,
+}
+
+/// The named rooms that a new session starts in.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct GrantedRooms {
+    pub(crate) names: Vec<String>,
+    /// Counts the rooms against their namespace's limit until the connect has completed.
+    pub(crate) _pending: Option<Arc<Charge>>,
+}
+
+impl<'a> NamedRooms<'a> {
+    /// Takes as many valid names from `field` as fit beside the `automatic` rooms.
+    pub(super) fn read(
+        attempt: &ConnectAttempt<'a>,
+        group: &'a Group,
+        field: &Value,
+        automatic: &[String],
+    ) -> Self {
+        let namespace = attempt.request.namespace;
+        let values = field
+            .as_array()
+            .map_or(std::slice::from_ref(field), Vec::as_slice);
+        let mut seen: BTreeSet<_> = automatic.iter().cloned().collect();
+        let taken = seen.len();
+        let mut names: Vec<_> = (values.iter().take(TARGETS_MAX))
+            .filter_map(|value| Some(Name::deserialize(value).ok()?.0))
+            .filter(|name| seen.insert(name.clone()))
+            .collect();
+        group.with_state(|state| {
+            let settings = state.settings();
+            names.retain(|name| {
+                (1..=settings.room_name_bytes_max as usize).contains(&name.len())
+                    && !SocketId::parse(name).is_some_and(|id| state.is_private_room(namespace, id))
+            });
+            names.truncate((settings.rooms_per_socket_max as usize).saturating_sub(taken));
+        });
+        Self {
+            namespace,
+            claims: attempt.claims,
+            group,
+            names,
+            granted: GrantedRooms::default(),
+        }
+    }
+
+    /// The number of rooms that the namespace has now.
+    pub(crate) fn room_count(&self) -> usize {
+        self.group
+            .with_state(|state| state.room_count(self.namespace))
+    }
+}
