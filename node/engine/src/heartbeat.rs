@@ -80,6 +80,7 @@ pub(crate) struct Heartbeat {
     unanswered: u32,
     /// Whether a deadline changed since the session's timer was set.
     deadline_changed: bool,
+    pong_arrived: bool,
     /// Number of messages written before the oldest unanswered PING. Its PONG proves that they
     /// arrived. `None` if that PING was sent by another node or before the previous PONG.
     written_before_ping: Option<u64>,
@@ -99,6 +100,7 @@ impl Heartbeat {
             was_reading_paused: false,
             unanswered: 0,
             deadline_changed: false,
+            pong_arrived: false,
             written_before_ping: None,
         }
     }
@@ -201,7 +203,7 @@ impl Heartbeat {
         let from = pinged.filter(|_| self.was_reading_paused).unwrap_or(now);
         let next = (from + self.ping_interval).saturating_duration_since(now);
         self.phase = Phase::idle(self.origin, now, next);
-        self.deadline_changed = true;
+        (self.deadline_changed, self.pong_arrived) = (true, true);
         self.written_before_ping.take()
     }
 
@@ -226,6 +228,11 @@ impl Heartbeat {
     /// Records that reading resumes.
     pub(crate) fn resume_reading(&mut self) {
         self.is_reading_paused = false;
+    }
+
+    /// Whether a PONG has changed the deadline since the last call.
+    pub(crate) fn take_pong_arrived(&mut self) -> bool {
+        std::mem::take(&mut self.pong_arrived)
     }
 
     /// Whether a deadline changed since the last call.

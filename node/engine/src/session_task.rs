@@ -59,7 +59,20 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
     /// arguments twice. Steps that run once per session are boxed.
     pub(crate) fn run(mut self, heartbeat: Heartbeat) -> impl Future<Output = ()> {
         let heartbeat = Mutex::new(heartbeat);
-        async move { self.run_until_closed(&heartbeat).await }
+        async move {
+            let mut running = pin!(self.run_until_closed(&heartbeat));
+            // A PONG is read after the heartbeat's turn. If the task woke itself for the new
+            // deadline, tokio would wake another thread.
+            poll_fn(|cx| {
+                loop {
+                    let polled = running.as_mut().poll(cx);
+                    if polled.is_ready() || !heartbeat.lock().take_pong_arrived() {
+                        return polled;
+                    }
+                }
+            })
+            .await
+        }
     }
 
     async fn run_until_closed(&mut self, heartbeat: &Mutex<Heartbeat>) {
@@ -344,7 +357,7 @@ impl<S> Reader<'_, S> {
                 send_pong(handle);
             }
             Packet::Pong(_) if !handle.sid().is_eio3() => {
-                handle_pong(handle, &mut **handler, heartbeat).await?
+                handle_pong(&mut **handler, heartbeat).await?
             }
             // OPEN and UPGRADE have no meaning here. The Node.js server also ignores them.
             Packet::Noop | Packet::Open(_) | Packet::Upgrade => {}
@@ -391,12 +404,10 @@ fn send_pong(handle: &SessionHandle) {
 }
 
 async fn handle_pong(
-    handle: &SessionHandle,
     handler: &mut dyn Handler,
     heartbeat: &Mutex<Heartbeat>,
 ) -> Result<(), CloseReason> {
     let arrived = heartbeat.lock().on_pong(Instant::now());
-    handle.outbox().wake_task();
     match arrived {
         Some(arrived) => handler.on_arrived(arrived).await,
         None => Ok(()),

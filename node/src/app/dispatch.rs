@@ -30,7 +30,8 @@ impl Callbacks for Dispatcher {
             let (backends, namespace) = (&self.backends, attempt.request.namespace);
             let is_builtin =
                 !backends.serves(namespace) && backends.falls_back_to_builtin(namespace);
-            if !is_builtin && let Some(decision) = backends.admit(attempt).await? {
+            // Boxed, so that a connect without a backend does not pay for this future.
+            if !is_builtin && let Some(decision) = Box::pin(backends.admit(attempt)).await? {
                 return Ok(decision);
             }
             self.builtin.admit(attempt).await

@@ -114,6 +114,7 @@ fn keeps_polling_unknown_sid(shared: &Shared, uri: &Uri) -> bool {
     sid.is_some_and(|sid| shared.unknown_sids.record_request(sid))
 }
 
+/// The futures for long-polling are boxed, because every connection's task would reserve their size.
 async fn dispatch(
     shared: &Arc<Shared>,
     remote: SocketAddr,
@@ -141,7 +142,7 @@ async fn dispatch(
                 }
                 Transport::Polling => {
                     let coding = Coding::accepted(request.headers());
-                    polling::open(shared, client, permit, coding).await?
+                    Box::pin(polling::open(shared, client, permit, coding)).await?
                 }
             };
             response.headers_mut().extend(headers);
@@ -170,7 +171,7 @@ async fn dispatch(
                 },
                 (Transport::Polling, RequestKind::Get | RequestKind::Other) => {
                     let stamp = stamp(&query);
-                    polling::handle(shared, owner, stamp, request).await
+                    Box::pin(polling::handle(shared, owner, stamp, request)).await
                 }
                 _ => Err(HandshakeError::BadRequest.into()),
             }

@@ -248,8 +248,31 @@ pub fn renumbered(json: &Bytes, count: usize, first: usize) -> Bytes {
 /// but that does not name one of `count` attachments. Such a client drops its connection.
 #[must_use]
 pub fn has_false_placeholder(json: &[u8], count: usize) -> bool {
+    let text = std::str::from_utf8(json).unwrap_or_default();
+    !has_only_usual_placeholders(text, count) && finds_false_placeholder(text, count)
+}
+
+/// Whether each `_placeholder` is part of a valid placeholder in the spelling of client libraries.
+/// That needs no parser.
+fn has_only_usual_placeholders(text: &str, count: usize) -> bool {
+    let is_usual = |at: usize| {
+        let (before, after) = text.split_at_checked(at)?;
+        let Some(rest) = after.strip_prefix("_placeholder") else {
+            return Some(true);
+        };
+        let (number, _) = rest.strip_prefix(r#"":true,"num":"#)?.split_once('}')?;
+        Some(before.ends_with("{\"") && number.parse::<usize>().ok()? < count)
+    };
+    // An escape could hide the name.
+    !(text.contains('\\') && text.contains("\\u00"))
+        && text
+            .match_indices('_')
+            .all(|(at, _)| is_usual(at) == Some(true))
+}
+
+fn finds_false_placeholder(text: &str, count: usize) -> bool {
     let mut levels = Levels::default();
-    Tokens::new(std::str::from_utf8(json).unwrap_or_default())
+    Tokens::new(text)
         .filter_map(|token| levels.take(token))
         .any(|closed| closed.is_false_placeholder(count))
 }
@@ -442,5 +465,39 @@ impl Member {
             "num" => Self::Number,
             _ => Self::Other,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_quick_check_for_false_placeholders_agrees_with_the_parser() {
+        let members = [
+            "",
+            r#""_placeholder":true,"#,
+            r#""_placeholder":1,"#,
+            r#""\u005fplaceholder":true,"#,
+            r#""num":0,"#,
+            r#""num":1,"#,
+            r#""num":0.0,"#,
+            r#""a_b":"{\"_placeholder","#,
+            r#""a":{"_placeholder":true,"num":0},"#,
+        ];
+        let mut quick = 0;
+        for case in 0..members.len().pow(4) {
+            let member = |at| members.get(case / members.len().pow(at) % members.len());
+            let object: String = (0..4).filter_map(member).copied().collect();
+            let text = format!("[{{{}}}]", object.trim_end_matches(','));
+            let expected = finds_false_placeholder(&text, 1);
+            assert_eq!(
+                has_false_placeholder(text.as_bytes(), 1),
+                expected,
+                "{text}"
+            );
+            quick += usize::from(text.contains('_') && has_only_usual_placeholders(&text, 1));
+        }
+        assert!(quick > 100);
     }
 }

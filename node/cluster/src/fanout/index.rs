@@ -22,7 +22,7 @@ pub(crate) struct Index {
     namespaces: HashMap<Arc<str>, Rooms>,
     /// The number of sockets per incarnation of this node. The Raft log reports the end of every
     /// node's incarnations, and this avoids a scan of all sockets for those of other nodes.
-    owners: HashMap<Incarnation, usize>,
+    owners: BTreeMap<Incarnation, usize>,
 }
 
 #[derive(Debug)]
@@ -40,6 +40,12 @@ struct Rooms {
 impl Index {
     pub(crate) fn get(&self, id: SocketId) -> Option<&Arc<LocalSocket>> {
         self.sockets.get(&id).map(|entry| &entry.socket)
+    }
+
+    /// Like [`Self::get`], if `owner` owns the socket. Most effects are about other nodes' sockets.
+    pub(crate) fn get_owned(&self, id: SocketId, owner: Incarnation) -> Option<&Arc<LocalSocket>> {
+        self.owners.get(&owner)?;
+        self.get(id).filter(|socket| socket.owner == owner)
     }
 
     /// The sorted ids of the sockets that `incarnation` owns.

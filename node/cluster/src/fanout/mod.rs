@@ -352,13 +352,11 @@ impl<S: SocketHooks> Fanout<S> {
 
     /// Whether this node has the socket, and owns it as incarnation `owner`.
     fn has(&self, socket: SocketId, owner: Incarnation) -> bool {
-        self.index
-            .get(socket)
-            .is_some_and(|local| local.owner == owner)
+        self.index.get_owned(socket, owner).is_some()
     }
 
     fn joined(&mut self, at: Position, socket: SocketId, owner: Incarnation, rooms: Vec<Arc<str>>) {
-        if let Some(local) = self.index.get(socket).filter(|it| it.owner == owner) {
+        if let Some(local) = self.index.get_owned(socket, owner) {
             local.note_join(at);
             self.index.join(socket, &rooms);
         } else if self.pending.incarnation() == owner {
@@ -367,7 +365,7 @@ impl<S: SocketHooks> Fanout<S> {
     }
 
     fn left(&mut self, at: Position, socket: SocketId, owner: Incarnation, rooms: &[Arc<str>]) {
-        if let Some(local) = self.index.get(socket).filter(|it| it.owner == owner)
+        if let Some(local) = self.index.get_owned(socket, owner)
             && !is_planted("delivery-after-leave")
         {
             if local.meta.is_some() {
@@ -379,7 +377,7 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn start_join_replays(&self, position: Position, join: &JoinOutcome) {
         for (id, owner) in &join.replaying {
-            if let Some(socket) = self.index.get(*id).filter(|it| it.owner == *owner) {
+            if let Some(socket) = self.index.get_owned(*id, *owner) {
                 socket.start_join_replay(position);
             }
         }

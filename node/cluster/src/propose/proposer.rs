@@ -7,9 +7,11 @@
 //!
 //! - `queue`: the waiting operations, in one lane per namespace.
 //! - `group_commit`: when a batch waits for more operations.
+//! - `storm`: the longer wait of connects, joins and disconnects.
 
 mod group_commit;
 mod queue;
+mod storm;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,6 +33,7 @@ use tokio::time::Instant;
 
 use self::group_commit::GroupCommit;
 use self::queue::{Budget, Queue};
+use self::storm::StormPause;
 use super::encode;
 use super::leader_link::Leader;
 use super::lease::Lease;
@@ -95,8 +98,7 @@ pub(crate) struct Proposer<L> {
     next_sequence: u64,
     /// [`RESEND_AFTER`] plus the round trips. Recomputed each time it expires.
     resend_after: Duration,
-    /// After a batch with many connects or disconnects, more of them are collected until this time.
-    coalesce_until: Option<Instant>,
+    storm_pause: Option<StormPause>,
     group_commit: GroupCommit,
     metrics: Metrics,
 }
@@ -157,7 +159,7 @@ impl<L: Leader> Proposer<L> {
             in_flight: VecDeque::new(),
             next_sequence: 1,
             resend_after: RESEND_AFTER,
-            coalesce_until: None,
+            storm_pause: None,
             group_commit: GroupCommit::default(),
             metrics: Metrics::new(),
         }
@@ -328,7 +330,7 @@ impl<L: Leader> Proposer<L> {
         match self.in_flight.len() - self.granted_count() {
             limits::BATCHES_IN_FLIGHT_MAX.. => false,
             _ if waiting.count >= limits::BATCH_OPS_WORTHWHILE => true,
-            0 if !is_held && self.coalesce_until.is_none() => waiting.count > 0,
+            0 if !is_held && self.storm_pause.is_none() => waiting.count > 0,
             0 if !is_held && waiting.churn < waiting.count => true,
             _ => {
                 waiting.bytes >= limits::BATCH_BYTES_WORTHWHILE
@@ -363,8 +365,7 @@ impl<L: Leader> Proposer<L> {
         let (now, op_count) = (Instant::now(), taken.len());
         let deadlines: Vec<_> = taken.iter().map(|it| it.deadline).collect();
         let churn = taken.iter().filter(|it| it.is_churn()).count();
-        self.coalesce_until =
-            (churn >= limits::BATCH_CROWD_MIN).then(|| now + limits::BATCH_CROWD_PAUSE);
+        self.storm_pause = StormPause::after(now, churn);
         let split = |it: Submission| {
             (
                 Op {
@@ -449,7 +450,7 @@ impl<L: Leader> Proposer<L> {
             give_up,
             sweep,
             held,
-            self.coalesce_until,
+            self.storm_pause.map(|pause| pause.until),
         ]
         .into_iter()
         .flatten()
@@ -459,7 +460,9 @@ impl<L: Leader> Proposer<L> {
 
     fn on_timer(&mut self) {
         let now = Instant::now();
-        self.coalesce_until.take_if(|until| *until <= now);
+        let (waiting, is_in_flight) = (self.queue.totals().churn, !self.in_flight.is_empty());
+        let pause = self.storm_pause;
+        self.storm_pause = pause.and_then(|pause| pause.check(now, waiting, is_in_flight));
         let has_leader = self.lease.is_fresh(LEADER_SEEN_WITHIN);
         for batch in &mut self.in_flight {
             if batch.deadline.is_none_or(|deadline| now < deadline) {

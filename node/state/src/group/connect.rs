@@ -69,8 +69,11 @@ impl GroupState {
         let namespace = self.namespace_mut(&connect.namespace);
         let name = Arc::clone(&namespace.name);
         namespace.sessions.insert(id);
-        let names = std::iter::once(own_room.as_str()).chain(rooms);
-        let rooms: Vec<Arc<str>> = names.map(|room| namespace.intern(room)).collect();
+        // A new session's private room is not worth a lookup, because it is new too.
+        let shared = rooms.into_iter().map(|room| namespace.intern(room));
+        let rooms: Vec<_> = std::iter::once(own_room.as_str().into())
+            .chain(shared)
+            .collect();
         for room in &rooms {
             namespace.change_room(room, |entered| {
                 entered.enter(id, subscriber.is_some());
@@ -399,18 +402,20 @@ impl GroupState {
         // A late resume may be an earlier attempt of the client that is connected now.
         let is_takeover = session.subscription.is_some() && !resume.moved && !is_late;
         let mut loss = self.unconfirmed_loss(session, resume);
+        let has_more_to_record = session.subscription.is_some() || session.replays.is_some();
         if let Some(restricted) = restricted {
             self.restrict(ctx.position, restricted, effects);
         }
         let records_loss = !resume.moved && self.feature_level >= LEVEL_OF_JOIN_REPLAYS;
-        let session = self.session_mut(&socket);
-        if records_loss && let Some(subscription) = &mut session.subscription {
-            (subscription.resumed_at, subscription.loss) = (ctx.position, loss);
-        } else {
-            loss = None;
-        }
-        if let Some(replays) = &mut session.replays {
-            replays.resumed = point;
+        loss = loss.filter(|_| records_loss);
+        if has_more_to_record {
+            let session = self.session_mut(&socket);
+            if records_loss && let Some(subscription) = &mut session.subscription {
+                (subscription.resumed_at, subscription.loss) = (ctx.position, loss);
+            }
+            if let Some(replays) = &mut session.replays {
+                replays.resumed = point;
+            }
         }
         let verdict = self.take_over(ctx, socket, (start, loss), is_takeover, resume, effects);
         if !resume.moved {
@@ -624,7 +629,9 @@ impl GroupState {
         if let Some(subscription) = session.subscription.as_mut().filter(|_| begins) {
             subscription.start = start;
         }
-        self.update_leavers(&socket);
+        if session.subscription.is_some() {
+            self.update_leavers(&socket);
+        }
         self.change_session(&socket, |session| {
             session.generation += 1;
             session.owner = incarnation;

@@ -346,9 +346,11 @@ impl GroupState {
             true => namespace.away.remove(socket),
             false => namespace.away.insert(*socket),
         };
-        for name in session.rooms() {
-            let shared = namespace.rooms.get(name).is_some_and(|room| !room.private);
-            if let Some(room) = namespace.rooms.value_mut(name).filter(|_| shared) {
+        for name in session
+            .rooms()
+            .filter(|it| SocketId::parse(it) != Some(*socket))
+        {
+            if let Some(room) = namespace.rooms.value_mut(name).filter(|it| !it.private) {
                 room.set_connected(*socket, session.is_connected());
             }
         }
@@ -526,6 +528,9 @@ pub(super) fn bytes16(bytes: &Bytes) -> Result<[u8; 16], Refusal> {
 
 /// Filters out the session's private room.
 fn non_private_rooms(session: &Session, rooms: &[Arc<str>]) -> impl Iterator<Item = Arc<str>> {
-    let own = session.id.to_string();
-    rooms.iter().filter(move |room| ***room != *own).cloned()
+    let own = Some(session.id);
+    rooms
+        .iter()
+        .filter(move |room| SocketId::parse(room) != own)
+        .cloned()
 }

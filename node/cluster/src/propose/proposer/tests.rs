@@ -298,6 +298,20 @@ async fn a_burst_of_joins_delays_the_next_batch_of_joins_but_not_an_event() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn joins_that_keep_arriving_share_a_batch_for_a_limited_time() {
+    let rig = Rig::registered().await;
+    rig.submit(&["+a", "+b", "+c"]).await;
+    assert_eq!(rig.batches().len(), 1);
+    rig.apply(1, 3).await;
+    for _ in 0..limits::STORM_PAUSES_MAX {
+        rig.submit(&["+d", "+e"]).await;
+        assert_eq!(rig.batches(), []);
+        pass(limits::BATCH_CROWD_PAUSE).await;
+    }
+    assert_eq!(rig.batches(), [batch(2, "+d +e +d +e +d +e +d +e +d +e")]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn operations_accumulate_while_batches_are_in_flight() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
