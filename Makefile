@@ -57,6 +57,7 @@ MANUAL := cluster-tests/manual
 BACKENDS := cluster-tests/backends
 SITE := .ci/site
 MUTANTS := .ci/mutants
+COUNTS := cluster-tests/counts
 # This client needs OpenSSL, so it has its own workspace, lock file and target directory.
 INTEROP_RUST := $(INTEROP)/rust_socketio
 # Servers that `make bench PEERS=1` measures in the same runs.
@@ -76,7 +77,7 @@ PIP := $(VENV)/bin/pip install -q --disable-pip-version-check
 SOCKETIO_4 := .tools/python-socketio-4
 
 .PHONY: help run example quick build test check generate lint verify fix deny cluster interop rust-client balancers chart e2e-k8s \
-	guard page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
+	guard counts page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill page-chat backends \
@@ -187,12 +188,13 @@ verify: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/nod
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) $(BACKENDS) helm helm/e2e
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) $(COUNTS) $(BACKENDS) helm helm/e2e
 	$(VENV)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 	$(VENV)/bin/mypy --strict --no-error-summary $(SITE)
 	$(VENV)/bin/mypy --strict --no-error-summary $(PACKAGING)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MUTANTS)
+	$(VENV)/bin/mypy --strict --no-error-summary $(COUNTS)
 	$(VENV)/bin/mypy --strict --no-error-summary --disable-error-code import-untyped helm/tests/chart.py
 	MYPYPATH=helm $(VENV)/bin/mypy --strict --no-error-summary helm/e2e
 
@@ -412,6 +414,14 @@ bench-python: $(if $(PREBUILT),,release-node) $(VENV)/installed ## Compare the s
 
 release-node:
 	$(CARGO) build --release -p roomcast --bin roomcast
+
+counts: $(if $(TESTED),,release-node) ## Count instructions, allocations, system calls and peer messages per operation, beside the releases; TESTED names binaries
+	@[ "$(PASS)" = native ] || .ci/need "valgrind --version" valgrind
+	@[ "$(PASS)" = callgrind ] || .ci/need "perf --version && ss -V" linux-perf iproute2
+	@.ci/need "python3 --version" python3
+	@$(if $(TESTED),,export RELEASED_PROFILE=release ROOMCAST_RELEASED_BIN= && older=$$(.ci/released b9a3b6e) && newer=$$(.ci/released 4845316) &&) \
+		exec python3 -B $(COUNTS)/run.py $(ONLY:%=--only %) $(PASS:%=--pass %) $(PROFILES:%=--profiles %) $(PATIENT:%=--patient) \
+		$(or $(TESTED),"$$older" "$$newer" "$(RELEASE_BIN)")
 
 flood: release ## Measure how abusive clients affect the others; LIMITS=off disables rate limits
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/flood
