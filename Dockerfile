@@ -1,4 +1,4 @@
-# The server and nothing else: no shell, no packages, no root. `make image` builds the same without Docker: .ci/image reads
+# The server and its load test: no shell, no packages, no root. `make image` builds the same without Docker: .ci/image reads
 # the last stage.
 FROM rust:1-bookworm AS build
 WORKDIR /src

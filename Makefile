@@ -138,8 +138,8 @@ quick:
 	$(CARGO) build --profile quick -p roomcast
 
 # Uses the same features as the tests, so that Cargo compiles the node only once.
-build: ## Build the binary
-	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bin roomcast
+build: ## Build the binary and the load test
+	$(CARGO) build -p roomcast -p roomcast-cluster-tests -p roomcast-load --bin roomcast --bin roomcast-bench
 
 # .ci/test/stages.mjs lists the stages of both targets.
 test: npm ## Run the unit tests, and real clusters with unmodified clients and kill -9; needs only Rust and Node.js
@@ -302,7 +302,7 @@ $(VENV)/installed: $(WHEELS)/ready
 examples: test-programs releases interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
 	$(VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
-	ROOMCAST_RELEASED_BIN=$$(.ci/released) RUST_EXAMPLES=$(TARGET)/debug/examples \
+	ROOMCAST_RELEASED_BIN=$$(.ci/released) RUST_EXAMPLES=$(TARGET)/debug/examples BENCH_BIN=$(TARGET)/debug/roomcast-bench \
 		$(VENV)/bin/python -B $(MANUAL)/run.py --bin $(TESTED_BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
 
 docs: $(VENV)/ready ## Build the documentation site, with search, in dist/site

@@ -1,6 +1,6 @@
 # The targets that build, check and publish a release (docs/internals/releasing.md). The Makefile includes this file.
 
-# An existing binary to package. Without it, the static binary is built.
+# An existing binary to package, with roomcast-bench in its folder. Without it, the static binaries are built.
 PREBUILT ?=
 # The registry and owner for the image and the chart, as HOST/OWNER. Registries accept only lower-case names.
 REGISTRY ?=
@@ -17,6 +17,7 @@ HOST = $(shell rustc -vV | sed -n 's/^host: //p')
 ARCH = $(shell uname -m)
 STATIC_BIN = $(TARGET)/$(HOST)/dist/roomcast
 PACKAGED_BIN = $(or $(PREBUILT),$(STATIC_BIN))
+PACKAGED = $(PACKAGED_BIN) $(dir $(PACKAGED_BIN))roomcast-bench
 GUIDE := $(TARGET)/guide/roomcast.profdata
 DIST := dist
 PACKAGING := .ci/packaging
@@ -44,7 +45,7 @@ PACKAGING_TESTS = ROOMCAST_BIN=$(abspath $(1)) python3 -B $(PACKAGING)/run.py
 # One binary for every Linux: it needs no system C library and contains no path of the build machine.
 build-static = RUSTFLAGS="$(1) -C target-feature=+crt-static --remap-path-prefix=$(or $(CARGO_HOME),$(HOME)/.cargo)=cargo \
 	--remap-path-prefix=$(CURDIR)=. --remap-path-prefix=$(TARGET)=target" \
-	$(CARGO) build --locked --profile dist --target $(HOST) -p roomcast
+	$(CARGO) build --locked --profile dist --target $(HOST) -p roomcast -p roomcast-load
 
 static: $(if $(GUIDED),$(GUIDE))
 	$(call build-static,$(if $(GUIDED),-C profile-use=$(GUIDE)))
@@ -54,20 +55,20 @@ $(GUIDE): Cargo.toml Cargo.lock $(shell find node/src node/*/src proto/src proto
 	@.ci/profdata --version >/dev/null
 	$(call build-static,-C profile-generate)
 	@rm -rf $(@D)
-	ulimit -n hard && LLVM_PROFILE_FILE=$(@D)/counts/%m.profraw ROOMCAST_BIN=$(STATIC_BIN) PEERS= RUNS=1 PERIOD_S=1 \
+	ulimit -n hard && LLVM_PROFILE_FILE=$(@D)/counts/%m.profraw ROOMCAST_BIN=$(STATIC_BIN) PEERS= RUNS=1 ATTEMPTS=1 PERIOD_S=1 \
 		ONLY=fan_out,rooms,latency,echo,idle,resume,catch_up,publishers,doors,upgrade $(TARGET)/release/bench >/dev/null
 	.ci/profdata merge -o $@ $(@D)/counts
 
 # The Dockerfile names this folder, so it does not depend on DIST.
 image-files: $(if $(PREBUILT),,static)
-	@.ci/image-files $(PACKAGED_BIN) dist/image
+	@.ci/image-files $(PACKAGED) dist/image
 
 image: image-files ## Build the container image into dist/, without Docker
 	@mkdir -p $(DIST)
 	@.ci/image Dockerfile . $(IMAGE_ARCHIVE) roomcast:$(VERSION)
 
-archive: $(if $(PREBUILT),,static) ## Build the release archive into dist/: the binary, the manual and shell completions
-	@.ci/archive $(PACKAGED_BIN) $(DIST)
+archive: $(if $(PREBUILT),,static) ## Build the release archive into dist/: the binaries, the manual and shell completions
+	@.ci/archive $(PACKAGED) $(DIST)
 
 # With REGISTRY, the chart's default image is the one that `publish-image` pushes.
 chart-archive:

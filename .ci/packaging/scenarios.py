@@ -16,9 +16,10 @@ from pathlib import Path
 from typing import Any
 
 from engine import Container, Image, Mount, Network, locate
-from support import VERSION, attempt, binary, eventually, run
+from support import VERSION, attempt, bench, binary, eventually, run
 
 PROGRAM = "/usr/local/bin/roomcast"
+BENCH = "/usr/local/bin/roomcast-bench"
 CLIENTS = 6
 DELIVERIES = "roomcast_deliveries_total"
 # Any other key of a service would have no effect here, so it must be added to `service` first.
@@ -47,8 +48,10 @@ class Host:
         self.folder = folder
         self.network = Network()
         self.roomcast = Image.unpack(folder / "image.tar", folder / "image")
+        assert (self.roomcast.root / BENCH.lstrip("/")).is_file(), "the image lacks the load test"
         if "IMAGE_ARCHIVE" not in os.environ:
             self.roomcast.install(binary(), PROGRAM)
+            self.roomcast.install(bench(), BENCH)
         self.client = self.roomcast.root / PROGRAM.lstrip("/")
 
     def haproxy(self) -> Image:
@@ -102,6 +105,8 @@ def dev(host: Host) -> None:
     container.create([], read_only=False)
     container.start()
     host.serves(container.url(3000))
+    load = ["roomcast-bench", "http://localhost:3000", "--clients=2", "--rate=2", "--duration=1s"]
+    assert container.succeeds(load), "the load test fails inside the container"
     assert not get(f"{container.url(4001)}/v1/status"), "the API is reachable from outside the container"
     assert container.stop(signal.SIGTERM) == 0
 

@@ -20,6 +20,10 @@ def binary() -> Path:
     return Path(os.environ["ROOMCAST_BIN"])
 
 
+def bench() -> Path:
+    return binary().with_name("roomcast-bench")
+
+
 def attempt(*command: str | Path, env: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
@@ -58,7 +62,7 @@ def eventually(what: str, condition: Callable[[], object]) -> None:
 
 
 def placeholder_image(folder: Path, target: Path) -> None:
-    """Builds the image with a small file in place of the binary, which would be slow to compress."""
+    """Builds the image with a small file in place of each binary, which would be slow to compress."""
     (folder / "placeholder").write_text("placeholder\n")
-    run(ROOT / ".ci/image-files", folder / "placeholder", folder / "dist/image")
+    run(ROOT / ".ci/image-files", folder / "placeholder", folder / "placeholder", folder / "dist/image")
     run(ROOT / ".ci/image", ROOT / "Dockerfile", folder, target, f"roomcast:{VERSION}")

@@ -71,7 +71,7 @@ class Containers(unittest.TestCase):
 
     def test_the_compose_file_of_the_archive_needs_no_source(self) -> None:
         folder = scratch(self)
-        archive = run(ROOT / ".ci/archive", "/bin/echo", folder).strip()
+        archive = run(ROOT / ".ci/archive", "/bin/echo", "/bin/echo", folder).strip()
         run("tar", "-xzf", archive, "--strip-components=1", "-C", folder)
         expected = json.loads(compose_config().replace(f'"{ROOT}/', f'"{folder}/'))
         del expected["services"]["node1"]["build"]

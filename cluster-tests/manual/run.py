@@ -117,6 +117,8 @@ def run_page(page: Path, binary: Path, isolation: list[str]) -> str | None:
         for directory in ("work", "bin", "home"):
             (folder / directory).mkdir()
         (folder / "bin/roomcast").symlink_to(binary)
+        bench = os.environ.get("BENCH_BIN", binary.with_name("roomcast-bench"))
+        (folder / "bin/roomcast-bench").symlink_to(bench)
         (folder / "node_modules").symlink_to(HERE / "node_modules")
         path = [folder / "bin", HERE / "bin", Path(sys.executable).parent, os.environ["PATH"], "/usr/sbin"]
         environment = {

@@ -34,7 +34,7 @@
 //! - `leaders`: the distribution of group leaders.
 //! - `ledger`: acknowledged writes in every Raft group.
 //! - `load_balancer`: HAProxy and nginx.
-//! - `load`: the tested parts of the load generator.
+//! - `procfs`: CPU time and memory of processes.
 //! - `mesh`: a network with partitions, between nodes.
 //! - `offset`: an independent offset parser.
 //! - `operator`: membership changes by the operator's commands.
@@ -70,7 +70,6 @@ pub mod http;
 pub mod jwt;
 pub mod leaders;
 pub mod ledger;
-pub mod load;
 pub mod load_balancer;
 pub mod mesh;
 pub mod offset;
@@ -82,6 +81,7 @@ pub mod polling;
 pub mod ports;
 pub mod prerequisite;
 pub mod process;
+pub mod procfs;
 pub mod publisher;
 pub mod raw;
 pub mod replicas;

@@ -94,7 +94,7 @@ pub struct NodeProcess {
 pub fn roomcast_binary() -> io::Result<PathBuf> {
     let path = match std::env::var_os("ROOMCAST_BIN") {
         Some(path) => PathBuf::from(path),
-        None => built_beside(&std::env::current_exe()?),
+        None => built_beside(&std::env::current_exe()?, "roomcast"),
     };
     if path.is_file() {
         return Ok(path);
@@ -136,13 +136,15 @@ fn binary_of_release(commit: Option<&str>) -> io::Result<PathBuf> {
     }
 }
 
+/// The path of a program that Cargo has built together with the test program `own`.
 /// Test programs live in `target/<profile>/deps`, programs in `target/<profile>`.
-fn built_beside(own: &Path) -> PathBuf {
+#[must_use]
+pub fn built_beside(own: &Path, name: &str) -> PathBuf {
     let mut folder = own.parent().unwrap_or(Path::new("."));
     if folder.ends_with("deps") {
         folder = folder.parent().unwrap_or(folder);
     }
-    folder.join("roomcast")
+    folder.join(name)
 }
 
 impl NodeProcess {

@@ -32,6 +32,7 @@ mod identities;
 mod lifecycle;
 mod limits;
 mod load_balancers;
+mod load_test;
 mod members;
 mod membership;
 mod memory;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::client::{CallError, Client};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
 use roomcast_cluster_tests::replicas;
+use roomcast_load::socket::LeanSocket;
 use serde_json::{Map, json};
 use tokio::time::timeout;
 

@@ -15,7 +15,10 @@ use tokio::net::TcpListener;
 
 type Failure = Box<dyn std::error::Error>;
 
-async fn on_connect<A: Adapter>(socket: SocketRef<A>) {
+async fn on_connect<A: Adapter>(socket: SocketRef<A>, Data(auth): Data<Value>) {
+    if let Some(room) = auth["roomcast:join"].as_str() {
+        socket.join(room.to_owned());
+    }
     socket.on("join", join::<A>);
     socket.on("publish", publish::<A>);
     socket.on("members", async |ack: AckSender<A>| answer(ack));

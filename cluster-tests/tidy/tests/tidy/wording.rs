@@ -40,7 +40,8 @@ fn complaints_about(path: &str, number: usize, prose: &str) -> Vec<String> {
 fn product_code_uses_no_retired_word() {
     let mut complaints = Vec::new();
     for source in sources() {
-        if source.is_test() || source.path.starts_with("cluster-tests/") {
+        let is_in = |folder| source.path.starts_with(folder);
+        if source.is_test() || is_in("cluster-tests/") && !is_in("cluster-tests/load/") {
             continue;
         }
         let lines = source.text.lines().take(source.shipped_line_count());

@@ -18,7 +18,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use durable::Node;
-use roomcast_cluster_tests::load::socket::{frame_at, put_server_frame};
+use roomcast_load::frame::{frame_at, put_server_frame};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 

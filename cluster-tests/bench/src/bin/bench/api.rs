@@ -3,7 +3,7 @@
 use std::io;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 
 use crate::load::api::{GrpcPublisher, HttpPublisher};
 use crate::load::publishers::{Publisher, Publishing, Rate, measure};

@@ -1,11 +1,15 @@
 //! Comparison tables: one table per measurement, one row per server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::load::peers::BARE;
+use crate::meter::DISTURBED;
 
 /// The server with which the others are compared, in addition to the baseline.
 pub(crate) const OURS: &str = "Roomcast x 3";
+
+/// The name of a single node.
+pub(crate) const OURS_SINGLE: &str = "Roomcast";
 
 /// All tables, in the order of their first results.
 #[derive(Default)]
@@ -40,6 +44,48 @@ impl Comparison {
             .map(|(name, value)| format!("{name} {value:.2}"));
         let shown = shown.collect::<Vec<_>>().join(", ");
         println!("  {title}, {server}: {shown} {doubts:?}");
+        self.insert(title, server, figures, doubts);
+    }
+
+    /// Adds the results of an attempt whose titles are not yet `counted`. Only the last attempt
+    /// adds disturbed results. Returns whether all titles are now counted.
+    pub(crate) fn adopt(
+        &mut self,
+        attempt: Self,
+        counted: &mut BTreeSet<String>,
+        is_last: bool,
+    ) -> bool {
+        for Part {
+            title,
+            columns,
+            rows,
+        } in &attempt.0
+        {
+            let usable = rows
+                .iter()
+                .find(|row| is_last || !row.doubts.contains_key(DISTURBED));
+            if let Some(row) = usable
+                && counted.insert(title.clone())
+            {
+                let figures = Vec::from_iter(columns.iter().copied().zip(row.runs[0].clone()));
+                self.insert(
+                    title,
+                    &row.server,
+                    &figures,
+                    row.doubts.keys().copied().collect(),
+                );
+            }
+        }
+        attempt.0.iter().all(|part| counted.contains(&part.title))
+    }
+
+    fn insert(
+        &mut self,
+        title: &str,
+        server: &str,
+        figures: &[(&'static str, f64)],
+        doubts: Vec<&'static str>,
+    ) {
         let at = self.0.iter().position(|part| part.title == title);
         let at = at.unwrap_or_else(|| {
             self.0.push(Part {
@@ -94,7 +140,7 @@ impl Part {
             let mut cells = vec![row.server.clone(), row.cell(0)];
             cells.extend(references.iter().map(|(reference, _)| match *reference {
                 0.0 => "-".to_owned(),
-                reference => format!("{:.1}", row.median(0) / reference),
+                reference => format!("{:.2}", row.median(0) / reference),
             }));
             cells.extend((1..self.columns.len()).map(|column| row.cell(column)));
             let runs = row.runs.len();

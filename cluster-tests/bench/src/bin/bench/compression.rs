@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

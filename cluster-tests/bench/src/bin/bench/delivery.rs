@@ -2,11 +2,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::socket::LeanSocket;
+use roomcast_load::tally::Tally;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -72,15 +71,14 @@ impl<'a> DeliveryRun<'a> {
         comparison: &mut Comparison,
     ) -> io::Result<()> {
         let tally = Arc::clone(&self.tally);
-        let delivered = || tally.deliveries.load(Ordering::Relaxed);
+        let delivered = || tally.counts().deliveries;
         let faults_before = self.faults();
         self.publisher.publish_for(pace, &tally, WARM_UP).await?;
         let delivered_before = delivered();
-        tally.sampling.store(true, Ordering::Relaxed);
+        tally.take_latencies();
         let meter = self.server.meter();
         let published = self.publisher.publish_for(pace, &tally, period).await?;
         let (cpu, doubts) = (meter.server(), meter.doubts());
-        tally.sampling.store(false, Ordering::Relaxed);
         let deliveries = (delivered() - delivered_before) as f64;
         let latencies = tally.take_latencies();
         let ended = Instant::now();
@@ -95,17 +93,20 @@ impl<'a> DeliveryRun<'a> {
             ),
             ("p50 ms", latencies.ms(50)),
             ("p99 ms", latencies.ms(99)),
-            ("lost or late", (self.faults() - faults_before) as f64),
+            (
+                "lost or late",
+                self.faults().saturating_sub(faults_before) as f64,
+            ),
         ];
         comparison.add(title, &self.server.name, &figures, doubts);
         Ok(())
     }
 
     fn missing(&self) -> u64 {
-        self.tally.missing(self.publisher.published())
+        self.tally.counts().missing
     }
 
     fn faults(&self) -> u64 {
-        self.tally.faults.load(Ordering::Relaxed) + self.missing()
+        self.tally.faults() + self.missing()
     }
 }

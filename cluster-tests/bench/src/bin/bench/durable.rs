@@ -6,9 +6,9 @@ use std::sync::Arc;
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::fixture::group_of;
-use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::tally::Tally;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
+use roomcast_load::socket::LeanSocket;
+use roomcast_load::tally::Tally;
 
 use crate::load::paced::{Pace, PacedPublisher, Published};
 use crate::{Meter, Settings, Table, WARM_UP};

@@ -4,8 +4,8 @@ use std::io;
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::procfs::thread_times;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_cluster_tests::procfs::thread_times;
+use roomcast_load::tally::Tally;
 
 use crate::comparison::Comparison;
 use crate::delivery::DeliveryRun;
@@ -31,7 +31,7 @@ pub(crate) async fn fan_out(
     let tally = Tally::new(count, IN_FLIGHT);
     let mut run = DeliveryRun::begin(server, vec![ROOM.to_owned()], sockets, tally).await?;
     let by = match mode {
-        ConnectMode::WebSocket | ConnectMode::Narrow => "",
+        ConnectMode::WebSocket | ConnectMode::Narrow | ConnectMode::NamingRoom => "",
         ConnectMode::WithMeta => " with metadata",
         ConnectMode::Polling => " by polling and upgrade elsewhere",
     };

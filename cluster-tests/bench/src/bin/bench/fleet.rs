@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

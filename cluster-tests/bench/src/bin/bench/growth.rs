@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::tally::Tally;
 
 use crate::comparison::Comparison;
 use crate::delivery::DeliveryRun;

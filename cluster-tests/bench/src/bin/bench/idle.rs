@@ -3,11 +3,12 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::tally::Tally;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::comparison::Comparison;
+use crate::load::paced::{Pace, PacedPublisher};
 use crate::load::room::{ConnectMode, ROOM, connect, listen};
 use crate::servers::Server;
 use crate::{REST, Settings};
@@ -31,11 +32,12 @@ pub(crate) async fn warm_up(server: &Server) -> io::Result<JoinSet<()>> {
 pub(crate) async fn connects(
     settings: &Settings,
     server: &Server,
+    mode: ConnectMode,
     comparison: &mut Comparison,
 ) -> io::Result<JoinSet<()>> {
     let count = settings.connects;
     let (meter, started) = (server.meter(), Instant::now());
-    let sockets = connect(&server.clients, ConnectMode::WebSocket, count, ROOM).await?;
+    let sockets = connect(&server.clients, mode, count, ROOM).await?;
     let figures = [
         (
             "server CPU µs per connect",
@@ -43,9 +45,34 @@ pub(crate) async fn connects(
         ),
         ("connects/s", count as f64 / started.elapsed().as_secs_f64()),
     ];
-    let title = format!("{count} connects: upgrade, CONNECT, join with answer");
+    let title = match mode {
+        ConnectMode::NamingRoom => format!("{count} connects: room named in the connect"),
+        _ => format!("{count} connects: upgrade, CONNECT, join with answer"),
+    };
     comparison.add(&title, &server.name, &figures, meter.doubts());
     Ok(listen(sockets, &Tally::new(count, 0)))
+}
+
+/// Measures connects that name their room. A server that ignores the name gets no row.
+pub(crate) async fn named_connects(
+    settings: &Settings,
+    server: &Server,
+    comparison: &mut Comparison,
+) -> io::Result<()> {
+    let (mode, tally) = (ConnectMode::NamingRoom, Tally::new(WARM, 0));
+    let _warm = listen(connect(&server.clients, mode, WARM, "warm").await?, &tally);
+    let mut publisher = PacedPublisher::to_room(server.publisher(0).await?, "warm");
+    publisher
+        .publish_for(Pace::PerSecond(1), &tally, REST)
+        .await?;
+    if tally.counts().deliveries < WARM as u64 {
+        println!(
+            "  {} ignores a room that is named in the connect",
+            server.name
+        );
+        return Ok(());
+    }
+    connects(settings, server, mode, comparison).await.map(drop)
 }
 
 /// Measures connects, then the memory and CPU time of the idle connections, including heartbeats.
@@ -58,7 +85,7 @@ pub(crate) async fn idle(
     let empty = server.meter();
     sleep(EMPTY).await;
     let (base, resident) = (empty.server() / EMPTY.as_secs_f64(), empty.resident());
-    let _connections = connects(settings, server, comparison).await?;
+    let _connections = connects(settings, server, ConnectMode::WebSocket, comparison).await?;
     sleep(REST).await;
     let (meter, count) = (server.meter(), settings.connects as f64);
     let growth = meter.resident().saturating_sub(resident) as f64;

@@ -4,11 +4,10 @@
 use std::io;
 use std::net::SocketAddr;
 use std::process::Stdio;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::tally::Tally;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::spawn_blocking;
@@ -109,12 +108,16 @@ pub(crate) async fn listen_at(node: &str, count: usize) -> io::Result<()> {
         &tally,
     );
     while let Some(ask) = spawn_blocking(|| io::stdin().lines().next()).await? {
-        let (events, asked) = (ask?.parse().map_err(io::Error::other)?, Instant::now());
-        while tally.missing(events) > 0 && asked.elapsed() < ARRIVED_WITHIN {
+        let (events, asked) = (
+            ask?.parse::<u64>().map_err(io::Error::other)?,
+            Instant::now(),
+        );
+        let missing = || (events * count as u64).saturating_sub(tally.counts().deliveries);
+        while missing() > 0 && asked.elapsed() < ARRIVED_WITHIN {
             sleep(POLL).await;
         }
-        let faults = tally.faults.load(Ordering::Relaxed);
-        println!("{}", faults + tally.missing(events));
+        let faults = tally.faults();
+        println!("{}", faults + missing());
     }
     Ok(())
 }

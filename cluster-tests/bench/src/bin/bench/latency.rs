@@ -1,10 +1,9 @@
 //! Measures the latency from a publish at one node to its delivery at another.
 
 use std::io;
-use std::sync::atomic::Ordering;
 
-use roomcast_cluster_tests::load::latencies::Latencies;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::latencies::Latencies;
+use roomcast_load::tally::Tally;
 
 use crate::comparison::Comparison;
 use crate::load::paced::{Pace, PacedPublisher};
@@ -30,10 +29,10 @@ pub(crate) async fn latency(
         let mut publisher = PacedPublisher::to_room(server.publisher(from).await?, &room);
         let pace = Pace::PerSecond(PER_SECOND);
         publisher.publish_for(pace, &tally, WARM_UP).await?;
-        tally.sampling.store(true, Ordering::Relaxed);
+        tally.take_latencies();
         let period = settings.period / u32::try_from(nodes).unwrap_or(1);
         publisher.publish_for(pace, &tally, period).await?;
-        latencies = latencies.and(tally.take_latencies());
+        latencies.merge(&tally.take_latencies());
     }
     let figures = [("p50 ms", latencies.ms(50)), ("p99 ms", latencies.ms(99))];
     let title = format!("from one node to the next, {PER_SECOND} publishes/s");

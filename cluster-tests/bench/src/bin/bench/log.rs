@@ -9,8 +9,8 @@ use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::fixture::group_of;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
+use roomcast_load::socket::LeanSocket;
 
 use crate::comparison::{Comparison, OURS};
 use crate::load::nats::{self, Nats, NatsClient, Sync};

@@ -9,6 +9,8 @@
 //! - `SESSIONS` (100000) in `loss`, `thin` and `fleet`.
 //! - `EVENTS` (1000000,10000000) lists the sizes in `inboxes`.
 //! - `PEERS=1` measures other servers in the same runs. `BESIDE` selects some, separated by `;`.
+//!   It then also decides about the single node, whose name is `Roomcast`.
+//! - `ATTEMPTS` (3) limits how often a disturbed measurement of the module `servers` is made.
 //! - `NATS_SERVER` is the program that `publishers` compares with. `ROOMCAST_BIN` is ours.
 //! - `ONLY` selects from `fan_out,rooms,latency,echo,connect,idle,resume,catch_up,publishers` and
 //!   `compression`, and from those that `PEERS=1` skips unless they are named:
@@ -56,7 +58,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 
-use crate::comparison::Comparison;
+use crate::comparison::{Comparison, OURS, OURS_SINGLE};
 use crate::load::peers::PEERS;
 use crate::meter::Meter;
 use crate::table::Table;
@@ -74,6 +76,7 @@ const ALONE: [&str; 19] = [
 
 struct Settings {
     runs: usize,
+    attempts: usize,
     period: Duration,
     sockets: usize,
     connects: usize,
@@ -93,6 +96,7 @@ impl Settings {
         };
         Self {
             runs: number("RUNS", 3).max(1),
+            attempts: number("ATTEMPTS", 3).max(1),
             period: Duration::from_secs(number("PERIOD_S", 10).max(1) as u64),
             sockets: number("SOCKETS", 1_000),
             connects: number("CONNECTS", 10_000),
@@ -106,7 +110,7 @@ impl Settings {
 
     /// Rejects an unknown peer name now. Otherwise the mistake would show only after the last run.
     fn check(&self) -> io::Result<()> {
-        let known = PEERS.map(|peer| peer.name);
+        let known = [&[OURS_SINGLE, OURS][..], &PEERS.map(|peer| peer.name)].concat();
         let mut named = self.beside.iter().flat_map(|names| names.split(';'));
         named
             .find(|name| !known.contains(name))
@@ -117,8 +121,12 @@ impl Settings {
     }
 
     fn is_beside(&self, peer: &str) -> bool {
-        let has_it = |names: &str| names.split(';').any(|name| name == peer);
-        self.peers && self.beside.as_deref().is_none_or(has_it)
+        self.peers && self.selects(peer)
+    }
+
+    fn selects(&self, server: &str) -> bool {
+        let has_it = |names: &str| names.split(';').any(|name| name == server);
+        self.beside.as_deref().is_none_or(has_it)
     }
 
     fn measures(&self, part: &str) -> bool {

@@ -3,21 +3,23 @@
 use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::procfs::{busy_time, cpu_times, resident_bytes};
 use roomcast_cluster_tests::process::NodeProcess;
+use roomcast_cluster_tests::procfs::{cpu_times, resident_bytes, user_time_of_others};
 
 /// Above this usage, the load generator limits the result.
 const GENERATOR_CORES_MAX: f64 = 0.9;
 /// Above this usage, other processes took CPU time that the servers needed.
 const FOREIGN_CORES_MAX: f64 = 0.3;
+/// The caveat for that case.
+pub(crate) const DISTURBED: &str = "disturbed";
 
-/// The CPU time of the nodes, of this program and of the whole machine since a starting point.
+/// The CPU time of the nodes, of this program and of other processes since a starting point.
 pub(crate) struct Meter {
     pids: Vec<u32>,
     started: Instant,
     nodes: Duration,
     own: Duration,
-    all: Duration,
+    others: Duration,
 }
 
 impl Meter {
@@ -28,11 +30,11 @@ impl Meter {
     pub(crate) fn of(pids: Vec<u32>) -> Self {
         let (nodes, own) = (cpu_times(&pids), cpu_times(&[std::process::id()]));
         Self {
+            others: user_time_of_others(&pids),
             pids,
             started: Instant::now(),
             nodes,
             own,
-            all: busy_time(),
         }
     }
 
@@ -56,16 +58,16 @@ impl Meter {
         let generator = self.own() / self.started.elapsed().as_secs_f64();
         let doubts = [
             (generator > GENERATOR_CORES_MAX, "generator bound"),
-            (self.foreign() > FOREIGN_CORES_MAX, "disturbed"),
+            (self.foreign() > FOREIGN_CORES_MAX, DISTURBED),
         ];
         let doubts = doubts.into_iter().filter(|(holds, _)| *holds);
         doubts.map(|(_, doubt)| doubt).collect()
     }
 
-    /// The number of cores that other processes used.
+    /// The number of cores that other processes used in user mode.
     pub(crate) fn foreign(&self) -> f64 {
-        let all = busy_time().saturating_sub(self.all).as_secs_f64();
-        (all - self.own() - self.server()).max(0.0) / self.started.elapsed().as_secs_f64()
+        let others = user_time_of_others(&self.pids).saturating_sub(self.others);
+        others.div_duration_f64(self.started.elapsed())
     }
 
     /// Memory of the servers, in bytes.

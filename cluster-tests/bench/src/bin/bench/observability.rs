@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::socket::LeanSocket;
+use roomcast_load::tally::Tally;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::interval;

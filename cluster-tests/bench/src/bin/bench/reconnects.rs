@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::latencies::Latencies;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::latencies::Latencies;
+use roomcast_load::socket::LeanSocket;
 use tokio::time::{sleep, timeout};
 
 use crate::comparison::Comparison;

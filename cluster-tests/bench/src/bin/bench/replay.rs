@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 use tokio::time::timeout;
 
 use crate::load::publishers::{Publisher, publish_each};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::tally::Tally;
 
 use crate::Settings;
 use crate::comparison::Comparison;
@@ -24,7 +24,7 @@ pub(crate) async fn rooms(
     let rooms: Vec<String> = (0..ROOMS).map(|room| format!("room-{room}")).collect();
     let count = ROOMS * MEMBERS;
     let sockets = connect_to_rooms(&server.clients, ConnectMode::WebSocket, count, &rooms).await?;
-    let tally = Tally::of_rooms(MEMBERS, IN_FLIGHT);
+    let tally = Tally::of_rooms(count, ROOMS, IN_FLIGHT);
     let mut run = DeliveryRun::begin(server, rooms, sockets, tally).await?;
     let title = format!("{ROOMS} rooms of {MEMBERS} sockets");
     let period = settings.period;

@@ -1,20 +1,25 @@
 //! Runs the measurements that every server supports: on Roomcast and, with `PEERS=1`, on each of
 //! the other servers.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::process::NodeProcess;
+use roomcast_load::socket::LeanSocket;
 
-use crate::comparison::{Comparison, OURS};
+use crate::comparison::{Comparison, OURS, OURS_SINGLE};
 use crate::load::peers::{PEERS, Peer, RunningPeer};
 use crate::load::room::{ConnectMode, connect};
 use crate::{Meter, Settings, echo, fan_out, idle, latency, rooms, spec_of};
 
 /// The measurements, in the order in which they run.
-const PARTS: [&str; 6] = ["fan_out", "rooms", "latency", "echo", "connect", "idle"];
+const PARTS: [&str; 7] = [
+    "fan_out", "rooms", "latency", "echo", "connect", "idle", NAMED,
+];
+/// This measurement accompanies `connect` and `idle`.
+const NAMED: &str = "room named in the connect";
 
 /// A running server under test, with one or more nodes.
 pub(crate) struct Server {
@@ -27,7 +32,7 @@ impl Server {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         Self {
             name: match cluster.nodes.len() {
-                1 => "Roomcast".to_owned(),
+                1 => OURS_SINGLE.to_owned(),
                 3 => OURS.to_owned(),
                 more => format!("Roomcast x {more}"),
             },
@@ -58,21 +63,54 @@ impl Server {
 
 pub(crate) async fn run(settings: &Settings, comparison: &mut Comparison) -> io::Result<()> {
     for part in PARTS {
-        // The `idle` measurement includes the `connect` measurement.
-        let is_twice = part == "connect" && settings.measures("idle");
-        if !settings.measures(part) || is_twice {
+        let is_selected = match part {
+            // The `idle` measurement includes the `connect` measurement.
+            "connect" => settings.measures(part) && !settings.measures("idle"),
+            NAMED => settings.measures("connect") || settings.measures("idle"),
+            _ => settings.measures(part),
+        };
+        if !is_selected {
             continue;
         }
         // Start a new server each time, so that no measurement inherits memory or a log.
-        for count in [1, 3] {
-            let cluster = Cluster::start(&spec_of(count)).await?;
-            measure(part, settings, &Server::of(&cluster), comparison).await?;
+        let single = settings.selects(OURS_SINGLE).then_some(1);
+        for count in single.into_iter().chain([3]) {
+            until_undisturbed(settings, comparison, async |results| {
+                let cluster = Cluster::start(&spec_of(count)).await?;
+                measure(part, settings, &Server::of(&cluster), results).await
+            })
+            .await?;
         }
-        for peer in PEERS.iter().filter(|peer| settings.is_beside(peer.name)) {
-            let running = peer.start().await?;
-            let server = Server::of_peer(peer, &running);
-            measure(part, settings, &server, comparison).await?;
+        let peers = PEERS.iter().filter(|peer| settings.is_beside(peer.name));
+        for peer in peers.filter(|peer| part != NAMED || peer.joins_in_connect()) {
+            until_undisturbed(settings, comparison, async |results| {
+                let running = peer.start().await?;
+                measure(part, settings, &Server::of_peer(peer, &running), results).await
+            })
+            .await?;
         }
+    }
+    Ok(())
+}
+
+/// Counts the first undisturbed result for each table, or otherwise that of the last attempt.
+async fn until_undisturbed(
+    settings: &Settings,
+    comparison: &mut Comparison,
+    attempt: impl AsyncFn(&mut Comparison) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut counted = BTreeSet::new();
+    for number in 1..=settings.attempts {
+        let mut results = Comparison::default();
+        attempt(&mut results).await?;
+        if comparison.adopt(results, &mut counted, number == settings.attempts) {
+            break;
+        }
+        println!(
+            "  disturbed; attempt {} of {}",
+            number + 1,
+            settings.attempts
+        );
     }
     Ok(())
 }
@@ -90,8 +128,11 @@ async fn measure(
         "echo" => echo::echo(settings, server, comparison).await,
         "connect" => {
             let _warm = idle::warm_up(server).await?;
-            idle::connects(settings, server, comparison).await.map(drop)
+            idle::connects(settings, server, ConnectMode::WebSocket, comparison)
+                .await
+                .map(drop)
         }
+        NAMED => idle::named_connects(settings, server, comparison).await,
         _ => idle::idle(settings, server, comparison).await,
     };
     measured.map_err(|error| io::Error::other(format!("{part}, {}: {error}", server.name)))

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 use serde_json::Value;
 
 /// What a socket needs to recover its session.

@@ -1,13 +1,12 @@
 //! Measures how slow sockets affect the other sockets.
 
 use std::io;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::socket::LeanSocket;
+use roomcast_load::tally::Tally;
 use tokio::time::sleep;
 
 use crate::load::paced::{Pace, PacedPublisher};
@@ -39,13 +38,12 @@ pub(crate) async fn slow(settings: &Settings, table: &mut Table) -> io::Result<(
         publisher.publish_for(pace, &tally, WARM_UP).await?;
         let meter = Meter::start(&cluster);
         table.add(&row("RSS MB before"), nodes, meter.resident() as f64 / 1e6);
-        let before = tally.deliveries.load(Ordering::Relaxed);
-        tally.sampling.store(true, Ordering::Relaxed);
+        let before = tally.counts().deliveries;
+        tally.take_latencies();
         let published = publisher.publish_for(pace, &tally, settings.period).await?;
         let (cpu, foreign) = (meter.server(), meter.foreign());
         sleep(Duration::from_millis(500)).await;
-        tally.sampling.store(false, Ordering::Relaxed);
-        let deliveries = tally.deliveries.load(Ordering::Relaxed) - before;
+        let deliveries = tally.counts().deliveries - before;
         let missing = (published.acked * count as u64).saturating_sub(deliveries);
         let latencies = tally.take_latencies();
         table.add(&row("RSS MB after"), nodes, meter.resident() as f64 / 1e6);
@@ -58,7 +56,7 @@ pub(crate) async fn slow(settings: &Settings, table: &mut Table) -> io::Result<(
         let text = cluster.metrics(0).await;
         let catching_up = metric(&text, "roomcast_catching_up_sockets", &[]);
         table.add(&row("catching up"), nodes, catching_up);
-        let faults = tally.faults.load(Ordering::Relaxed);
+        let faults = tally.faults();
         table.add(&row("lost or out of order"), nodes, faults as f64);
     }
     drop((listeners, sipping));

@@ -5,8 +5,8 @@ use std::io;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::tally::Tally;
+use roomcast_load::socket::LeanSocket;
+use roomcast_load::tally::Tally;
 use tokio::time::sleep;
 
 use crate::gateway_loss::{NAMESPACES, connect_sessions};

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::load::procfs::cpu_times;
 use roomcast_cluster_tests::process::NodeProcess;
+use roomcast_cluster_tests::procfs::cpu_times;
 use tokio::time::sleep;
 
 use super::downtime::IdleClients;

@@ -4,8 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 
 use roomcast_cluster_tests::jwt::sign;
-use roomcast_cluster_tests::load::socket::LeanSocket;
 use roomcast_cluster_tests::session::offset_of;
+use roomcast_load::socket::LeanSocket;
 use roomcast_testkit::wire::Packet;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use roomcast_cluster_tests::load::latencies::Latencies;
+use roomcast_load::latencies::Latencies;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 

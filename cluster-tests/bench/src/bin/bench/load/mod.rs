@@ -1,5 +1,4 @@
-//! A lightweight load generator. It uses one thread, builds WebSocket frames by hand and parses no
-//! JSON, so that its own cost does not distort the measurement.
+//! The workloads and other servers of the benchmarks. The generator itself is `roomcast_load`.
 //!
 //! - `api`: gRPC and HTTP publishers.
 //! - `nats`: a NATS JetStream cluster and client.

@@ -4,12 +4,13 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use rand::Rng;
-use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::tally::{Permit, Tally};
-use tokio::time::{Instant as TokioInstant, MissedTickBehavior, interval, sleep_until, timeout_at};
+use roomcast_load::packet::Packets;
+use roomcast_load::schedule::Schedule;
+use roomcast_load::socket::LeanSocket;
+use roomcast_load::tally::{Permit, Tally};
+use tokio::time::{Instant as TokioInstant, sleep_until, timeout_at};
 
-use super::room::ROOM;
+use super::room::{EVENT, ROOM};
 
 /// Bytes of text in each event.
 const BODY_BYTES: usize = 128;
@@ -31,6 +32,7 @@ pub(crate) enum Pace {
 #[derive(Debug)]
 pub(crate) struct PacedPublisher {
     socket: LeanSocket,
+    packets: Packets,
     /// Each event goes to one of these rooms, at random.
     rooms: Vec<String>,
     body: String,
@@ -69,6 +71,7 @@ impl PacedPublisher {
         let body = "x".repeat(BODY_BYTES);
         Self {
             socket,
+            packets: Packets::new("/", EVENT),
             rooms,
             body,
             seq: 0,
@@ -102,11 +105,11 @@ impl PacedPublisher {
     ) -> io::Result<Published> {
         let (started, acked, refused) = (Instant::now(), self.acked, self.refused);
         let end = TokioInstant::now() + period;
-        let mut ticks = interval(match pace {
-            Pace::PerSecond(count) => Duration::from_secs(1) / count,
-            _ => period.max(Duration::from_secs(1)),
+        let first = self.seq;
+        let schedule = Schedule::starting_now(match pace {
+            Pace::PerSecond(count) => count,
+            _ => 1,
         });
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
         loop {
             let in_flight = self.seq - self.acked - self.refused;
             let (paced, by_places) = (
@@ -114,6 +117,7 @@ impl PacedPublisher {
                 matches!(pace, Pace::Places),
             );
             let free = matches!(pace, Pace::Outstanding(most) if in_flight < most);
+            let due = schedule.wait(self.seq - first);
             let place = tokio::select! {
                 biased;
                 () = sleep_until(end) => break,
@@ -121,7 +125,7 @@ impl PacedPublisher {
                     read?;
                     continue;
                 }
-                _ = ticks.tick(), if paced => Permit::None,
+                _ = due, if paced => Permit::None,
                 place = tally.places.acquire(), if by_places => {
                     place.map_err(io::Error::other)?.forget();
                     Permit::Held
@@ -142,12 +146,11 @@ impl PacedPublisher {
     async fn publish(&mut self, tally: &Tally, place: Permit) -> io::Result<()> {
         let seq = self.seq;
         self.seq += 1;
-        tally.sent(seq, place);
-        let room = &self.rooms[rand::rng().random_range(0..self.rooms.len())];
-        let text = format!(
-            "42{seq}[\"publish\",\"{room}\",\"m\",{seq},\"{}\"]",
-            self.body
-        );
+        let room = rand::random_range(0..self.rooms.len());
+        tally.sent(seq, room, Instant::now(), place);
+        // In a benchmark, a rejected publish counts as lost too.
+        tally.acknowledged(seq);
+        let text = self.packets.publish(seq, &self.rooms[room], &self.body);
         self.socket.send(text.as_bytes()).await
     }
 

@@ -97,6 +97,11 @@ impl Peer {
         }
     }
 
+    /// Whether the server joins a room that is named in the connect.
+    pub(crate) fn joins_in_connect(&self) -> bool {
+        matches!(self.program, Program::Socketioxide)
+    }
+
     /// Starts the servers and waits until they listen.
     ///
     /// # Errors

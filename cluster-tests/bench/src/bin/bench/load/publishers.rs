@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use roomcast_cluster_tests::load::latencies::Latencies;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::latencies::Latencies;
+use roomcast_load::socket::LeanSocket;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

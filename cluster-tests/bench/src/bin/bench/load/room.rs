@@ -3,17 +3,21 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
-use roomcast_cluster_tests::load::socket::LeanSocket;
-use roomcast_cluster_tests::load::tally::{Tally, seq_of};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use roomcast_cluster_tests::http::{self, Answer};
+use roomcast_load::packet::Packets;
+use roomcast_load::socket::LeanSocket;
+use roomcast_load::tally::{Member, Tally};
+use roomcast_testkit::wire::narrow;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The name of the room.
 pub(crate) const ROOM: &str = "bench";
+/// The name of each event.
+pub(crate) const EVENT: &str = "m";
 /// Connects in flight.
 const CONNECTING: usize = 64;
 /// An unacknowledged join is retried a few times at this interval, because socketioxide ignores
@@ -34,6 +38,8 @@ pub(crate) enum ConnectMode {
     Polling,
     /// The socket begins with a WebSocket, and asks for event metadata.
     WithMeta,
+    /// The socket begins with a WebSocket, names its room in the connect, and sends no `join`.
+    NamingRoom,
 }
 
 /// Connects `count` sockets over the nodes in turn, each in `room`.
@@ -61,26 +67,55 @@ pub(crate) async fn connect_to_rooms(
 ) -> io::Result<Vec<LeanSocket>> {
     let attempts = (0..count).map(|number| async move {
         let node = |number: usize| nodes[number % nodes.len()];
+        let room = &rooms[number % rooms.len()];
         let mut socket = match mode {
+            ConnectMode::NamingRoom => {
+                let auth = format!(r#"{{"roomcast:join":"{room}"}}"#);
+                return Ok((
+                    number,
+                    LeanSocket::connect_with(node(number), &auth).await?.0,
+                ));
+            }
             ConnectMode::WebSocket => LeanSocket::connect(node(number)).await?,
             ConnectMode::WithMeta => {
                 LeanSocket::connect_with(node(number), r#"{"meta":true}"#)
                     .await?
                     .0
             }
-            ConnectMode::Narrow => LeanSocket::connect_narrow(node(number)).await?,
-            ConnectMode::Polling => {
-                LeanSocket::connect_by_polling(node(number), node(number + 1)).await?
-            }
+            ConnectMode::Narrow => LeanSocket::connect_over(narrow(node(number)).await?).await?,
+            ConnectMode::Polling => connect_by_polling(node(number), node(number + 1)).await?,
         };
-        join(&mut socket, &rooms[number % rooms.len()]).await?;
-        Ok(socket)
+        join(&mut socket, room).await?;
+        io::Result::Ok((number, socket))
     });
-    let sockets: Vec<io::Result<LeanSocket>> = stream::iter(attempts)
+    let mut sockets: Vec<_> = stream::iter(attempts)
         .buffer_unordered(CONNECTING)
-        .collect()
-        .await;
-    sockets.into_iter().collect()
+        .try_collect()
+        .await?;
+    // `listen` derives a socket's room from its position.
+    sockets.sort_unstable_by_key(|(number, _)| *number);
+    Ok(sockets.into_iter().map(|(_, socket)| socket).collect())
+}
+
+/// Connects over polling at one node and upgrades at another, like an unmodified client behind a
+/// load balancer.
+async fn connect_by_polling(first: SocketAddr, second: SocketAddr) -> io::Result<LeanSocket> {
+    const POLLING: &str = "/socket.io/?EIO=4&transport=polling&roomcast=1";
+    let body = |answer: Result<Answer, _>| match answer {
+        Ok(Answer {
+            status: 200, body, ..
+        }) => Ok(body),
+        other => Err(io::Error::other(format!("{other:?}"))),
+    };
+    let opened = body(http::get(first, POLLING).await)?;
+    let sid = opened.split('"').nth(3).unwrap_or_default();
+    let session = format!("{POLLING}&sid={sid}");
+    body(http::post(second, &session, "40").await)?;
+    let connected = body(http::get(second, &session).await)?;
+    if !connected.starts_with("40{") {
+        return Err(io::Error::other(connected));
+    }
+    LeanSocket::upgrade_from_polling(second, sid).await
 }
 
 async fn join(socket: &mut LeanSocket, room: &str) -> io::Result<()> {
@@ -95,9 +130,15 @@ async fn join(socket: &mut LeanSocket, room: &str) -> io::Result<()> {
 /// Lets the sockets receive until the set is dropped.
 #[must_use]
 pub(crate) fn listen(sockets: Vec<LeanSocket>, tally: &Arc<Tally>) -> JoinSet<()> {
-    let mut listeners = JoinSet::new();
+    let (mut listeners, packets) = (JoinSet::new(), Arc::new(Packets::new("/", EVENT)));
     for (number, socket) in sockets.into_iter().enumerate() {
-        listeners.spawn(receive(socket, Arc::clone(tally), number % SAMPLED == 0));
+        let member = Member::new(number, tally.rooms, number % SAMPLED == 0);
+        listeners.spawn(receive(
+            socket,
+            Arc::clone(&packets),
+            Arc::clone(tally),
+            member,
+        ));
     }
     listeners
 }
@@ -112,26 +153,24 @@ pub(crate) fn sip(sockets: Vec<LeanSocket>, tally: &Arc<Tally>) -> JoinSet<()> {
             while socket.sip().await.is_ok() {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
-            tally.faults.fetch_add(1, Ordering::Relaxed);
+            tally.disconnected();
         });
     }
     sipping
 }
 
-async fn receive(mut socket: LeanSocket, tally: Arc<Tally>, sampled: bool) {
-    let mut next = None;
-    loop {
-        let read = socket.read(|payload| {
-            let Some(seq) = seq_of(payload) else { return };
-            if next.is_some_and(|next| seq < next || tally.is_one_room && seq != next) {
-                tally.faults.fetch_add(1, Ordering::Relaxed);
-            }
-            next = Some(seq + 1);
-            tally.received(seq, sampled);
-        });
-        if read.await.is_err() {
-            tally.faults.fetch_add(1, Ordering::Relaxed);
-            return;
+async fn receive(
+    mut socket: LeanSocket,
+    packets: Arc<Packets>,
+    tally: Arc<Tally>,
+    mut member: Member,
+) {
+    let mut heed = |message: &[u8]| {
+        // There is one publisher, so its numbers give the order on any server.
+        if let Some(seq) = packets.delivery(message) {
+            tally.received(&mut member, seq, seq.into());
         }
-    }
+    };
+    while socket.read(&mut heed).await.is_ok() {}
+    tally.disconnected();
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::ledger::Ledger;
-use roomcast_cluster_tests::load::latencies::Latencies;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::latencies::Latencies;
+use roomcast_load::socket::LeanSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use roomcast_cluster_tests::cluster::{Cluster, Role};
-use roomcast_cluster_tests::load::procfs::resident_bytes;
 use roomcast_cluster_tests::process::roomcast_binary;
+use roomcast_cluster_tests::procfs::resident_bytes;
 use roomcast_cluster_tests::{http, leaders};
 use serde_json::Value;
 use tokio::time::timeout;

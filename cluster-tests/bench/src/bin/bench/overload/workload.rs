@@ -10,7 +10,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use roomcast_cluster_tests::cluster::{Cluster, NodeAddrs};
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::load::socket::LeanSocket;
+use roomcast_load::socket::LeanSocket;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};

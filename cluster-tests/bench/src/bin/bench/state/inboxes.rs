@@ -6,8 +6,8 @@ use std::{fs, io};
 
 use roomcast_cluster_tests::cluster::Role;
 use roomcast_cluster_tests::http::metric;
-use roomcast_cluster_tests::load::procfs::cpu_time;
 use roomcast_cluster_tests::process::roomcast_binary;
+use roomcast_cluster_tests::procfs::cpu_time;
 use tokio::process::Command;
 use tokio::time::sleep;
 

@@ -1,28 +1,36 @@
 //! A minimal Socket.IO connection that inspects incoming frames in its read buffer.
 
+use std::fmt::Display;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use roomcast_testkit::wire::narrow;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::http::{self, Answer};
+use crate::frame::{frame_at, put_frame, put_pong};
 
+/// The default path of Socket.IO.
+pub const PATH: &str = "/socket.io/";
 /// The initial buffer size. The buffer grows when a frame does not fit.
 const BUFFER_BYTES: usize = 8 * 1024;
 /// The size limit of a handshake response.
-const HEAD_BYTES_MAX: usize = 4 * 1024;
+const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// A larger message ends the connection.
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
 /// A connection after its WebSocket handshake.
 #[derive(Debug)]
-pub struct LeanSocket {
-    stream: TcpStream,
+pub struct LeanSocket<S = TcpStream> {
+    stream: S,
     buffer: Vec<u8>,
     /// Bytes in the buffer.
     filled: usize,
-    /// The next frame to write.
-    frame: Vec<u8>,
+    /// Frames that have not been written completely.
+    output: Vec<u8>,
+    /// The bytes of `output` that the stream has taken.
+    written: usize,
+    /// The start of a message that a proxy has split into fragments.
+    fragments: Vec<u8>,
     /// Further header lines of the handshake.
     headers: &'static str,
 }
@@ -54,7 +62,7 @@ impl LeanSocket {
     /// When the server rejects the handshake.
     pub async fn handshake(addr: SocketAddr) -> io::Result<Self> {
         let mut socket = Self::open(addr).await?;
-        socket.upgrade(addr, "").await?;
+        socket.upgrade(addr, PATH, "").await?;
         socket.wait_for(b"0{").await?;
         Ok(socket)
     }
@@ -80,39 +88,24 @@ impl LeanSocket {
         Ok(socket)
     }
 
-    /// Connects with a small receive buffer.
+    /// Like [`LeanSocket::connect`], over an open stream.
     ///
     /// # Errors
     /// When the server rejects the handshake or the CONNECT.
-    pub async fn connect_narrow(addr: SocketAddr) -> io::Result<Self> {
-        let mut socket = Self::over(narrow(addr).await?)?;
+    pub async fn connect_over(stream: TcpStream) -> io::Result<Self> {
+        let addr = stream.peer_addr()?;
+        let mut socket = Self::over(stream)?;
         socket.begin(addr, "").await?;
         Ok(socket)
     }
 
-    /// Connects over polling at one node and upgrades at another, like an unmodified client behind
-    /// a load balancer.
+    /// Upgrades a long-polling connection.
     ///
     /// # Errors
-    /// When a server rejects the handshake, the CONNECT or the upgrade.
-    pub async fn connect_by_polling(first: SocketAddr, second: SocketAddr) -> io::Result<Self> {
-        const POLLING: &str = "/socket.io/?EIO=4&transport=polling&roomcast=1";
-        let body = |answer: Result<Answer, _>| match answer {
-            Ok(Answer {
-                status: 200, body, ..
-            }) => Ok(body),
-            other => Err(io::Error::other(format!("{other:?}"))),
-        };
-        let opened = body(http::get(first, POLLING).await)?;
-        let sid = opened.split('"').nth(3).unwrap_or_default().to_owned();
-        let session = format!("{POLLING}&sid={sid}");
-        body(http::post(second, &session, "40").await)?;
-        let connected = body(http::get(second, &session).await)?;
-        if !connected.starts_with("40{") {
-            return Err(io::Error::other(connected));
-        }
-        let mut socket = Self::open(second).await?;
-        socket.upgrade(second, &format!("&sid={sid}")).await?;
+    /// When the server rejects the upgrade.
+    pub async fn upgrade_from_polling(addr: SocketAddr, sid: &str) -> io::Result<Self> {
+        let mut socket = Self::open(addr).await?;
+        socket.upgrade(addr, PATH, &format!("&sid={sid}")).await?;
         socket.send(b"2probe").await?;
         socket.wait_for(b"3probe").await?;
         socket.send(b"5").await?;
@@ -126,9 +119,7 @@ impl LeanSocket {
     pub async fn connect_from(source: Ipv4Addr, addr: SocketAddr) -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((source, 0).into())?;
-        let mut socket = Self::over(socket.connect(addr).await?)?;
-        socket.begin(addr, "").await?;
-        Ok(socket)
+        Self::connect_over(socket.connect(addr).await?).await
     }
 
     /// Returns the TCP stream, for concurrent reads and writes.
@@ -143,7 +134,7 @@ impl LeanSocket {
 
     /// Connects, and returns the server's whole CONNECT packet.
     async fn begin(&mut self, addr: SocketAddr, auth: &str) -> io::Result<String> {
-        self.upgrade(addr, "").await?;
+        self.upgrade(addr, PATH, "").await?;
         self.wait_for(b"0{").await?;
         self.send(format!("40{auth}").as_bytes()).await?;
         self.wait_for(b"40{").await
@@ -151,25 +142,38 @@ impl LeanSocket {
 
     fn over(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        let buffer = vec![0; BUFFER_BYTES];
-        Ok(Self {
+        Ok(Self::new(stream))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> LeanSocket<S> {
+    /// Wraps a stream. Call [`LeanSocket::upgrade`] next.
+    pub fn new(stream: S) -> Self {
+        Self {
             stream,
-            buffer,
+            buffer: vec![0; BUFFER_BYTES],
             filled: 0,
-            frame: Vec::new(),
+            output: Vec::new(),
+            written: 0,
+            fragments: Vec::new(),
             headers: "",
-        })
+        }
     }
 
-    async fn upgrade(&mut self, addr: SocketAddr, query: &str) -> io::Result<()> {
+    /// Performs the WebSocket handshake. Each parameter of `query` begins with `&`.
+    ///
+    /// # Errors
+    /// When the server rejects the handshake.
+    pub async fn upgrade(&mut self, host: impl Display, path: &str, query: &str) -> io::Result<()> {
         let headers = self.headers;
         let request = format!(
-            "GET /socket.io/?EIO=4&transport=websocket&roomcast=1{query} HTTP/1.1\r\n\
-             Host: {addr}\r\n{headers}Connection: Upgrade\r\n\
+            "GET {path}?EIO=4&transport=websocket&roomcast=1{query} HTTP/1.1\r\n\
+             Host: {host}\r\n{headers}Connection: Upgrade\r\n\
              Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
              Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
         );
         self.stream.write_all(request.as_bytes()).await?;
+        self.stream.flush().await?;
         while self.filled < HEAD_BYTES_MAX {
             self.fill().await?;
             let head = &self.buffer[..self.filled];
@@ -177,15 +181,19 @@ impl LeanSocket {
                 continue;
             };
             if !head.starts_with(b"HTTP/1.1 101") {
-                return Err(io::Error::other(
-                    String::from_utf8_lossy(&head[..end]).into_owned(),
-                ));
+                let head = String::from_utf8_lossy(head);
+                let status = head.lines().next().unwrap_or_default();
+                return Err(io::Error::other(format!(
+                    "the WebSocket handshake got {status:?}"
+                )));
             }
             self.buffer.copy_within(end + 4..self.filled, 0);
             self.filled -= end + 4;
             return Ok(());
         }
-        Err(io::Error::other("no end of the handshake"))
+        Err(io::Error::other(
+            "the response to the WebSocket handshake is too long",
+        ))
     }
 
     /// Connects another namespace.
@@ -222,13 +230,26 @@ impl LeanSocket {
     /// # Errors
     /// When the connection is gone.
     pub async fn send(&mut self, text: &[u8]) -> io::Result<()> {
-        self.frame.clear();
-        put_frame(&mut self.frame, text);
-        self.stream.write_all(&self.frame).await
+        put_frame(&mut self.output, text);
+        self.flush().await
+    }
+
+    /// Writes the pending frames. After a cancellation, the next call continues.
+    async fn flush(&mut self) -> io::Result<()> {
+        while self.written < self.output.len() {
+            match self.stream.write(&self.output[self.written..]).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => self.written += count,
+            }
+        }
+        self.stream.flush().await?;
+        self.output.clear();
+        self.written = 0;
+        Ok(())
     }
 
     /// Reads once if the buffer has no message, and passes each complete message except pings to
-    /// `heed`. Responds to pings. Cancel safe until the read completes.
+    /// `heed`. Responds to pings. Cancel safe.
     ///
     /// # Errors
     /// When the connection ends.
@@ -236,7 +257,11 @@ impl LeanSocket {
         if frame_at(&self.buffer[..self.filled]).is_none() {
             self.fill().await?;
         }
-        self.take(&mut heed).await
+        self.take(usize::MAX, &mut heed)?;
+        if !self.output.is_empty() {
+            self.flush().await?;
+        }
+        Ok(())
     }
 
     /// Reads and discards one byte.
@@ -247,23 +272,32 @@ impl LeanSocket {
         self.stream.read_u8().await.map(drop)
     }
 
-    async fn take(&mut self, heed: &mut impl FnMut(&[u8])) -> io::Result<()> {
-        let (mut at, mut ping) = (0, false);
-        while let Some((opcode, start, end)) = frame_at(&self.buffer[at..self.filled]) {
+    /// Handles up to `frames` frames of the buffer.
+    fn take(&mut self, frames: usize, heed: &mut impl FnMut(&[u8])) -> io::Result<()> {
+        let mut at = 0;
+        for _ in 0..frames {
+            let Some((opcode, start, end)) = frame_at(&self.buffer[at..self.filled]) else {
+                break;
+            };
+            let is_final = self.buffer[at] & 0x80 != 0;
             let payload = &self.buffer[at + start..at + end];
             match opcode {
-                1 if payload == b"2" => ping = true,
-                1 | 2 => heed(payload),
+                1 if is_final && payload == b"2" => put_frame(&mut self.output, b"3"),
+                1 | 2 if is_final => heed(payload),
+                0..=2 => {
+                    self.fragments.extend(payload);
+                    if is_final {
+                        heed(&std::mem::take(&mut self.fragments));
+                    }
+                }
                 8 => return Err(io::ErrorKind::ConnectionAborted.into()),
+                9 => put_pong(&mut self.output, payload),
                 _ => {}
             }
             at += end;
         }
         self.buffer.copy_within(at..self.filled, 0);
         self.filled -= at;
-        if ping {
-            self.send(b"3").await?;
-        }
         Ok(())
     }
 
@@ -289,97 +323,36 @@ impl LeanSocket {
     /// When the connection ends.
     pub async fn next(&mut self) -> io::Result<Vec<u8>> {
         loop {
-            let Some((opcode, start, end)) = frame_at(&self.buffer[..self.filled]) else {
+            if frame_at(&self.buffer[..self.filled]).is_none() {
                 self.fill().await?;
-                continue;
-            };
-            let payload = self.buffer[start..end].to_vec();
-            self.buffer.copy_within(end..self.filled, 0);
-            self.filled -= end;
-            match opcode {
-                1 if payload == b"2" => self.send(b"3").await?,
-                1 | 2 => return Ok(payload),
-                8 => return Err(io::ErrorKind::ConnectionAborted.into()),
-                _ => {}
+            }
+            let mut message = None;
+            self.take(1, &mut |payload| message = Some(payload.to_vec()))?;
+            match message {
+                Some(message) => return Ok(message),
+                None => self.flush().await?,
             }
         }
     }
 
     async fn fill(&mut self) -> io::Result<()> {
+        if !self.output.is_empty() {
+            self.flush().await?;
+        }
+        if self.filled + self.fragments.len() >= MESSAGE_BYTES_MAX {
+            return Err(io::Error::other("a message from the server is too large"));
+        }
         if self.filled == self.buffer.len() {
             self.buffer.resize(2 * self.buffer.len(), 0);
         }
         let count = self.stream.read(&mut self.buffer[self.filled..]).await?;
         if count == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the server closed the connection",
+            ));
         }
         self.filled += count;
         Ok(())
-    }
-}
-
-/// Appends a text frame with the zero mask.
-pub fn put_frame(frame: &mut Vec<u8>, text: &[u8]) {
-    put_head(frame, 0x80, text.len());
-    frame.extend([0; 4]);
-    frame.extend(text);
-}
-
-/// Appends a text frame as servers send it: without a mask.
-pub fn put_server_frame(frame: &mut Vec<u8>, text: &[u8]) {
-    put_head(frame, 0, text.len());
-    frame.extend(text);
-}
-
-fn put_head(frame: &mut Vec<u8>, mask: u8, length: usize) {
-    frame.push(0x81);
-    match length {
-        0..126 => frame.push(mask | u8::try_from(length).unwrap_or(0)),
-        126..65_536 => {
-            frame.push(mask | 126);
-            frame.extend(u16::try_from(length).unwrap_or(0).to_be_bytes());
-        }
-        _ => {
-            frame.push(mask | 127);
-            frame.extend((length as u64).to_be_bytes());
-        }
-    }
-}
-
-/// The opcode and the payload range of the first frame, or `None` if it is incomplete. A masked
-/// frame must use the zero mask.
-#[must_use]
-pub fn frame_at(bytes: &[u8]) -> Option<(u8, usize, usize)> {
-    let (first, second) = (*bytes.first()?, *bytes.get(1)?);
-    let (start, length) = match second & 0x7f {
-        126 => (
-            4,
-            u64::from(u16::from_be_bytes(bytes.get(2..4)?.try_into().ok()?)),
-        ),
-        127 => (10, u64::from_be_bytes(bytes.get(2..10)?.try_into().ok()?)),
-        length => (2, u64::from(length)),
-    };
-    let start = if second & 0x80 == 0 { start } else { start + 4 };
-    let end = start + usize::try_from(length).ok()?;
-    (bytes.len() >= end).then_some((first & 0x0f, start, end))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn frames_of_every_length_are_parsed_only_when_complete() {
-        for length in [0, 1, 125, 126, 65_535, 65_536] {
-            let text = vec![b'x'; length];
-            let mut frame = Vec::new();
-            for put in [put_frame, put_server_frame] {
-                frame.clear();
-                put(&mut frame, &text);
-                let end = frame.len();
-                assert_eq!(frame_at(&frame), Some((1, end - length, end)));
-                assert_eq!(frame_at(&frame[..end - 1]), None);
-            }
-        }
     }
 }

@@ -31,11 +31,19 @@ pub fn thread_times(pid: u32) -> Vec<Duration> {
 }
 
 fn time_in(folder: &Path) -> Duration {
+    user_and_system_time(folder).iter().sum()
+}
+
+fn user_and_system_time(folder: &Path) -> [Duration; 2] {
     let stat = fs::read_to_string(folder.join("stat")).unwrap_or_default();
     // The name may contain any character, including parentheses. Field 3 follows it.
     let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-    let times = fields.split_whitespace().skip(11).take(2);
-    ticks(times.filter_map(|field| field.parse::<u64>().ok()).sum())
+    [11, 12].map(|index| time_at(fields, index))
+}
+
+fn time_at(fields: &str, index: usize) -> Duration {
+    let field = fields.split_whitespace().nth(index);
+    ticks(field.and_then(|field| field.parse().ok()).unwrap_or(0))
 }
 
 /// Sum over several processes.
@@ -44,21 +52,17 @@ pub fn cpu_times(pids: &[u32]) -> Duration {
     pids.iter().map(|pid| cpu_time(*pid)).sum()
 }
 
-/// Time that all CPUs spent not idle since boot.
+/// The machine's time in user mode since boot, without that of this process and of `pids`.
+///
+/// Kernel threads, interrupts and a hypervisor do disk and network work for `pids` that is not
+/// charged to them. Only user time is certain to be that of other programs.
 #[must_use]
-pub fn busy_time() -> Duration {
+pub fn user_time_of_others(pids: &[u32]) -> Duration {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-    let line = stat.lines().next().unwrap_or_default();
-    let fields = line
-        .split_whitespace()
-        .skip(1)
-        .filter_map(|field| field.parse::<u64>().ok());
-    // user nice system idle iowait irq softirq steal; guest time is in user already.
-    let busy = fields
-        .take(8)
-        .enumerate()
-        .filter(|(number, _)| *number != 3 && *number != 4);
-    ticks(busy.map(|(_, value)| value).sum())
+    let pids = pids.iter().copied().chain([std::process::id()]);
+    let known = pids.map(|pid| user_and_system_time(Path::new(&format!("/proc/{pid}")))[0]);
+    // The file begins with `cpu`, the user time, and the user time at a low priority.
+    (time_at(&stat, 1) + time_at(&stat, 2)).saturating_sub(known.sum())
 }
 
 /// Resident memory of a process in bytes; zero when it is gone.
@@ -95,7 +99,7 @@ mod tests {
         }
         assert!(cpu_time(own) > before);
         assert!(thread_times(own)[0] > Duration::ZERO);
-        assert!(busy_time() > cpu_time(own));
+        assert!(user_time_of_others(&[]) > Duration::ZERO);
         assert!(resident_bytes(own) > 500_000);
         assert_eq!(
             (cpu_time(u32::MAX), resident_bytes(u32::MAX)),

@@ -1,0 +1,202 @@
+//! A client that receives the events of one room, and resumes its session after a failure.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use roomcast_load::packet::offset_of;
+use roomcast_load::tally::Member;
+use roomcast_proto::offset::Offset;
+use serde_json::{Value, json};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+
+use crate::connection::{CONNECTED_WITHIN, Connection, Dialer, Failure, json, offset_in, position};
+use crate::run::Run;
+
+/// A node that ignores the room in a connect sends no `roomcast:session`. Only the first clients
+/// of a URL wait this long to find that out.
+const SESSION_EVENT_WITHIN: Duration = Duration::from_millis(500);
+/// A join with one of these errors is retried.
+const TEMPORARY: [&str; 5] = [
+    "overloaded",
+    "rate_limited",
+    "timeout",
+    "unavailable",
+    "unknown_outcome",
+];
+
+enum Membership {
+    /// The connect has named the room.
+    Named,
+    /// The client has to send `join`.
+    Missing,
+    Joined,
+    Rejected(Value),
+}
+
+struct Client<'a> {
+    run: &'a Run,
+    dialer: Dialer<'a>,
+    room: &'a str,
+    member: Member,
+    membership: Membership,
+    pid: Value,
+    offset: Option<Offset>,
+}
+
+/// Receives until the run ends. Releases `turn` when the client is in its room.
+pub(crate) async fn receive(run: Arc<Run>, number: usize, turn: OwnedSemaphorePermit) {
+    let rooms = run.rooms.len();
+    let mut client = Client {
+        run: &run,
+        // The members of each room use the URLs in turn.
+        dialer: Dialer::new(&run, number, number % rooms + number / rooms),
+        room: &run.rooms[number % rooms],
+        member: Member::new(number, rooms, true),
+        membership: Membership::Missing,
+        pid: Value::Null,
+        offset: None,
+    };
+    let (mut current, mut turn) = (None, Some(turn));
+    let work = async {
+        loop {
+            let failure = match client.connect().await {
+                Ok(connection) => {
+                    client.dialer.ready();
+                    drop(turn.take());
+                    client.listen(current.insert(connection)).await
+                }
+                Err(failure) => failure,
+            };
+            current = None;
+            if !client.dialer.retry(failure).await {
+                break;
+            }
+        }
+    };
+    run.ended.run_until_cancelled(work).await;
+    match current {
+        Some(connection) => connection.close().await,
+        None => run.tally.withdraw(&client.member),
+    }
+}
+
+impl<'a> Client<'a> {
+    async fn connect(&mut self) -> Result<Connection<'a>, Failure> {
+        let mut auth = json!({ "roomcast:join": self.room });
+        if !self.pid.is_null() {
+            auth["pid"] = self.pid.clone();
+            auth["offset"] = self.offset.map(|offset| offset.to_string()).into();
+        }
+        let (mut connection, mut session) = self.dialer.connect(auth).await?;
+        let previous = std::mem::replace(
+            &mut self.pid,
+            session.get_mut("pid").map(Value::take).unwrap_or_default(),
+        );
+        if !previous.is_null() && previous == self.pid {
+            self.run.totals.lock().recovered += 1;
+        } else {
+            let had_room = matches!(self.membership, Membership::Joined);
+            self.run.totals.lock().not_recovered += u64::from(had_room);
+            (self.membership, self.offset) = (Membership::Named, None);
+            self.await_session_event(&mut connection).await?;
+        }
+        if !matches!(self.membership, Membership::Joined) {
+            timeout(CONNECTED_WITHIN, self.join(&mut connection)).await??;
+        }
+        Ok(connection)
+    }
+
+    async fn await_session_event(
+        &mut self,
+        connection: &mut Connection<'_>,
+    ) -> Result<(), Failure> {
+        let needs_join = &self.run.needs_join[self.dialer.target];
+        while matches!(self.membership, Membership::Named) && !needs_join.load(Ordering::Relaxed) {
+            match timeout(
+                SESSION_EVENT_WITHIN,
+                connection.read(|message| self.heed(message)),
+            )
+            .await
+            {
+                Ok(read) => read?,
+                Err(_) => needs_join.store(true, Ordering::Relaxed),
+            }
+        }
+        Ok(())
+    }
+
+    async fn join(&mut self, connection: &mut Connection<'_>) -> Result<(), Failure> {
+        self.membership = Membership::Missing;
+        let request = format!("0{}", json!(["join", self.room]));
+        connection
+            .send(&self.run.packets.write("42", &request))
+            .await?;
+        while matches!(self.membership, Membership::Missing) {
+            connection.read(|message| self.heed(message)).await?;
+        }
+        let Membership::Rejected(error) = &self.membership else {
+            return Ok(());
+        };
+        Err(
+            match TEMPORARY.iter().find(|code| error["code"] == **code) {
+                Some(code) => Failure::Temporary(format!("a join failed with {code}")),
+                None => Failure::Permanent(format!(
+                    "cannot join the room {}: {error}; the namespace needs the built-in handler, \
+                 and a policy with \"{}*\" = \"join publish\"",
+                    self.room, self.run.options.room_prefix
+                )),
+            },
+        )
+    }
+
+    async fn listen(&mut self, connection: &mut Connection<'_>) -> Failure {
+        loop {
+            if let Err(failure) = connection.read(|message| self.heed(message)).await {
+                return failure;
+            }
+        }
+    }
+
+    fn heed(&mut self, message: &[u8]) {
+        let (run, packets) = (self.run, &self.run.packets);
+        if let Some(seq) = packets.delivery(message) {
+            let offset = offset_of(message);
+            self.offset = offset.or(self.offset);
+            let position = offset.map_or_else(
+                || {
+                    run.note_once(
+                        "events have no offsets, so their order is not checked".to_owned(),
+                    );
+                    run.tally.counts().deliveries.into()
+                },
+                position,
+            );
+            run.tally.received(&mut self.member, seq, position);
+        } else if let Some((_, arguments)) = packets.acknowledgement(message) {
+            let reply = &json(arguments)[0];
+            if reply["ok"] == true {
+                self.joined(reply);
+            } else if !matches!(self.membership, Membership::Joined) {
+                self.membership = Membership::Rejected(reply["error"].clone());
+            }
+        } else if let Some(event) = packets.read("42", message)
+            && event.starts_with(b"[\"roomcast:session\"")
+        {
+            run.needs_join[self.dialer.target].store(false, Ordering::Relaxed);
+            let session = &json(event)[1];
+            let mut rooms = session["rooms"].as_array().into_iter().flatten();
+            if rooms.any(|room| room == self.room) {
+                self.joined(session);
+            } else if matches!(self.membership, Membership::Named) {
+                self.membership = Membership::Missing;
+            }
+        }
+    }
+
+    fn joined(&mut self, confirmation: &Value) {
+        self.membership = Membership::Joined;
+        self.offset = self.offset.or(offset_in(confirmation));
+    }
+}
