@@ -8,8 +8,8 @@ import { minify } from "terser";
 const BUNDLE = "dist/roomcast.min.js";
 const GZIPPED_BYTES_MAX = 8192;
 /** Properties that only this package uses. The bundle shortens their names, and the search tests the result. */
-const INTERNAL = `accept acknowledged canRepeat check checkSize connection dismiss isCustom isJoined isOverflow isSettled joined joining link
-  listen load memberships notified observer observers oldest onEnd options publisher read received report resumed rosters save scope
+const INTERNAL = `accept acknowledged canRepeat check checkSize connecting connection dismiss isCustom isJoined isOverflow isSettled joined joining link
+  listen memberships notified observer observers oldest onEnd options read received report resumed roster scope
   send session sleep term text through url wait waiting wake when`.split(/\s+/);
 
 rmSync("dist", { recursive: true, force: true });

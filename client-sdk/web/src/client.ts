@@ -1,9 +1,9 @@
 import { Connection } from "./connection.js";
 import { checkCount, guard, type Report, RoomcastError } from "./errors.js";
-import { Feed } from "./feed.js";
+import { openFeed } from "./feed.js";
 import { Memberships } from "./membership.js";
-import { EMPTY_PRESENCE, Rosters } from "./presence.js";
-import { Publisher } from "./publisher.js";
+import { EMPTY_PRESENCE, rosters } from "./presence.js";
+import { publisher } from "./publisher.js";
 import { request, withTimeout } from "./request.js";
 import { roomStore } from "./room.js";
 import { CLOSED } from "./scope.js";
@@ -20,11 +20,10 @@ export const IDLE: ConnectionState = { status: "idle" };
 type Arguments<Payload, Rest extends unknown[] = []> = undefined extends Payload ? [data?: Payload, ...Rest] : [data: Payload, ...Rest];
 
 /** The parts of a client that exist from its first use until `close`. */
-interface Parts {
+interface Parts extends ReturnType<typeof publisher> {
   connection: Connection;
   memberships: Memberships;
-  publisher: Publisher;
-  rosters: Rosters;
+  roster: (room: string) => Store<PresenceState>;
   setStatus: (status: unknown) => void;
 }
 
@@ -61,7 +60,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     checkCount("last", last, 0);
     const names = roomList(rooms);
     const { connection, memberships } = this.#open();
-    const { scope, ready, loadOlder } = new Feed(memberships, names, options as SubscribeOptions);
+    const { scope, ready, loadOlder } = openFeed(memberships, names, options as SubscribeOptions);
     scope.onEnd((error) => {
       if (error === CLOSED) return;
       // The callback may use the subscription, which this function may not have returned yet.
@@ -80,7 +79,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
   presence(room: string): Store<PresenceState<Data, Status>> {
     roomList(room);
     const [store, set] = createStore<PresenceState>(EMPTY_PRESENCE, this.#report, (scope) => {
-      scope.onEnd(this.#open().rosters.subscribe(room, set));
+      scope.onEnd(this.#open().roster(room).subscribe(set));
     });
     return store as Store<PresenceState<Data, Status>>;
   }
@@ -96,12 +95,12 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
   ): Promise<{ id: string }> {
     const names = roomList(rooms);
     if (options.signal?.aborted) throw options.signal.reason;
-    return this.#open().publisher.publish(names, eventArguments(name, data), options);
+    return this.#open().publish(names, eventArguments(name, data), options);
   }
 
   /** Sends a volatile event to the rooms' other sockets. It is neither stored nor retried, and is dropped without a connection. */
   signal<Name extends keyof Events & string>(rooms: Rooms, name: Name, ...[data]: Arguments<Events[Name]>): void {
-    this.#parts?.publisher.signal(roomList(rooms), eventArguments(name, data));
+    this.#parts?.signal(roomList(rooms), eventArguments(name, data));
   }
 
   /** Sets the status that member lists show, also in later sessions. `null` removes it. A rejection goes to `onError`. */
@@ -137,7 +136,6 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     if (this.#parts) return this.#parts;
     const connection = new Connection(this.#url, this.#options, this.#report, this.#setState);
     const memberships = new Memberships(connection);
-    const [publisher, rosters] = [new Publisher(memberships), new Rosters(memberships)];
-    return (this.#parts = { connection, memberships, publisher, rosters, setStatus: statusSetter(connection) });
+    return (this.#parts = { connection, memberships, ...publisher(memberships), roster: rosters(memberships), setStatus: statusSetter(connection) });
   }
 }

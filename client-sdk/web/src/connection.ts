@@ -4,13 +4,19 @@ import { request } from "./request.js";
 import { backoff, CLOSED, Scope } from "./scope.js";
 import { fetchToken, retryStale, type Token } from "./tokens.js";
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
-import { type Entry, type Session, toEvent } from "./wire.js";
+import { type Entry, type Session, snapshot, toEvent } from "./wire.js";
 
 /** A connection that has lasted this long resets the delay between attempts. */
 const STABLE_MS = 5000;
 const SILENCE_MS = 10_000;
+/** The node's limit. Further rooms need a `join`. */
+const CONNECT_ROOMS_MAX = 1000;
+/** A connect names no rooms if its `auth` would be larger. A node retains only 16 KiB of `auth`. */
+const CONNECT_BYTES_MAX = 8192;
 
 export interface Observer {
+  /** Returns the rooms in which a new session should start. */
+  connecting?(): string[];
   /** Runs before any event or request of the new link. */
   connected?(session: Session): void;
   /** Gets the events of rooms. */
@@ -97,7 +103,8 @@ export class Connection {
     const pid = this.session?.pid;
     const auth = { recovery: true, ...this.options.auth, ...(token && { token }), ...(pid && { pid, offset: this.#offset }), meta: true };
     return this.scope.wait((_, scope) => {
-      const link: Link = new Link(scope, this.url, this.options.socket, auth, this.#silenceMs, (entry) => this.#receive(link, entry));
+      const sendAuth = (send: (auth: object) => void) => send(this.#withRooms(link, auth));
+      const link: Link = new Link(scope, this.url, this.options.socket, sendAuth, this.#silenceMs, (entry) => this.#receive(link, entry));
       scope.onEnd((error) => {
         this.link = undefined;
         // A recovered session would replay the unreadable packet forever.
@@ -107,6 +114,19 @@ export class Connection {
         if (error.code === "unavailable") this.#showOffline(error);
       });
     });
+  }
+
+  /** Adds the rooms to `auth`, if they fit. A resume names them too, because it can fail. */
+  #withRooms(link: Link, auth: object): object {
+    const rooms = [...new Set([...this.observers].flatMap((observer) => observer.connecting?.() ?? []))];
+    const extended = { ...auth, "roomcast:join": rooms.slice(0, CONNECT_ROOMS_MAX) };
+    try {
+      const [, bytes] = snapshot([extended]);
+      link.checkSize(bytes);
+      return rooms.length && bytes <= CONNECT_BYTES_MAX ? extended : auth;
+    } catch {
+      return auth;
+    }
   }
 
   /** Fetches a login token. Positions and pending publishes belong to one user, so another user's token ends the client. */

@@ -1,8 +1,7 @@
-import type { Connection } from "./connection.js";
 import { callbackFailed, checkCount, guard, type RoomcastError } from "./errors.js";
 import { readBackward, readForward } from "./history.js";
 import { Membership, type Memberships } from "./membership.js";
-import { StoredPosition } from "./position.js";
+import { openPosition } from "./position.js";
 import { withTimeout } from "./request.js";
 import { backoff, ignore, Scope } from "./scope.js";
 import type { Page, SubscribeOptions } from "./types.js";
@@ -17,183 +16,177 @@ interface Backlog {
   isOverflow?: boolean;
 }
 
+interface Feed {
+  readonly scope: Scope;
+  readonly ready: Promise<void>;
+  readonly loadOlder: (count?: number) => Promise<Page>;
+  /** `loadOlder` returns the events before this offset. */
+  oldest?: string;
+  hasOlder: boolean;
+}
+
 /**
- * The events of one subscription, each once and in order.
+ * Delivers the events of one subscription, each once and in order.
  *
  * The acknowledgement of a join divides them: later events arrive live, and earlier ones come from `history`.
  * The replay of `join` cannot serve here, because it omits the events that the session has received for another subscription.
  */
-export class Feed {
-  readonly scope: Scope;
-  readonly ready: Promise<void>;
-  /** `loadOlder` returns the events before this offset. */
-  oldest?: string;
-  hasOlder = true;
-  readonly #connection: Connection;
-  readonly #membership: Membership;
-  readonly #options: SubscribeOptions;
-  readonly #rooms: string[];
-  readonly #queue: (Entry | Backlog)[] = [];
+export function openFeed(memberships: Memberships, rooms: string[], options: SubscribeOptions): Feed {
+  const { connection } = memberships;
+  const scope = new Scope(connection.scope);
+  const queue: (Entry | Backlog)[] = [];
   /** The rooms of a gap that the application has not handled yet. */
-  readonly #gaps = new Set<string>();
+  const gaps = new Set<string>();
   /** All events up to this offset are handled. */
-  #handled?: string;
-  #stored?: StoredPosition;
-  #isDraining = false;
-  #isReading = false;
-  #paging: Promise<unknown>;
-  #setReady = ignore;
+  let handled: string | undefined;
+  let save: ((offset: string) => void) | undefined;
+  let isDraining = false;
+  let isReading = false;
+  let setReady = ignore;
 
-  constructor(memberships: Memberships, rooms: string[], options: SubscribeOptions) {
-    this.#connection = memberships.connection;
-    this.#rooms = rooms;
-    this.#options = options;
-    this.scope = new Scope(this.#connection.scope);
-    this.scope.onEnd(() => (this.#queue.length = 0));
-    this.ready = this.scope.wait((resolve) => (this.#setReady = resolve));
-    this.#paging = this.ready.catch(ignore);
-    this.#membership = new Membership(this.#connection, this.scope, rooms, {
-      joining: (lost) => this.#pause(lost),
-      joined: (through) => this.#enqueue({ through }),
-      // The new link may lead to a restored log, in which the end of a backlog has no meaning.
-      resumed: () => this.#firstBacklog() >= 0 && this.#membership.join(),
-      received: (entry) => this.#receive(entry),
+  scope.onEnd(() => (queue.length = 0));
+  const feed: Feed = { scope, ready: scope.wait((resolve) => (setReady = resolve)), loadOlder, hasOlder: true };
+  let paging: Promise<unknown> = feed.ready.catch(ignore);
+  const membership: Membership = new Membership(connection, scope, rooms, {
+    joining: pause,
+    joined: (through) => enqueue({ through }),
+    // The new link may lead to a restored log, in which the end of a backlog has no meaning.
+    resumed: () => firstBacklog() >= 0 && membership.join(),
+    received: receive,
+  });
+  memberships.add(membership);
+  return feed;
+
+  function loadOlder(count = 50): Promise<Page> {
+    const previous = paging;
+    const page = withTimeout(connection, scope, async (call) => {
+      checkCount("count", count, 1);
+      await call.wait<unknown>((resolve) => previous.then(resolve));
+      const { events, more, complete, offset } = await readBackward(membership, call, feed.oldest ?? "", count);
+      feed.oldest = offset;
+      feed.hasOlder = more;
+      return { events: events.flatMap((entry) => connection.accept(entry, rooms) ?? []), more, complete };
     });
-    memberships.add(this.#membership);
+    paging = page.catch(() => previous);
+    return page;
   }
 
-  readonly loadOlder = (count = 50): Promise<Page> => {
-    const connection = this.#connection;
-    const previous = this.#paging;
-    const page = withTimeout(connection, this.scope, async (scope) => {
-      checkCount("count", count, 1);
-      await scope.wait<unknown>((resolve) => previous.then(resolve));
-      const { events, more, complete, offset } = await readBackward(this.#membership, scope, this.oldest ?? "", count);
-      this.oldest = offset;
-      this.hasOlder = more;
-      return { events: events.flatMap((entry) => connection.accept(entry, this.#rooms) ?? []), more, complete };
-    });
-    this.#paging = page.catch(() => previous);
-    return page;
-  };
-
-  #firstBacklog(): number {
-    return this.#isReading ? 0 : this.#queue.findIndex((item) => "through" in item);
+  function firstBacklog(): number {
+    return isReading ? 0 : queue.findIndex((item) => "through" in item);
   }
 
   /** Prepares for a join. Its backlog replaces all earlier ones, and the events after them. */
-  #pause(lost: string[]): void {
-    const index = this.#firstBacklog();
-    if (index >= 0) this.#queue.length = index;
+  function pause(lost: string[]): void {
+    const index = firstBacklog();
+    if (index >= 0) queue.length = index;
     // The events of the other rooms may have moved the position past those of a lost room.
-    if (this.#rooms.length > 1) for (const room of lost) this.#gaps.add(room);
-    const { persist } = this.#options;
-    if (!persist || this.#stored) return;
+    if (rooms.length > 1) for (const room of lost) gaps.add(room);
+    const { persist } = options;
+    if (!persist || save) return;
     try {
-      this.#stored = new StoredPosition(this.#connection, persist, this.#rooms);
-      this.#handled = this.#stored.load();
+      [handled, save] = openPosition(connection, persist, rooms);
     } catch (error) {
-      this.scope.end(error as RoomcastError);
+      scope.end(error as RoomcastError);
     }
   }
 
-  #receive(entry: Entry): void {
-    const last = this.#queue.at(-1);
-    if (entry.stored === false) void this.#call("onSignal", entry);
+  function receive(entry: Entry): void {
+    const last = queue.at(-1);
+    if (entry.stored === false) void deliver("onSignal", entry);
     else if (last && "isOverflow" in last) last.through = entry.offset;
-    else this.#enqueue(this.#queue.length < QUEUE_EVENTS_MAX ? entry : { through: entry.offset, isOverflow: true });
+    else enqueue(queue.length < QUEUE_EVENTS_MAX ? entry : { through: entry.offset, isOverflow: true });
   }
 
-  #enqueue(item: Entry | Backlog): void {
+  function enqueue(item: Entry | Backlog): void {
     // A new subscription without `last` needs no history, and may lack the permission for it.
-    if ("through" in item && this.#handled === undefined && !this.#options.last) return this.#caughtUp(item.through);
-    this.#queue.push(item);
-    if (!this.#isDraining) this.#drain().catch(this.scope.end);
+    if ("through" in item && handled === undefined && !options.last) return caughtUp(item.through);
+    queue.push(item);
+    if (!isDraining) drain().catch(scope.end);
   }
 
   /** Does not yield while the handler is synchronous, so that a burst of events cannot fill the queue. */
-  async #drain(): Promise<void> {
-    this.#isDraining = true;
-    for (let item; (item = this.#queue.shift()); ) {
-      const pending = "through" in item ? this.#catchUp(item.through) : this.#handle(item);
+  async function drain(): Promise<void> {
+    isDraining = true;
+    for (let item; (item = queue.shift()); ) {
+      const pending = "through" in item ? catchUp(item.through) : handle(item);
       if (pending) await pending;
     }
-    this.#isDraining = false;
+    isDraining = false;
   }
 
-  #call(name: "onEvent" | "onSignal", entry: Entry): Promise<unknown> | undefined {
-    const handler = this.#options[name];
-    const event = handler && this.#connection.accept(entry, this.#rooms);
+  function deliver(name: "onEvent" | "onSignal", entry: Entry): Promise<unknown> | undefined {
+    const handler = options[name];
+    const event = handler && connection.accept(entry, rooms);
     // `validate` may have ended the subscription. The event is then not handled.
-    if (name === "onEvent") this.scope.check();
-    return event && guard(name, () => handler(event), this.#connection.report);
+    if (name === "onEvent") scope.check();
+    return event && guard(name, () => handler(event), connection.report);
   }
 
-  #handle(entry: Entry): Promise<void> | void {
-    const advance = () => this.#advance(entry.offset);
-    return this.#call("onEvent", entry)?.then(advance) ?? advance();
+  function handle(entry: Entry): Promise<void> | void {
+    const finish = () => advance(entry.offset);
+    return deliver("onEvent", entry)?.then(finish) ?? finish();
   }
 
-  #advance(offset: string): void {
-    this.oldest ??= offset;
-    this.#handled = offset;
-    this.#stored?.save(offset);
+  function advance(offset: string): void {
+    feed.oldest ??= offset;
+    handled = offset;
+    save?.(offset);
   }
 
-  #caughtUp(through: string): void {
-    this.#advance(through);
-    this.#setReady();
+  function caughtUp(through: string): void {
+    advance(through);
+    setReady();
   }
 
-  async #catchUp(through: string): Promise<void> {
-    const { term } = this.#membership;
-    this.#isReading = true;
+  async function catchUp(through: string): Promise<void> {
+    const { term } = membership;
+    isReading = true;
     try {
-      for await (const [entries, incomplete] of this.#read(term, through)) {
+      for await (const [entries, incomplete] of read(term, through)) {
         term.check();
-        for (const room of incomplete) this.#gaps.add(room);
-        await this.#reportGap();
+        for (const room of incomplete) gaps.add(room);
+        await reportGap();
         for (const entry of entries) {
           term.check();
-          const pending = this.#handle(entry);
+          const pending = handle(entry);
           if (pending) await pending;
         }
       }
       term.check();
-      this.#caughtUp(through);
+      caughtUp(through);
     } catch (error) {
       if (!term.reason) throw error;
     } finally {
-      this.#isReading = false;
+      isReading = false;
     }
   }
 
-  async *#read(term: Scope, through: string): AsyncGenerator<[Entry[], string[]], void> {
-    const after = this.#handled;
+  async function* read(term: Scope, through: string): AsyncGenerator<[Entry[], string[]], void> {
+    const after = handled;
     if (after !== undefined) {
       const isSameLog = isSameEpoch(after, through);
       const isDamaged = !isOffset(after) || (isSameLog && compare(after, through) > 0);
       // A new cluster cannot know what the client has missed in the previous one.
-      if (isDamaged || !isSameLog) for (const room of this.#rooms) this.#gaps.add(room);
-      if (!isDamaged) return yield* readForward(this.#membership, term, after, through);
+      if (isDamaged || !isSameLog) for (const room of rooms) gaps.add(room);
+      if (!isDamaged) return yield* readForward(membership, term, after, through);
     }
-    const { events, more } = await readBackward(this.#membership, term, through, this.#options.last ?? 0);
-    this.hasOlder = more;
+    const { events, more } = await readBackward(membership, term, through, options.last ?? 0);
+    feed.hasOlder = more;
     yield [events, []];
   }
 
   /** The position must not pass a gap until the application has handled it. */
-  async #reportGap(): Promise<void> {
-    for (let attempt = 0; this.#gaps.size; attempt++) {
-      this.scope.check();
-      const rooms = [...this.#gaps].sort();
-      this.#gaps.clear();
+  async function reportGap(): Promise<void> {
+    for (let attempt = 0; gaps.size; attempt++) {
+      scope.check();
+      const affected = [...gaps].sort();
+      gaps.clear();
       try {
-        await this.#options.onGap({ rooms: [...rooms] });
+        await options.onGap({ rooms: [...affected] });
       } catch (cause) {
-        for (const room of rooms) this.#gaps.add(room);
-        this.#connection.report(callbackFailed("onGap", cause));
-        await this.scope.sleep(backoff(attempt));
+        for (const room of affected) gaps.add(room);
+        connection.report(callbackFailed("onGap", cause));
+        await scope.sleep(backoff(attempt));
       }
     }
   }

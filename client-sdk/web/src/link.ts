@@ -22,10 +22,15 @@ export class Link {
   #isSilent = false;
 
   /** The link ends if nothing arrives for `silenceMs`, or up to twice as long, while the server owes a response. */
-  constructor(readonly scope: Scope, url: string, options: ClientOptions["socket"], auth: object, silenceMs: number, receive: (entry: Entry) => void) {
+  constructor(readonly scope: Scope, url: string, options: ClientOptions["socket"], auth: Socket["auth"], silenceMs: number, receive: (entry: Entry) => void) {
     const own = { auth, autoConnect: true, forceNew: true, reconnection: false };
     const socket = (this.#socket = io(url, { transports: ["websocket", "polling"], tryAllTransports: true, ...options, ...own }));
     const lose = (message: string) => scope.end(new RoomcastError("unavailable", message));
+    const disconnect = () => {
+      // The socket would send no DISCONNECT before the response to its CONNECT, and the session would stay in its rooms.
+      socket.connected ||= socket.io.engine.readyState === "open";
+      socket.disconnect();
+    };
     let hasSession = false;
 
     // `socket.io-client` has no option for these limits. Other parsers have no `opts`.
@@ -42,7 +47,7 @@ export class Link {
     });
     socket.on("disconnect", (reason) => (reason === "io server disconnect" ? this.dismiss() : lose(reason)));
     // A page that closes should leave the member lists at once.
-    scope.listen(globalThis, "pagehide", () => socket.disconnect());
+    scope.listen(globalThis, "pagehide", disconnect);
 
     const watchdog = setInterval(() => {
       if (this.#isSilent) lose(SILENT);
@@ -52,7 +57,7 @@ export class Link {
       clearInterval(watchdog);
       // A closing transport sends no DISCONNECT packet, so the session stays recoverable.
       if (code === "unavailable") socket.io.engine.close();
-      socket.disconnect();
+      disconnect();
     });
   }
 

@@ -28,10 +28,13 @@ export class Membership {
   readonly #deadlines = new Map<string, number>();
 
   constructor(readonly connection: Connection, readonly scope: Scope, readonly rooms: string[], readonly observer: MembershipObserver) {
+    // A membership that starts after the CONNECT needs its own join, or it would receive earlier events.
+    let named: string[] = [];
     scope.add(connection.observers, {
+      connecting: () => (named = rooms.filter((room) => !this.#needsToken(room))),
       connected: (session) => {
         const lost = rooms.filter((room) => !session.rooms?.includes(room));
-        if (!session.recovered || !this.isJoined) this.join();
+        if (!session.recovered || !this.isJoined) this.join([], named.filter((room) => session.rooms?.includes(room)), session.offset);
         else if (lost.length || this.#hasLapsed()) this.join(lost);
         else observer.resumed();
       },
@@ -50,8 +53,11 @@ export class Membership {
     });
   }
 
-  /** Joins all rooms, even those that the session is in. The acknowledgements mark a position among the live events. */
-  join(lost: string[] = []): void {
+  /**
+   * Joins all rooms, even those that the session is in. The acknowledgements mark a position among the live events.
+   * The `offset` of a new session is the acknowledgement for the rooms that its connect has `granted`.
+   */
+  join(lost: string[] = [], granted: string[] = [], offset?: string): void {
     // No event is passed on after a token's deadline, so the position of an expiry does not matter.
     const unexpected = lost.filter((room) => this.isJoined && this.connection.now() < (this.#deadlines.get(room) ?? Infinity));
     this.term.end();
@@ -61,12 +67,15 @@ export class Membership {
     this.observer.joining(unexpected);
     let pending = this.rooms.length;
     const acknowledged = ({ offset }: { offset: string }) => {
-      if (--pending) return;
+      if (--pending || term.reason) return;
       this.isJoined = true;
       this.observer.joined(offset);
       this.connection.wake();
     };
-    for (const room of this.rooms) this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
+    for (const room of this.rooms) {
+      if (offset && granted.includes(room)) acknowledged({ offset });
+      else this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
+    }
   }
 
   /** Sends a request whose permission can come from a room token. If that token has expired, the request waits for a new one. */
@@ -88,13 +97,17 @@ export class Membership {
     return Math.max(at, this.connection.now()) >= Math.min(...this.#deadlines.values());
   }
 
+  #needsToken(room: string): boolean | undefined {
+    let needsToken: boolean | undefined;
+    void guard("needsRoomToken", () => (needsToken = this.connection.options.needsRoomToken?.(room)), this.connection.report);
+    return needsToken;
+  }
+
   /** Joins one room. With a room token, it joins again after half of each token's time. */
   async #enter(term: Scope, room: string, joined: (reply: { offset: string }) => void): Promise<unknown> {
     const { connection } = this;
-    let needsToken: boolean | undefined;
-    void guard("needsRoomToken", () => (needsToken = connection.options.needsRoomToken?.(room)), connection.report);
     try {
-      if (!needsToken) return await request(connection, term, "join", [room], { acknowledged: joined });
+      if (!this.#needsToken(room)) return await request(connection, term, "join", [room], { acknowledged: joined });
     } catch (error) {
       if (!hasCode(error, "forbidden")) throw error;
     }

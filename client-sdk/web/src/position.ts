@@ -3,44 +3,32 @@ import { RoomcastError } from "./errors.js";
 import type { PositionStorage } from "./types.js";
 import { compare, isSameEpoch } from "./wire.js";
 
-/** The stored position of one user's subscription. */
-export class StoredPosition {
-  readonly #connection: Connection;
-  readonly #key: string;
-  /** The value that this object has last read or written. */
-  #known?: string;
-  #isFailing = false;
+/**
+ * Opens the stored position of one user's subscription. It needs a connection that has fetched its token.
+ * The position is missing at the first use, and empty if the storage cannot be read.
+ */
+export function openPosition({ url, options, token, report }: Connection, name: string, rooms: string[]): [position: string | undefined, save: (offset: string) => void] {
+  const user = options.user ?? token?.sub ?? options.auth?.identity;
+  if (user == null) throw new RoomcastError("invalid", "persist needs a token with sub, or the option user");
+  const key = `roomcast:${JSON.stringify([url, user, name, rooms])}`;
+  /** The value that this subscription has last read or written. */
+  let known: string | undefined = "";
+  let isFailing = false;
 
-  /** Needs a connection that has fetched its token. */
-  constructor(connection: Connection, name: string, rooms: string[]) {
-    const { url, options, token } = (this.#connection = connection);
-    const user = options.user ?? token?.sub ?? options.auth?.identity;
-    if (user == null) throw new RoomcastError("invalid", "persist needs a token with sub, or the option user");
-    this.#key = `roomcast:${JSON.stringify([url, user, name, rooms])}`;
-  }
-
-  /** Returns nothing at the first use, and an empty text if the storage cannot be read. */
-  load(): string | undefined {
-    this.#known = "";
-    this.#use((storage) => (this.#known = storage.getItem(this.#key) ?? undefined));
-    return this.#known;
-  }
-
-  save(offset: string): void {
-    this.#use((storage) => {
-      const stored = storage.getItem(this.#key);
-      const isAheadElsewhere = stored && stored !== this.#known && isSameEpoch(stored, offset) && compare(stored, offset) > 0;
-      if (!isAheadElsewhere) storage.setItem(this.#key, (this.#known = offset));
-    });
-  }
-
-  #use(action: (storage: PositionStorage) => unknown): void {
+  const use = (action: (storage: PositionStorage) => unknown) => {
     try {
-      action(this.#connection.options.storage ?? localStorage);
-      this.#isFailing = false;
+      action(options.storage ?? localStorage);
+      isFailing = false;
     } catch (cause) {
-      if (!this.#isFailing) this.#connection.report(new RoomcastError("storage_failed", "the storage for persist has failed", cause));
-      this.#isFailing = true;
+      if (!isFailing) report(new RoomcastError("storage_failed", "the storage for persist has failed", cause));
+      isFailing = true;
     }
-  }
+  };
+  const save = (offset: string) => use((storage) => {
+    const stored = storage.getItem(key);
+    const isAheadElsewhere = stored && stored !== known && isSameEpoch(stored, offset) && compare(stored, offset) > 0;
+    if (!isAheadElsewhere) storage.setItem(key, (known = offset));
+  });
+  use((storage) => (known = storage.getItem(key) ?? undefined));
+  return [known, save];
 }

@@ -94,28 +94,23 @@ function watch(memberships: Memberships, scope: Scope, room: string, set: (state
   memberships.add(membership);
 }
 
-/** The member lists of a client. A socket has one subscription per room, so the room's watchers share a store. */
-export class Rosters {
-  readonly #stores = new Map<string, Store<PresenceState>>();
+/** Returns a function that finds a room's member list. A socket has one subscription per room, so the room's watchers share a store. */
+export function rosters(memberships: Memberships): (room: string) => Store<PresenceState> {
+  const { connection } = memberships;
+  const stores = new Map<string, Store<PresenceState>>();
 
-  constructor(readonly memberships: Memberships) {}
-
-  subscribe(room: string, listener: (state: PresenceState) => void): () => void {
-    return (this.#stores.get(room) ?? this.#create(room)).subscribe(listener);
-  }
-
-  #create(room: string): Store<PresenceState> {
-    const { connection } = this.memberships;
+  const create = (room: string) => {
     const [store, set] = createStore<PresenceState>(EMPTY_PRESENCE, connection.report, (scope) => {
       scope.onEnd(connection.scope.onEnd(scope.end));
-      watch(this.memberships, scope, room, set);
+      watch(memberships, scope, room, set);
       scope.onEnd((error) => {
-        this.#stores.delete(room);
+        stores.delete(room);
         connection.link?.send("presence", [room, { end: true }], ignore);
         set({ ...EMPTY_PRESENCE, error });
       });
     });
-    this.#stores.set(room, store);
+    stores.set(room, store);
     return store;
-  }
+  };
+  return (room) => stores.get(room) ?? create(room);
 }

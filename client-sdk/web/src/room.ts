@@ -1,5 +1,5 @@
 import { checkCount, type Report, type RoomcastError } from "./errors.js";
-import { Feed } from "./feed.js";
+import { openFeed } from "./feed.js";
 import type { Memberships } from "./membership.js";
 import { ignore, Scope } from "./scope.js";
 import { createStore } from "./store.js";
@@ -67,7 +67,7 @@ export function roomStore(memberships: () => Memberships, rooms: string[], optio
       scope.end();
     };
 
-    const feed = new Feed(memberships(), rooms, { last, onEvent, onSignal, onGap });
+    const feed = openFeed(memberships(), rooms, { last, onEvent, onSignal, onGap });
     scope.onEnd(feed.scope.end);
     feed.scope.onEnd((error) => {
       if (scope.reason) return;

@@ -26,6 +26,8 @@ export interface Session {
   recovered: boolean;
   identity_hash?: string;
   rooms?: string[];
+  /** Present if the session is new and its connect has named rooms. Every later event of `rooms` will be received. */
+  offset?: string;
 }
 
 export interface Failure {

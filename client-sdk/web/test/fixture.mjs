@@ -96,6 +96,7 @@ const recordingTransport = (wire, firstReply) => class extends NodeWebSocket {
     super.write(packets);
   }
   onData(data) {
+    if (wire.held && data.startsWith("4")) return wire.held.push(() => this.onData(data));
     if (/^43\d+\[/.test(data)) wire.replies.push(JSON.parse(data.replace(/^\d+/, ""))[0]);
     super.onData(data);
   }
@@ -132,6 +133,14 @@ export async function startFixture({ policy = POLICY, flags = [] } = {}) {
       connect() {
         client.connect();
         return reaches("connected");
+      },
+      /** Runs an action after the node has created the session, and before the client learns of it. */
+      async duringConnect(action) {
+        const held = (wire.held = []);
+        await until(() => held.length);
+        await action();
+        wire.held = undefined;
+        for (const deliver of held) deliver();
       },
       async offline(action) {
         proxy.isOffline = true;

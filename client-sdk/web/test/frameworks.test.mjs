@@ -48,7 +48,7 @@ function mount(t, element, html = "") {
 
 serially("React", () => {
   for (const state of ["an idle", "a connected"]) {
-    it(`uses one connection and one join per hook in Strict Mode, with ${state} client`, async (t) => {
+    it(`uses one connection and at most one join per hook in Strict Mode, with ${state} client`, async (t) => {
       const [{ client, connect, wire, sent }, room] = [await user(t), unique()];
       if (state === "a connected") await connect();
       await fill(room, [1]);
@@ -57,7 +57,7 @@ serially("React", () => {
       render(h(Chat, { client, room }));
       await client.publish(room, "n", 2);
       await shows("connected [1,2] 1");
-      assert.deepEqual([wire.connections, ...["join", "history", "leave"].map((name) => sent(name).length)], [1, 2, 1, 0]);
+      assert.deepEqual([wire.connections, ...["join", "history", "leave"].map((name) => sent(name).length)], [1, state === "an idle" ? 0 : 2, 1, 0]);
       render(null);
       await hasMembers(room, 0);
     });
@@ -99,7 +99,8 @@ serially("React", () => {
   });
 
   it("calls the latest handler without subscribing again", async (t) => {
-    const [{ client, sent }, a, b, log] = [await user(t), unique(), unique(), []];
+    const [{ client, connect, sent }, a, b, log] = [await user(t), unique(), unique(), []];
+    await connect();
     const { render } = mount(t, null);
     for (const [index, room] of [[a, b], [b, a]].entries()) {
       render(h(Inbox, { client, room, onEvent: ({ data }) => log.push([index, data]) }));

@@ -18,7 +18,8 @@ import { startWorld } from "./search/world.mjs";
 
 const PROGRAMS_DEFAULT = 80;
 /** A search of the default size fails if one of these never happened. */
-const REQUIRED = ["events", "gaps", "kills", "login renewals", "lost sessions", "older events", "recoveries", "room tokens", "signals", "stored starts"];
+const REQUIRED = ["events", "gaps", "kills", "login renewals", "lost sessions", "older events", "recoveries", "room tokens", "signals", "stored starts",
+  "sessions that start in rooms", "changes during a connect"];
 
 function setting(name, fallback) {
   const text = process.env[name];

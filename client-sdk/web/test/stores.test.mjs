@@ -71,6 +71,7 @@ concurrently("a room store", () => {
   it("is in the room while it has a listener, and isolates a failing one", async (t) => {
     const [ada, room] = [await user(t), unique()];
     const store = ada.client.room(room, { last: 5 });
+    await ada.connect();
     const stopFailing = store.subscribe(fail);
     const { stop, states } = await watch(store);
     stopFailing();

@@ -1,7 +1,7 @@
 // One client from a page's load to its end. It uses only the public API, and records what the application sees.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { io } from "socket.io-client";
+import { io, NodeWebSocket, NodeXHR } from "socket.io-client";
 import * as modules from "../../dist/index.js";
 import "../../dist/roomcast.min.js";
 import { shared } from "./ledger.mjs";
@@ -17,6 +17,18 @@ const [SHORT_LOGIN_S, SHORT_GRANT_S] = [-26, -22];
 /** Later tokens are long, so that a program also ends on a machine that needs seconds for each request. */
 const SHORT_TOKENS_MS = 25_000;
 
+const observedTransport = (page, name) => class extends (name === "polling" ? NodeXHR : NodeWebSocket) {
+  onPacket(packet) {
+    const session = /"roomcast:session",(\{.*?\})/.exec(packet.data)?.[1];
+    if (session && !page.isClosed) {
+      if (JSON.parse(session).offset) page.run.count("sessions that start in rooms");
+      page.duringConnect?.();
+      page.duringConnect = undefined;
+    }
+    super.onPacket(packet);
+  }
+};
+
 export class Page {
   /** The open subscriptions, room stores and member lists. */
   readers = [];
@@ -25,6 +37,8 @@ export class Page {
   isClosed = false;
   /** The number of attempts to connect. */
   attempts = 0;
+  /** Runs once, after the node has handled a CONNECT and before the client learns of its session. */
+  duringConnect;
   #logins = 0;
 
   constructor(run, tab, user) {
@@ -32,7 +46,7 @@ export class Page {
     const { isMinified, transports, timeout } = run.program;
     this.client = new (isMinified ? globalThis.Roomcast : modules).Client(tab.proxy.url + run.namespace, {
       timeout,
-      socket: { transports, reconnectionDelay: 80, reconnectionDelayMax: 1000 },
+      socket: { transports: transports.map((name) => observedTransport(this, name)), reconnectionDelay: 80, reconnectionDelayMax: 1000 },
       storage: { getItem: (key) => tab.storage.get(key), setItem: (key, value) => this.isClosed || tab.storage.set(key, value) },
       getToken: ({ room }) => this.#getToken(room),
       onEvent: (event) => run.fail(new Error(`${this.name} got a direct event: ${event.name}`)),

@@ -52,6 +52,7 @@ const anyStep = weighted(
   [4, step("mute", { ms: pick(30, 200, 800) })],
   [3, step("outage", { ms: pick(100, 1000, 4500), batch })],
   [4, step("loseSession", { batch })],
+  [3, step("changeInConnect", { which, again: oneIn(2), batch })],
   [2, step("failTokens", { ms: pick(300, 300, 3500, 9000), only: pick("login", "room", undefined), batch })],
   [1, step("kill")],
   [2, step("settle")],

@@ -67,6 +67,13 @@ const STEPS = {
     await eventually(() => soon(page.isClosed || page.attempts > attempts, `${page.name} does not try to reconnect`));
     if (page.id) await run.cluster.api("disconnect-sockets", { namespace: run.namespace, rooms: [page.id] });
   }),
+  changeInConnect(run, tab, step) {
+    tab.page.duringConnect = () => {
+      run.count("changes during a connect");
+      STEPS.unsubscribe(run, tab, step);
+    };
+    return STEPS.loseSession(run, tab, step);
+  },
   async failTokens(run, tab, { ms, only, batch }) {
     for (const kind of only ? [only] : ["login", "room"]) tab.tokensFailUntil[kind] = performance.now() + ms;
     await sleep(ms);
