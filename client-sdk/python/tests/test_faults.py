@@ -65,6 +65,10 @@ async def test_cuts_restarts_and_lost_sessions_lose_nothing(
     options = {"urls": proxy.url, "store": FileStore(tmp_path / "position")}
     options |= {"subscriber": "worker"} if seed % 2 else {}
     start = await publisher.publish(ROOMS, "n", "before the start")
+    if seed % 4 >= 2:
+        # The rooms start in a connect, so the joins below find them in the store and ignore `after`.
+        async with Listener(cluster, namespace, rooms=ROOMS, **options | {"urls": cluster.urls}) as first:
+            await until(lambda: first._inbox.handled.rooms.keys() == set(ROOMS))
     sent: list[int] = []
     received: list[int] = []
 

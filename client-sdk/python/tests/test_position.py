@@ -61,6 +61,13 @@ class Model:
             self.position = self.position.with_rooms([name], offset(start))
             self.join_pending()
 
+    def start_in(self, names: list[str]) -> None:
+        """The first connect has joined these rooms."""
+        self.members.update(names)
+        self.starts = dict.fromkeys(names, len(self.log))
+        self.position = self.position.with_rooms(names, None).with_join(names, offset(len(self.log)))
+        self.log.append(set())
+
     def bound(self) -> None:
         if self.position.needs_bound:
             self.log.append(set())
@@ -95,6 +102,9 @@ def test_rooms_with_different_starting_points_deliver_each_event_once_or_report_
     gaps = 0
     for seed in range(RUNS):
         choices, model = random.Random(seed), Model(overtakes=overtakes)
+        if seed % 3 == 0:
+            model.publish(set(ROOMS))
+            model.start_in(choices.sample(ROOMS, choices.randint(1, 2)))
         actions = ["publish", "receive", "join", "reconnect", "bound"]
         for action in choices.choices(actions, [4, 5, 1, 2, 1], k=60):
             if action == "publish":

@@ -37,6 +37,7 @@ class Client:
         *,
         on_gap: Callable[[Gap], object],
         namespace: str = "/",
+        rooms: str | Iterable[str] = (),
         token: Token = None,
         room_token: RoomToken | None = None,
         auth: Mapping[str, object] | None = None,
@@ -54,7 +55,8 @@ class Client:
             raise ValueError(f"auth contains {sorted(reserved)}, which the client sets")
         self._timeout = _checks.positive("timeout", timeout)
         self._inbox = Inbox(namespace, on_gap, store, _checks.positive("queue_bytes_max", queue_bytes_max))
-        self._rooms = Rooms(self._inbox, room_token, timeout)
+        self._initial_rooms = _checks.names("rooms", rooms, may_be_empty=True)
+        self._rooms = Rooms(self._inbox, self._initial_rooms, room_token, timeout)
         self._session = Session(
             [_checked_url(url) for url in _checks.names("urls", urls)],
             Transport(_checks.namespace(namespace), path, headers or {}, ssl_context),
@@ -103,6 +105,8 @@ class Client:
         try:
             async with self._deadline("unavailable"):
                 await self._connection()
+            if missing := [name for name in self._initial_rooms if name not in self._inbox.received.rooms]:
+                await self.join(missing)
         except BaseException as error:
             # A handler may have called stop() during the replay.
             if isinstance(error, Disconnected) and error.code == "stopped":

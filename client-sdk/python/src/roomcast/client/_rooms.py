@@ -2,7 +2,8 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import json
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -14,17 +15,40 @@ from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import is_offset
 
+# The node's limit. Further rooms need a join.
+CONNECT_ROOMS_MAX = 1000
+# A connect names no rooms if its `auth` would be larger. A node retains only 16 KiB of `auth`.
+CONNECT_BYTES_MAX = 8 << 10
+
 RoomToken = Callable[[str], str | Awaitable[str | None] | None]
 
 
 class Rooms:
-    def __init__(self, inbox: Inbox, room_token: RoomToken | None, timeout: float) -> None:
+    def __init__(
+        self, inbox: Inbox, initial: Sequence[str], room_token: RoomToken | None, timeout: float
+    ) -> None:
         self._inbox = inbox
+        self._initial = initial
         self._room_token = room_token
         self._timeout = timeout
         self._adding: list[str] = []
         # The rooms whose leave may have been applied without an acknowledgement so far.
         self._leaving: set[str] = set()
+
+    async def for_connect(self, auth: Mapping[str, object]) -> list[str]:
+        """The initial rooms that a connect with this `auth` can name."""
+        # Their live events would overtake the replay of the known rooms.
+        if self._inbox.received.rooms:
+            return []
+        batches = await self._batches(self._initial[:CONNECT_ROOMS_MAX])
+        names = [name for batch, token in batches if not token for name in batch]
+        return names if names and len(json.dumps([auth, names], default=str)) <= CONNECT_BYTES_MAX else []
+
+    def started_in(self, names: Sequence[str], offset: str) -> None:
+        """Records the rooms that a connect has joined."""
+        position = self._inbox.received
+        names = [name for name in names if name not in position.rooms]
+        self._inbox.advance(position.with_rooms(names, None).with_join(names, offset))
 
     @contextlib.contextmanager
     def adding(self, names: Sequence[str], after: str | None) -> Iterator[None]:

@@ -61,6 +61,9 @@ class Session:
         self._token = token
         self._timeout = timeout
         self._keep = keep
+        self._has_sent_connect = False
+        # The rooms that the current connection has named in its connect.
+        self._named: list[str] = []
         self._ready: Connection | None = None
         self._has_session = asyncio.Event()
         self._token_expiring = asyncio.Event()
@@ -89,7 +92,7 @@ class Session:
                 if isinstance(error, RoomcastError):
                     retry_at[url] = time.monotonic() + _retry.pause(0, error.retry_after)
             except asyncio.CancelledError:
-                if self._has_session.is_set():
+                if self._has_session.is_set() or (self._named and not self._keep):
                     await self._finish(connection)
                 raise
             finally:
@@ -110,14 +113,19 @@ class Session:
     async def _serve(self, connection: Connection, url: str) -> None:
         """Uses the connection until the inbox needs the events that it has discarded."""
         self._has_session.clear()
+        self._named = []
         self._token_expiring.clear()
         self._inbox.resume()
         async with asyncio.timeout(self._timeout):
             await self._fetch_token()
         position = self._inbox.received
         resume = {"pid": position.pid, "offset": position.resume} if position.pid else {}
+        auth = self._auth | {name: value for name, value in resume.items() if value}
+        # The transport hides the node's `max_payload`, so the rooms may be why the first connect has failed.
+        named = [] if self._has_sent_connect else await self._rooms.for_connect(auth)
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
-            await connection.open(url, self._auth | {name: value for name, value in resume.items() if value})
+            await connection.open(url, auth | {"roomcast:join": named} if named else auth)
+        self._has_sent_connect, self._named = True, named
         problem = "the node has not accepted the connect"
         try:
             async with asyncio.timeout(self._timeout):
@@ -230,6 +238,8 @@ class Session:
             self._inbox.advance(position.with_repeats(epoch))
         elif "rooms" in session:
             self._rooms.keep_only(set(session["rooms"]))
+        if is_offset(offset := session.get("offset")):
+            self._rooms.started_in(sorted(set(self._named).intersection(session["rooms"])), offset)
         if reason in ("limit", "dropped") and not self._inbox.received.resume:
             # An `ack` of this offset confirms the loss. It is sent only after the gap is handled.
             self._inbox.advance(replace(self._inbox.received, resume=start))
