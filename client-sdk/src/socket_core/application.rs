@@ -234,6 +234,7 @@ impl SocketCore {
     /// Closes the dropped inbox. All current and future events count as handed over.
     pub(crate) fn close_inbox(&self) {
         let mut state = self.lock();
+        state.first_rooms.stop();
         for entry in state.inbox.close() {
             if let Some((session, offset)) = &entry.mark {
                 state.resume.handed_over(*session, offset);

@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::socket_core::first_rooms::Grant;
 use crate::socket_core::state::{Phase, SocketCore, State};
 use crate::state::DisconnectReason;
 
@@ -57,8 +58,16 @@ impl SocketCore {
                 let offset = args.get(1).and_then(|meta| meta["resume"].as_str());
                 state.loss_offset = offset.filter(|_| is_loss).map(str::to_owned);
                 if let Ok(rooms) = BTreeSet::<String>::deserialize(&body["rooms"]) {
-                    let resumed = state.resumed_rooms.get_or_insert_with(|| rooms.clone());
-                    resumed.retain(|room| rooms.contains(room));
+                    if let Some(offset) = body["offset"].as_str() {
+                        state.first_rooms.grant = Some(Grant {
+                            session: state.resume.session(),
+                            rooms,
+                            offset: offset.to_owned(),
+                        });
+                    } else {
+                        let resumed = state.resumed_rooms.get_or_insert_with(|| rooms.clone());
+                        resumed.retain(|room| rooms.contains(room));
+                    }
                 }
                 if let Some(at) = args.get(1).and_then(|meta| meta["at"].as_f64()) {
                     state.clock_skew_s = at / 1000.0 - local_time_s();

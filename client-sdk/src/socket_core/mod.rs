@@ -5,6 +5,7 @@
 //! - [`task`]: the operations that the connection task calls.
 //! - [`control`]: the node's own events.
 //! - [`credentials`]: calls the auth provider.
+//! - [`first_rooms`]: names a subscription's rooms in the CONNECT.
 //! - [`user`]: notices that the provider has returned another user.
 //!
 //! Every phase change is a method here. The task only decides when to call it.
@@ -12,6 +13,7 @@
 mod application;
 mod control;
 mod credentials;
+mod first_rooms;
 mod state;
 mod task;
 mod user;

@@ -16,6 +16,7 @@ use crate::inbox::InboxQueue;
 use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{PendingAcks, SendQueue};
 use crate::resume::ResumeState;
+use crate::socket_core::first_rooms::FirstRooms;
 use crate::socket_core::user::{Accepted, Login, User};
 use crate::state::{ConnectionState, DisconnectReason};
 use crate::transport::Negotiated;
@@ -93,6 +94,8 @@ pub(super) struct State {
     pub(super) is_logging_in: bool,
     /// The response to the pending CONNECT, while it waits for `roomcast:session`.
     pub(super) accepted: Option<Accepted>,
+    /// The rooms in which the first session should start.
+    pub(super) first_rooms: FirstRooms,
     /// The number of seconds by which the server's clock is ahead.
     pub(super) clock_skew_s: f64,
     /// Counts connections, to detect an acknowledgement that belongs to an earlier one.
@@ -156,6 +159,7 @@ impl SocketCore {
             user_since: 0,
             is_logging_in: false,
             accepted: None,
+            first_rooms: FirstRooms::default(),
             clock_skew_s: 0.0,
             connection: 0,
             has_left: false,

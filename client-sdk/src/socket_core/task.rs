@@ -63,7 +63,9 @@ impl SocketCore {
         state.accepted = None;
         let in_inbox = state.inbox.offsets(state.resume.session());
         let (pid, offset) = state.resume.request(in_inbox);
-        Some(wire::connect(&self.namespace, &auth, pid, offset))
+        let encode = |auth: &_| wire::connect(&self.namespace, auth, pid, offset);
+        let max_payload = self.negotiated.max_payload();
+        Some(state.first_rooms.connect(&auth, max_payload, encode))
     }
 
     /// Stores the provider's credentials.
@@ -149,7 +151,11 @@ impl SocketCore {
     }
 
     /// Handles the server's CONNECT. An unsolicited one is ignored.
-    pub(crate) fn on_connect(&self, payload: Option<&[u8]>, endpoint: &str) -> Result<(), String> {
+    pub(crate) fn on_connect(
+        self: &Arc<Self>,
+        payload: Option<&[u8]>,
+        endpoint: &str,
+    ) -> Result<(), String> {
         let state = &mut *self.lock();
         state.has_abandoned_connect = false;
         if !matches!(state.phase, Phase::Connecting { .. }) {
@@ -164,7 +170,9 @@ impl SocketCore {
             endpoint: endpoint.to_owned(),
             was_pinged: false,
         });
-        if !awaits_hash {
+        if state.first_rooms.are_named {
+            state.first_rooms.timer = Some(self.finish_connect_later());
+        } else if !awaits_hash {
             self.finish_connect(state);
         }
         Ok(())
@@ -181,7 +189,7 @@ impl SocketCore {
     }
 
     /// Applies the server's CONNECT, after its user is known.
-    fn finish_connect(&self, state: &mut State) {
+    pub(super) fn finish_connect(&self, state: &mut State) {
         let (
             Some(Accepted {
                 mut reply,
@@ -200,6 +208,8 @@ impl SocketCore {
         state.has_retried_token = false;
         state.id = Some(reply.sid.clone());
         state.connection += 1;
+        state.first_rooms.stop();
+        state.first_rooms.timer = None;
         state.has_meta = false;
         state.resumed_rooms.take_if(|_| !recovered);
         state.server_reason = DisconnectReason::ServerDisconnect;

@@ -51,6 +51,11 @@ impl Checkpoint {
         self.plain.stage == Stage::New
     }
 
+    /// Whether there are rooms without a token, and they start at their first join.
+    pub(super) fn starts_live(&self) -> bool {
+        self.is_new() && self.plain.after.is_none() && !self.rooms.is_empty()
+    }
+
     /// Sets the rooms. A stored session that is in other rooms is given up.
     pub(super) fn set_rooms(&mut self, rooms: &BTreeSet<String>, token_rooms: BTreeSet<String>) {
         let rooms = rooms - &token_rooms;

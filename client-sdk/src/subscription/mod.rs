@@ -6,11 +6,13 @@
 //! - [`checkpoint`]: the position, and the rules that advance it.
 //! - [`position`]: the part of the checkpoint that belongs to one join.
 //! - [`join`]: retries a join, and renews its room token.
+//! - [`first_join`]: replaces the first join with rooms in the CONNECT.
 //! - [`store`]: saves the position across restarts.
 //! - [`handlers`]: typed handlers on top of the stream.
 
 mod builder;
 mod checkpoint;
+mod first_join;
 mod handlers;
 mod item;
 mod join;

@@ -23,6 +23,7 @@ use crate::pubsub::{JoinOptions, PubsubError};
 use crate::resume::SessionNumber;
 use crate::socket::{Inbox, Socket};
 use crate::state::DisconnectReason;
+use crate::subscription::first_join::FirstJoin;
 use crate::subscription::join::{Join, JoinResult, Permits, TokenProvider};
 use crate::subscription::position::Target;
 use crate::subscription::store::DynStore;
@@ -65,6 +66,7 @@ pub struct Subscription {
     unsaved: usize,
     saving: Option<BoxFuture<'static, io::Result<()>>>,
     joining: BTreeMap<Target, BoxFuture<'static, JoinResult>>,
+    first_join: Option<FirstJoin>,
     /// A task for each joined token room. If it ends, the room must be joined again.
     renewals: BTreeMap<Target, AbortOnDropHandle<()>>,
     restoring_status: Option<AbortOnDropHandle<Result<(), PubsubError>>>,
@@ -80,6 +82,8 @@ impl Subscription {
         checkpoint: Checkpoint,
         settings: Settings,
     ) -> Self {
+        let first_join = (checkpoint.starts_live() && settings.last == 0)
+            .then(|| FirstJoin::new(checkpoint.rooms(&Target::Plain)));
         Self {
             socket,
             inbox: Some(inbox),
@@ -90,6 +94,7 @@ impl Subscription {
             unsaved: 0,
             saving: None,
             joining: BTreeMap::new(),
+            first_join,
             renewals: BTreeMap::new(),
             restoring_status: None,
             permits: Arc::default(),
@@ -138,6 +143,9 @@ impl Subscription {
     }
 
     fn end(&mut self) {
+        if let Some(first) = self.first_join.take() {
+            first.undo(self.socket.core());
+        }
         self.inbox = None;
         self.joining.clear();
         self.renewals.clear();
@@ -200,6 +208,9 @@ impl Subscription {
 
     /// Finishes a save, applies the result of the join or a change of state, or finds an item.
     fn poll_step(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), SubscriptionError>> {
+        if let Some(first) = &mut self.first_join {
+            first.start(self.socket.core());
+        }
         // The checkpoint must not change during a save.
         if self.saving.is_some() || self.unsaved > self.settings.unsaved_max {
             return self.poll_save(cx);
@@ -212,7 +223,8 @@ impl Subscription {
             is_closed = entry.is_none();
             self.peeked = entry;
         }
-        if self.finish_requests(cx)? {
+        // Both must run before the peeked event is delivered.
+        if self.finish_requests(cx)? | self.skip_early_event() {
             return self.poll_save(cx);
         }
         if self.has_item() {
@@ -230,15 +242,36 @@ impl Subscription {
         Poll::Ready(Ok(()))
     }
 
+    /// Returns whether the session has started in the rooms, so that its join is not needed.
+    fn finish_first_join(&mut self, session: SessionNumber) -> bool {
+        let first = self.first_join.as_mut();
+        let Some(joined) = first.and_then(|it| it.result(self.socket.core(), session)) else {
+            return false;
+        };
+        self.first_join = None;
+        // The join is sent only at its first poll.
+        self.joining.remove(&Target::Plain);
+        self.checkpoint.on_joined(Target::Plain, joined);
+        self.unsaved += 1;
+        true
+    }
+
+    fn skip_early_event(&mut self) -> bool {
+        let first = self.first_join.as_ref();
+        first.is_some_and(|first| self.peeked.take_if(|it| first.is_early(it)).is_some())
+    }
+
     /// Applies the results of the joins and of the status. Returns whether there were any.
     fn finish_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, SubscriptionError> {
         let Some(session) = self.session else {
             return Ok(false);
         };
+        let is_granted = self.finish_first_join(session);
         let joins = take_finished(&mut self.joining, cx);
-        let has_joined = !joins.is_empty();
+        let has_joined = is_granted || !joins.is_empty();
         for (target, result) in joins {
             let (joined, token) = result.map_err(SubscriptionError::Join)?;
+            self.first_join.take_if(|_| target == Target::Plain);
             self.socket
                 .core()
                 .note_joined(self.checkpoint.rooms(&target));
@@ -265,7 +298,9 @@ impl Subscription {
                 self.checkpoint
                     .on_connected(&now, pid, self.settings.expects_session);
                 self.unsaved += 1;
-                if self.session.replace(session) != Some(session) {
+                let previous = self.session.replace(session);
+                if previous != Some(session) {
+                    self.first_join.take_if(|_| previous.is_some());
                     self.start_session(session);
                 }
                 Ok(())

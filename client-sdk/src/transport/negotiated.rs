@@ -25,7 +25,7 @@ impl Negotiated {
         self.set_transport(Some(transport));
     }
 
-    pub(super) fn max_payload(&self) -> usize {
+    pub(crate) fn max_payload(&self) -> usize {
         self.max_payload.load(Ordering::Relaxed)
     }
 

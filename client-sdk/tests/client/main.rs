@@ -6,6 +6,7 @@ mod auth;
 mod connect;
 mod drain;
 mod fake;
+mod first_join;
 mod pubsub;
 mod reconnect;
 mod resume;

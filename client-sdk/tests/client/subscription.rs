@@ -15,13 +15,14 @@ use tokio::sync::mpsc;
 
 use crate::fake::*;
 
-const CONNECT: &str = r#"40{"meta":true}"#;
+pub(crate) const CONNECT: &str = r#"40{"meta":true}"#;
+const NAMED: &str = r#"40{"meta":true,"roomcast:join":["r"]}"#;
 const JOIN: &str = r#"420["join","r"]"#;
-const JOINED: &str = r#"430[{"ok":true,"offset":"e.1.0"}]"#;
-const NOTICE: &str = r#"{"offset":null,"rooms":[],"origin":"server"}"#;
+pub(crate) const JOINED: &str = r#"430[{"ok":true,"offset":"e.1.0"}]"#;
+pub(crate) const NOTICE: &str = r#"{"offset":null,"rooms":[],"origin":"server"}"#;
 
-/// Accepts a connection as a node that appends metadata.
-async fn accept(server: &FakeServer, connect: &str, pid: &str) -> Peer {
+/// Accepts a connection as a node that appends metadata, and ignores rooms in the CONNECT.
+pub(crate) async fn accept(server: &FakeServer, connect: &str, pid: &str) -> Peer {
     let reply = format!(r#"40{{"sid":"s","pid":"{pid}"}}"#);
     let mut peer = server.accept_connect(connect, &reply).await;
     peer.send(&format!(
@@ -31,17 +32,17 @@ async fn accept(server: &FakeServer, connect: &str, pid: &str) -> Peer {
     peer
 }
 
-fn resume(pid: &str, offset: &str) -> String {
+pub(crate) fn resume(pid: &str, offset: &str) -> String {
     format!("40{}", json!({"meta": true, "offset": offset, "pid": pid}))
 }
 
-fn logged(argument: &str, room: &str, position: &str, offset: &str) -> String {
+pub(crate) fn logged(argument: &str, room: &str, position: &str, offset: &str) -> String {
     let meta = json!({"offset": position, "rooms": [room], "origin": "client"});
     format!(r#"42["e",{argument},{meta},"{offset}"]"#)
 }
 
 /// Reads the subscription in a task. An item is an event's argument, or a gap's `rooms_complete`.
-fn read(mut events: Subscription) -> mpsc::Receiver<Result<u32, bool>> {
+pub(crate) fn read(mut events: Subscription) -> mpsc::Receiver<Result<u32, bool>> {
     let (items, received) = mpsc::channel(16);
     tokio::spawn(async move {
         while let Some(item) = events.recv().await {
@@ -55,7 +56,10 @@ fn read(mut events: Subscription) -> mpsc::Receiver<Result<u32, bool>> {
     received
 }
 
-async fn expect(items: &mut mpsc::Receiver<Result<u32, bool>>, expected: &[Result<u32, bool>]) {
+pub(crate) async fn expect(
+    items: &mut mpsc::Receiver<Result<u32, bool>>,
+    expected: &[Result<u32, bool>],
+) {
     for item in expected {
         assert_eq!(soon("an item", items.recv()).await, Some(*item));
     }
@@ -66,7 +70,7 @@ async fn a_new_session_joins_after_the_last_event_of_its_rooms_and_reports_the_g
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let mut items = read(client.subscribe("/").rooms(["r"]).open().await.unwrap().1);
-    let mut peer = accept(&server, CONNECT, "p").await;
+    let mut peer = accept(&server, NAMED, "p").await;
     peer.exchange(JOIN, JOINED).await;
     peer.send(&logged("2", "r", "e.2.0", "e.2.0")).await;
     peer.send(&logged("5", "private", "e.5.0", "e.5.0")).await;
@@ -107,7 +111,7 @@ async fn a_room_from_which_the_server_has_removed_the_socket_is_joined_again() {
         format!("42{}", json!(["left", [room], meta, offset]))
     };
     let script = async {
-        let mut peer = accept(&server, CONNECT, "p").await;
+        let mut peer = accept(&server, NAMED, "p").await;
         peer.exchange(JOIN, JOINED).await;
         peer.send(&left("other", "s", "e.2.0")).await;
         // The application has sent this one to the room.
@@ -136,7 +140,7 @@ async fn a_session_with_another_pid_is_a_new_one_although_the_server_has_recover
     let server = FakeServer::start().await;
     let client = client_of(&server);
     let mut items = read(client.subscribe("/").rooms(["r"]).open().await.unwrap().1);
-    let mut peer = accept(&server, CONNECT, "p").await;
+    let mut peer = accept(&server, NAMED, "p").await;
     peer.exchange(JOIN, JOINED).await;
     peer.send(&logged("2", "r", "e.2.0", "e.2.0")).await;
     expect(&mut items, &[Ok(2)]).await;
@@ -210,7 +214,7 @@ async fn a_restart_continues_with_the_event_whose_handler_failed() {
             future::ready(Ok(()))
         });
     let script = async {
-        let mut peer = accept(&server, CONNECT, "p").await;
+        let mut peer = accept(&server, NAMED, "p").await;
         peer.exchange(JOIN, JOINED).await;
         for (argument, offset) in [
             ("2", "e.2.0"),
@@ -288,7 +292,7 @@ async fn a_subscription_resumes_after_a_move_and_reports_a_removal_that_it_has_m
     let client = client_of(&server);
     let (_socket, events) = client.subscribe("/").rooms(["r"]).open().await.unwrap();
     let mut items = read(events);
-    let mut peer = accept(&server, CONNECT, "p").await;
+    let mut peer = accept(&server, NAMED, "p").await;
     peer.exchange(JOIN, JOINED).await;
     peer.send(&logged("2", "r", "e.2.0", "e.2.0")).await;
     expect(&mut items, &[Ok(2)]).await;
