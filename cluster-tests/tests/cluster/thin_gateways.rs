@@ -258,4 +258,9 @@ async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
     }
     bob.ask("leave", &[json!("a")]).await.unwrap();
     bob.join("c").await.unwrap();
+    // This gateway has no session that would tell it the number of rooms.
+    let auth = json!({ "roomcast:join": "d" });
+    let eve = Session::open(cluster.addrs[EMPTY].client, "", &auth).await;
+    let members = eve.unwrap().ask("members", &[json!("d")]).await.unwrap();
+    assert_eq!(members["count"], 0, "{members}");
 }

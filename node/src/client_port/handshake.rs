@@ -114,7 +114,7 @@ fn keeps_polling_unknown_sid(shared: &Shared, uri: &Uri) -> bool {
     sid.is_some_and(|sid| shared.unknown_sids.record_request(sid))
 }
 
-/// The futures for long-polling are boxed, because every connection's task would reserve their size.
+/// The futures for long-polling are boxed, or every connection's task would reserve their size.
 async fn dispatch(
     shared: &Arc<Shared>,
     remote: SocketAddr,

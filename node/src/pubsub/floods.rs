@@ -55,7 +55,9 @@ impl Floods {
         socket: &Socket,
         rooms: &[String],
     ) -> Option<PendingRooms> {
-        self.admit_at_once(socket.namespace(), rooms.len(), || socket.room_count())
+        self.admit_at_once(socket.namespace(), rooms.len(), || {
+            Some(socket.room_count())
+        })
     }
 
     /// The same without a socket. `existing` counts the namespace's rooms.
@@ -63,7 +65,7 @@ impl Floods {
         &self,
         namespace: &str,
         rooms: usize,
-        existing: impl FnOnce() -> usize,
+        existing: impl FnOnce() -> Option<usize>,
     ) -> Option<PendingRooms> {
         match &self.rooms {
             Some(limit) => limit.admit_at_once(namespace, rooms, existing).map(Some),

@@ -173,7 +173,7 @@ impl Handler for Pubsub {
     }
 
     fn grant_named_rooms(&self, rooms: &mut NamedRooms<'_>) {
-        rooms.granted = self.join_at_connect(rooms).unwrap_or_default();
+        rooms.granted = self.join_at_connect(rooms);
     }
 
     async fn on_connect(&self, socket: &Socket) {

@@ -81,13 +81,13 @@ impl RoomLimit {
         &self,
         namespace: &str,
         rooms: usize,
-        existing: impl FnOnce() -> usize,
+        existing: impl FnOnce() -> Option<usize>,
     ) -> Option<Charge> {
         let namespace = User::new(namespace);
         let charge = self.pending.charge(namespace, rooms);
         // This order can count an operation that is just completing twice, but cannot miss it.
         let pending = self.pending.used(namespace);
-        let fits = pending + existing() <= self.max / 2;
+        let fits = pending + existing()? <= self.max / 2;
         (fits && pending < self.max / SHARE_DIVISOR).then_some(charge)
     }
 

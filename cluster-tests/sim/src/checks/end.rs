@@ -19,8 +19,8 @@ use crate::run::Run;
 use crate::world::{clock, fail, pick};
 
 /// A node can lose its lease or a peer connection this long after a fault has ended. The keepalive
-/// of a half-open data connection fails after six seconds.
-const AFTERMATH: Duration = Duration::from_secs(7);
+/// of a half-open data connection fails after eight seconds.
+const AFTERMATH: Duration = Duration::from_secs(9);
 
 pub(crate) async fn check(run: &'static Run, backend: JoinHandle<Option<Backend>>) {
     run.clients.phase.set(Phase::Finishing);

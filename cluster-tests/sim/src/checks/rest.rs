@@ -11,7 +11,7 @@ use crate::backend::{Backend, EXPIRY, events_in};
 use crate::cluster::Node;
 use crate::run::Run;
 use crate::world::disk::StoredFile;
-use crate::world::{clock, fail, note, reached};
+use crate::world::{clock, fail, last_reached, note, reached};
 
 /// The simulated interval and delay of an erasure, and the time for its snapshots.
 const ERASURE_BOUND: Duration = Duration::from_secs(10 + 2 + 3);
@@ -23,12 +23,25 @@ const EVENT_OVERHEAD_BYTES: u64 = 128;
 pub(super) async fn check(run: &Run, backend: &Backend) {
     note("the cluster rests");
     sleep(EXPIRY).await;
+    check_heartbeats();
     let retained = backend.check_expired().await;
     let members = run.cluster.members();
     join_all(members.iter().map(|node| check_disk(run, node, &retained))).await;
     // The reads now come from the archives.
     backend.check_rooms().await;
     reached("disks checked at rest");
+}
+
+/// Separate calls would work too, but an idle node would need several times the CPU time.
+fn check_heartbeats() {
+    if let Some((at, host)) = last_reached("heartbeat in a call of its own")
+        && at + Duration::from_secs(1) > clock::now()
+    {
+        fail(
+            "liveness",
+            format!("{host} has no heartbeat stream to a peer"),
+        );
+    }
 }
 
 async fn check_disk(run: &Run, node: &Node, retained: &BTreeSet<usize>) {

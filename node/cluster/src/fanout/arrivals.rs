@@ -94,6 +94,7 @@ impl<S: SocketHooks> Fanout<S> {
                 is_subscriber,
                 has_marker,
                 names_rooms,
+                joins_rooms,
                 ..
             } => {
                 let epoch = self.replica.epoch();
@@ -109,7 +110,7 @@ impl<S: SocketHooks> Fanout<S> {
                 let is_refused = *is_subscriber && start.is_none() || loss.is_some();
                 let has_asked = socket.meta.is_some() || *names_rooms;
                 if has_asked || is_refused && !socket.session.client().takes_codes() {
-                    let has_joined = *names_rooms && start.is_none();
+                    let has_joined = *joins_rooms && start.is_none();
                     socket.announce_session(verdict(loss), &rooms, has_joined, epoch);
                 }
             }

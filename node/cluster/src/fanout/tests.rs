@@ -91,6 +91,7 @@ fn connecting_as(
             resume_rejection: None,
             has_marker: false,
             names_rooms: false,
+            joins_rooms: false,
             is_subscriber: false,
         },
         reply,

@@ -104,6 +104,8 @@ pub enum Opening {
         has_marker: bool,
         /// Whether the client has named rooms, and needs to know which of them it is in.
         names_rooms: bool,
+        /// Whether the connect takes the place of a `join` of such rooms.
+        joins_rooms: bool,
     },
     /// The connection moved here. The client already received CONNECT from the previous node.
     Moved {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_platform::clock::unix_ms;
@@ -22,7 +21,7 @@ use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::{GroupState, LEVEL_OF_EPOCHS, LEVEL_OF_MEMORY_LIMITS};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::admission::{Admission, BatchId, Sequence};
 use super::encode;
@@ -369,11 +368,12 @@ impl Leadership {
     }
 
     async fn run_checks(&self) {
-        let mut pause = None;
+        let mut due = Instant::now();
         let (mut acted, mut limited) = (None, None);
         let mut statuses = self.consensus.watch(self.group);
         loop {
-            OptionFuture::from(pause.take()).await;
+            sleep_until(due).await;
+            due = self.consensus.cadence().after(CHECK_INTERVAL);
             let now = self.clock.lock().sample();
             let status = self.consensus.status(self.group);
             if !status.leading {
@@ -386,7 +386,6 @@ impl Leadership {
                 }
                 continue;
             }
-            pause = Some(self.consensus.cadence().sleep(CHECK_INTERVAL));
             self.leads.notify_one();
             self.admission.expire_grants();
             if self.replica.read(GroupState::has_backlog) {

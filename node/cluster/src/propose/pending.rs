@@ -234,6 +234,7 @@ mod tests {
                 resume_rejection: None,
                 has_marker: false,
                 names_rooms: false,
+                joins_rooms: false,
                 is_subscriber: false,
             },
             reply,

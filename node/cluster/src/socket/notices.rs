@@ -63,8 +63,8 @@ impl LocalSocket {
     }
 
     /// Repeats the content of CONNECT in an event, because most libraries hide that packet.
-    /// `rooms` shows a recovered client the removals that it has missed. If the connect `has_joined`
-    /// rooms that the client named, the event takes the place of a join's acknowledgement.
+    /// `rooms` shows a recovered client the removals that it has missed. If the connect
+    /// `has_joined` named rooms, the event takes the place of a join's acknowledgement.
     pub(crate) fn announce_session(
         self: &Arc<Self>,
         resume: Resume,

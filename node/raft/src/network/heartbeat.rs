@@ -20,7 +20,7 @@ use roomcast_proto::peer as pb;
 use roomcast_proto::peer::append_response::Outcome;
 use roomcast_types::ids::NodeId;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use crate::group::Group;
@@ -54,7 +54,8 @@ impl Heartbeats {
         }
     }
 
-    /// Sends a heartbeat. Fails after `interval`, and leaves the heartbeat in flight.
+    /// Sends a heartbeat. A late success counts after half of `interval`. Fails after `interval`,
+    /// and leaves the heartbeat in flight.
     pub(crate) async fn send(
         &mut self,
         peers: &Peers,
@@ -88,16 +89,21 @@ impl Heartbeats {
             self.assumed_at = Some(Instant::now());
             return Ok(assumed);
         }
-        let next = async {
-            while late.is_none() {
-                let receipt = self.receipts.recv().await.expect("this holds a sender");
-                let is_current = receipt.sent >= now;
-                let response = self.read(receipt, prev_log_id);
-                late = response.filter(|it| is_current || it.is_ok()).transpose()?;
+        while late.as_ref().is_none_or(is_success) {
+            let patience = if late.is_some() {
+                interval / 2
+            } else {
+                interval
+            };
+            let Ok(Some(receipt)) = timeout_at(now + patience, self.receipts.recv()).await else {
+                break;
+            };
+            let is_current = receipt.sent >= now;
+            match self.read(receipt, prev_log_id) {
+                Some(response) if is_current => return response,
+                response => late = response.and_then(Result::ok),
             }
-            Ok::<_, Status>(())
-        };
-        timeout(interval, next).await.unwrap_or(Ok(()))?;
+        }
         late.ok_or_else(|| Status::deadline_exceeded("the heartbeat timed out"))
     }
 
@@ -227,6 +233,27 @@ mod tests {
         rig.respond(Outcome::Success);
         sleep(AGE_MAX).await;
         assert_eq!(rig.send(2).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_response_to_the_current_heartbeat_takes_precedence() {
+        let mut rig = Rig::new();
+        assert_eq!(rig.send(1).await, None);
+        rig.respond(Outcome::Success);
+        let receipts = rig.heartbeats.sender.clone();
+        let respond = |_| {
+            let (sent, response) = (Instant::now(), Err(Status::unavailable("in doubt")));
+            receipts
+                .try_send(Receipt {
+                    sent,
+                    prev_log_id: None,
+                    response,
+                })
+                .unwrap();
+            Ok(())
+        };
+        let response = rig.heartbeats.exchange(None, false, INTERVAL, respond);
+        assert_eq!(response.await.unwrap_err().message(), "in doubt");
     }
 
     #[tokio::test(start_paused = true)]

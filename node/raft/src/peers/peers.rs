@@ -337,6 +337,10 @@ impl Peers {
         let strand = is_lean.then(Strand::default);
         let channel = lazy_channel(&address, self.tls.as_ref(), liveness, window, strand)?;
         channels.insert((node, class), (address, channel.clone()));
+        if class == Class::Control {
+            // The stream would stay at the former address.
+            self.heartbeats.lock().remove(&node);
+        }
         Some(channel)
     }
 

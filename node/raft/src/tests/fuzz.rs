@@ -192,8 +192,7 @@ async fn send(cluster: &Cluster, channel: Channel, mutator: &mut Mutator) -> Res
                     .payload
                     .take_if(|of| matches!(of, pb::entry::Payload::Membership(_)));
             }
-            let mut responses = client.append(stream::iter([request])).await?.into_inner();
-            responses.message().await?;
+            send_append(client, request, mutator).await?;
         }
         2 => {
             let (mut offer, mut chunk) = snapshot(term, index + 5);
@@ -465,4 +464,25 @@ fn fuzz_small_files_of_a_data_directory() {
         }
         stored_groups(dir).is_ok()
     });
+}
+
+/// Sends a request on an append stream, or as a heartbeat.
+async fn send_append(
+    mut client: pb::peer_client::PeerClient<tonic::transport::Channel>,
+    mut request: pb::AppendRequest,
+    mutator: &mut Mutator,
+) -> Result<(), tonic::Status> {
+    if !mutator.one_in(3) {
+        let mut responses = client.append(stream::iter([request])).await?.into_inner();
+        return responses.message().await.map(drop);
+    }
+    request.entries.truncate(usize::from(mutator.one_in(4)));
+    let message = pb::HeartbeatsRequest {
+        header: request.header.clone(),
+        heartbeats: vec![request],
+        wants_response: true,
+        ..pb::HeartbeatsRequest::default()
+    };
+    let responses = client.heartbeats(stream::iter([message.clone(), message]));
+    responses.await?.into_inner().message().await.map(drop)
 }

@@ -66,11 +66,7 @@ async fn named_rooms_use_only_the_half_of_the_room_limit_that_is_open_to_every_u
     for client in 0..22 {
         let rooms = (client * 8..client * 8 + 8).collect();
         let (mut wire, session) = connect(&node, rooms, json!({})).await;
-        assert_eq!(
-            session["rooms"] == json!([]),
-            client >= 20,
-            "client {client}"
-        );
+        assert_eq!(session["rooms"].is_null(), client >= 20, "client {client}");
         // The connect has released its pending rooms when a request is acknowledged.
         wire.send(r#"421["members","0"]"#).await;
         wire.next_but_pings().await;
@@ -89,6 +85,7 @@ impl Handler for Wrapper {
         request: &ConnectRequest<'_>,
         known: Known<'_>,
     ) -> Result<Decision, Unadmitted> {
+        assert_eq!(request.auth, &json!({}));
         self.0.decide_with(request, known).await
     }
     async fn on_connect(&self, _: &Socket) {}
@@ -100,6 +97,12 @@ impl Handler for Wrapper {
 async fn named_rooms_do_not_bypass_a_handler_that_wraps_the_built_in_one() {
     let node = Node::start(Namespaces::closed().open("/", Wrapper(Pubsub::default()))).await;
     let (_, session) = connect(&node, json!("a"), json!({})).await;
-    assert_eq!(session["rooms"], json!([]));
+    assert!(session["rooms"].is_null() && session["offset"].is_null());
+    assert_eq!(
+        node.cluster
+            .group_of("/")
+            .with_state(|it| it.room_count("/")),
+        0
+    );
     node.end().await;
 }

@@ -17,7 +17,6 @@ pub(super) mod errors;
 pub(super) mod payload;
 pub(super) mod queue;
 
-use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +51,7 @@ use super::connection::slot::Slot;
 use super::connection::token_renewal::enforce_expiry;
 use super::handler::callbacks::{ConnectAttempt, SharedCallbacks};
 use super::handler::catch_panic::catch_panic;
-use super::handler::named_rooms::{self, GrantedRooms};
+use super::handler::named_rooms::GrantedRooms;
 use super::handler::{
     Admission, ChannelOptions, ConnectRequest, Decision, Recovery, Rejection, Unadmitted,
 };
@@ -97,7 +96,9 @@ pub(super) struct ConnectParams {
     pub(super) manual: bool,
     /// The rooms that a new session starts in.
     pub(super) rooms: Vec<String>,
-    /// Set if the client has named rooms. A new session also starts in the granted ones.
+    /// Whether the client has named rooms.
+    pub(super) names_rooms: bool,
+    /// Those of them that a new session starts in.
     pub(super) named_rooms: Option<GrantedRooms>,
     /// Set if a backend with channels has admitted the client.
     pub(super) channel: Option<ChannelOptions>,
@@ -128,6 +129,7 @@ impl ConnectParams {
             subscriber,
             manual,
             rooms: decision.rooms,
+            named_rooms: decision.named_rooms,
             channel: decision.channel,
             allowed: decision.may_stay.map(|rooms| Allowed {
                 rooms: rooms.names,
@@ -152,7 +154,8 @@ impl ConnectParams {
             is_gated: self.channel.is_some(),
             is_subscriber: self.subscriber_name().is_some(),
             has_marker: self.has_marker,
-            names_rooms: self.named_rooms.is_some(),
+            names_rooms: self.names_rooms,
+            joins_rooms: self.named_rooms.is_some(),
         }
     }
 
@@ -252,7 +255,9 @@ impl Connecting {
         };
         let seen_session = seen.as_ref().map(|of| (of.id, of.generation));
         let id = seen_session.map_or(new_id, |(id, _)| id);
-        let (token, mut decision) = match self.admit(&payload.auth, id).await {
+        // A session that can be resumed has its rooms, and must not reserve new ones.
+        let named_rooms = payload.named_rooms.as_ref().filter(|_| seen.is_none());
+        let (token, mut decision) = match self.admit(&payload.auth, named_rooms, id).await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
                 return self.reject_unadmitted(&rejection, self.unverified_subject(&payload.auth));
@@ -279,8 +284,8 @@ impl Connecting {
         let params = ConnectParams {
             resumable: recoverable || is_offered && payload.meta,
             has_marker: !recoverable && is_offered && self.is_browser(),
-            meta: payload.meta.then(|| take(&mut decision.senders)),
-            named_rooms: named_rooms::field(&payload.auth).map(|_| take(&mut decision.named_rooms)),
+            meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
+            names_rooms: payload.named_rooms.is_some(),
             seen_index,
             seen_session,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
@@ -292,7 +297,7 @@ impl Connecting {
             Ok(attached) => {
                 let mut connection =
                     ConnectionState::of(payload.auth.to_string().as_bytes(), token);
-                drop((payload.auth, params));
+                drop((payload.auth, payload.named_rooms, params));
                 connection.lost_rooms = lost_rooms(&attached, before).into();
                 if let Some(served_by) = served_by {
                     connection.extensions.insert(served_by);
@@ -421,6 +426,7 @@ impl Connecting {
     async fn admit(
         &self,
         auth: &Value,
+        named_rooms: Option<&Value>,
         id: SocketId,
     ) -> Result<(Option<SessionToken>, Decision), Unadmitted> {
         let request = ConnectRequest {
@@ -447,7 +453,7 @@ impl Connecting {
             claims,
             socket: id,
             session: &self.session,
-            named_rooms: named_rooms::field(auth).map(|field| (field, &**self.group())),
+            named_rooms: named_rooms.map(|field| (field, &**self.group())),
         };
         let _share = self.admission_permit(claims).await?;
         let decided = catch_panic("admit", self.handler.admit(&attempt)).await;

@@ -28,6 +28,8 @@ pub(crate) struct ConnectPayload {
     pub(crate) auth: Value,
     /// The session that the client wants to resume, if any.
     pub(crate) previous: Option<PreviousSession>,
+    /// The value of `roomcast:join`.
+    pub(crate) named_rooms: Option<Value>,
     /// Whether the client wants recovery.
     pub(crate) preference: RecoveryPreference,
     /// The durable subscriber that the client connects as, or an error message for the client.
@@ -95,7 +97,7 @@ impl RecoveryPreference {
 }
 
 impl ConnectPayload {
-    /// Parses the client's `auth`, and removes `pid` and `offset` from it.
+    /// Parses the client's `auth`, and removes `pid`, `offset` and `roomcast:join` from it.
     pub(crate) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
         let parsed = auth.and_then(|auth| plain::read::<Map<String, Value>>(&auth).ok());
         let mut auth = parsed.unwrap_or_default();
@@ -122,6 +124,7 @@ impl ConnectPayload {
         };
         Self {
             meta: read_switch("meta", &auth, handshake).contains(&Some(true)),
+            named_rooms: auth.remove("roomcast:join").filter(|it| !it.is_null()),
             auth: Value::Object(auth),
             previous,
             preference,

@@ -36,6 +36,7 @@ impl Handler for Quiet {
 fn ann(issued_s: u64, id: &str) -> ConnectParams {
     let id = id.to_owned();
     ConnectParams {
+        names_rooms: false,
         named_rooms: None,
         data_from_token: false,
         meta: None,

@@ -171,7 +171,7 @@ pub struct Decision {
     /// The session leaves its other rooms as part of the recovery, and gets no further events from
     /// them. Rooms that the server joined it to are kept.
     pub may_stay: Option<RoomSet>,
-    pub(crate) named_rooms: GrantedRooms,
+    pub(crate) named_rooms: Option<GrantedRooms>,
     /// The backend that made the decision.
     pub(crate) served_by: Option<ServedBy>,
     /// Set if that backend uses channels.

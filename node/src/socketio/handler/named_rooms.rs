@@ -15,11 +15,6 @@ use super::callbacks::ConnectAttempt;
 use crate::auth::jwt::Claims;
 use crate::spelling::Name;
 
-/// Returns the field of `auth` that names the rooms.
-pub(crate) fn field(auth: &Value) -> Option<&Value> {
-    auth.get("roomcast:join").filter(|it| !it.is_null())
-}
-
 /// The valid rooms that a connect names, for the handler to decide about.
 #[doc(hidden)]
 #[derive(Debug)]
@@ -28,12 +23,12 @@ pub struct NamedRooms<'a> {
     pub(crate) claims: Option<&'a Claims>,
     group: &'a Group,
     pub(crate) names: Vec<String>,
-    /// Set by the handler.
-    pub(crate) granted: GrantedRooms,
+    /// Set by the handler, unless it leaves all rooms to `join`.
+    pub(crate) granted: Option<GrantedRooms>,
 }
 
 /// The named rooms that a new session starts in.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct GrantedRooms {
     pub(crate) names: Vec<String>,
     /// Counts the rooms against their namespace's limit until the connect has completed.
@@ -71,13 +66,16 @@ impl<'a> NamedRooms<'a> {
             claims: attempt.claims,
             group,
             names,
-            granted: GrantedRooms::default(),
+            granted: None,
         }
     }
 
-    /// The number of rooms that the namespace has now.
-    pub(crate) fn room_count(&self) -> usize {
-        self.group
-            .with_state(|state| state.room_count(self.namespace))
+    /// The number of rooms that the namespace has now, if this node knows it.
+    pub(crate) fn room_count(&self) -> Option<usize> {
+        let namespace = self.namespace;
+        self.group.with_state(|it| {
+            it.knows_room_count(namespace)
+                .then(|| it.room_count(namespace))
+        })
     }
 }

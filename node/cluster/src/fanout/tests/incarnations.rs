@@ -145,6 +145,7 @@ impl World {
                 resume_rejection: None,
                 has_marker: false,
                 names_rooms: false,
+                joins_rooms: false,
                 is_subscriber: false,
             },
             reply,

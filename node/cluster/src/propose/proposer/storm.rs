@@ -2,7 +2,7 @@
 //! (docs/internals/design.md, "Producers").
 //!
 //! In a reconnect storm, entries with a few such operations each would cost more than the
-//! operations themselves. A lone client never waits here.
+//! operations themselves.
 
 use roomcast_types::limits::{BATCH_CROWD_MIN, BATCH_CROWD_PAUSE, STORM_PAUSES_MAX};
 use tokio::time::Instant;

@@ -29,7 +29,7 @@ use crate::local::LocalNode;
 
 /// How often a node checks the distribution of leaders.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A node renews twice a second. After this long without a renewal, it counts as absent.
+/// A node renews about twice a second. After this long without a renewal, it counts as absent.
 const ABSENT_AFTER: Duration = Duration::from_secs(2);
 
 /// A follower that responds to the leader but sends no renewal for this long cannot connect to it.

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 
 use super::{Awaited, LINGER, RESPONSE_TIMEOUT, ended};
 
-/// The capacity of the queues before and after the collection. It covers several ticks of all groups.
+/// The capacity of a stream's two queues. It covers several ticks of all groups.
 pub(super) const QUEUED_MAX: usize = 512;
 /// The pause before a stream is opened again.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ mod tests;
 use std::time::Duration;
 
 use futures_util::stream;
-use roomcast_platform::edge;
+use roomcast_platform::{edge, probe};
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use tokio::sync::{mpsc, oneshot};
@@ -83,6 +83,7 @@ impl Peers {
             let call = Call::open(client.clone(), self.header(to), self.cadence.interval);
             calls.insert(to, call);
         }
+        probe!("heartbeat in a call of its own");
         edge::spawn(timeout(RESPONSE_TIMEOUT, async move {
             let response = async {
                 let mut responses = client.append(stream::iter([heartbeat])).await?.into_inner();

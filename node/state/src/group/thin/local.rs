@@ -273,6 +273,14 @@ impl LocalState {
         }
     }
 
+    /// Whether [`Self::room_count`] is known. A thin gateway needs a session in the namespace.
+    #[must_use]
+    pub fn knows_room_count(&self, namespace: &str) -> bool {
+        self.thin
+            .as_ref()
+            .is_none_or(|thin| thin.namespaces.contains_key(namespace))
+    }
+
     /// Whether a session of any node may have changed after a position.
     #[must_use]
     pub fn may_have_changes_after(&self, position: Position) -> bool {
