@@ -26,7 +26,7 @@ export interface Session {
   recovered: boolean;
   identity_hash?: string;
   rooms?: string[];
-  /** Present if the session is new and its connect has named rooms. Every later event of `rooms` will be received. */
+  /** Present if the node has decided about the rooms named in the connect. Every later event of `rooms` will be received. */
   offset?: string;
 }
 

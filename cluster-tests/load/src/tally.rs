@@ -13,7 +13,7 @@ use crate::latencies::Latencies;
 /// The memory for incomplete events. Beyond it, the oldest event's missing deliveries are lost.
 const INCOMPLETE_BYTES_MAX: usize = 256 << 20;
 /// The memory for an event, in addition to one bit per member.
-const EVENT_BYTES: usize = 160;
+const EVENT_BYTES: usize = 224;
 
 /// Whether an event counts among those in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct Counts {
     pub deliveries: u64,
     /// Missing deliveries of events that were acknowledged, or that another member has received.
     pub missing: u64,
-    /// Deliveries that were missing when their member was withdrawn.
+    /// Deliveries that were missing when their member was withdrawn, and could still have arrived.
     pub unverified: u64,
     /// Deliveries of an event that the socket already had, or that was not published to its room.
     pub repeated: u64,
@@ -74,23 +74,33 @@ struct Event {
     awaited: u64,
     /// Whether the server is known to have accepted the publish.
     is_confirmed: bool,
+    position: Option<u128>,
     permit: Permit,
 }
 
 impl Event {
+    fn awaits(&self, member: &Member) -> bool {
+        let word = self.marks.get(member.index / 64);
+        self.room == member.room && word.is_some_and(|word| word & (1 << (member.index % 64)) == 0)
+    }
+
+    /// Whether the member has received a later event. A resume would not replay this one.
+    fn is_behind(&self, member: &Member) -> bool {
+        self.position.is_some() && self.position < member.newest
+    }
+
     /// Returns whether the member was still awaited.
     fn mark(&mut self, member: &Member) -> bool {
-        let bit = 1 << (member.index % 64);
-        let word = self.marks.get_mut(member.index / 64);
-        let Some(word) = word.filter(|word| self.room == member.room && **word & bit == 0) else {
+        if !self.awaits(member) {
             return false;
-        };
-        *word |= bit;
+        }
+        self.marks[member.index / 64] |= 1 << (member.index % 64);
         self.awaited -= 1;
         true
     }
 
-    fn confirm(&mut self, counts: &mut Counts) {
+    fn confirm(&mut self, position: Option<u128>, counts: &mut Counts) {
+        self.position = self.position.or(position);
         if !std::mem::replace(&mut self.is_confirmed, true) {
             counts.missing += self.awaited;
         }
@@ -152,6 +162,7 @@ impl Tally {
             marks,
             awaited: members as u64,
             is_confirmed: false,
+            position: None,
             permit,
         };
         let mut state = self.state.lock();
@@ -165,10 +176,10 @@ impl Tally {
     }
 
     /// Records that the server has accepted a publish, so all members must receive it.
-    pub fn acknowledged(&self, seq: u64) {
+    pub fn acknowledged(&self, seq: u64, position: Option<u128>) {
         let state = &mut *self.state.lock();
         if let Some(event) = state.incomplete.get_mut(&seq) {
-            event.confirm(&mut state.counts);
+            event.confirm(position, &mut state.counts);
         }
     }
 
@@ -187,9 +198,9 @@ impl Tally {
     }
 
     /// Records a delivery. Each member must receive its events by ascending `position`.
-    pub fn received(&self, member: &mut Member, seq: u64, position: u128) {
-        let is_late = Some(position) <= member.newest;
-        member.newest = member.newest.max(Some(position));
+    pub fn received(&self, member: &mut Member, seq: u64, position: Option<u128>) {
+        let is_late = position.is_some() && position <= member.newest;
+        member.newest = member.newest.max(position);
         let state = &mut *self.state.lock();
         let counts = &mut state.counts;
         counts.deliveries += 1;
@@ -199,7 +210,7 @@ impl Tally {
             counts.repeated += u64::from(is_complete || is_late);
             return;
         };
-        event.confirm(counts);
+        event.confirm(position, counts);
         if !event.mark(member) {
             counts.repeated += 1;
             return;
@@ -216,11 +227,20 @@ impl Tally {
         }
     }
 
-    /// Stops waiting for a member. No event may be sent afterwards.
+    /// Whether a member lacks an accepted event that could still arrive in order.
+    #[must_use]
+    pub fn has_pending(&self, member: &Member) -> bool {
+        let state = self.state.lock();
+        let mut events = state.incomplete.values().rev();
+        events.any(|event| event.is_confirmed && event.awaits(member) && !event.is_behind(member))
+    }
+
+    /// Stops waiting for a member. Gaps before its newest event stay missing. No event may be sent
+    /// afterwards.
     pub fn withdraw(&self, member: &Member) {
         let state = &mut *self.state.lock();
         for event in state.incomplete.values_mut() {
-            if event.mark(member) && event.is_confirmed {
+            if !event.is_behind(member) && event.mark(member) && event.is_confirmed {
                 state.counts.missing -= 1;
                 state.counts.unverified += 1;
             }
@@ -269,14 +289,26 @@ mod tests {
         let (tally, [mut first, mut stranger, mut second]) = (Tally::of_rooms(3, 2, 0), members(2));
         tally.sent(7, 0, Instant::now(), Permit::Held);
         assert_eq!(tally.counts().missing, 0, "its outcome is unknown");
-        tally.received(&mut stranger, 7, 7);
-        tally.received(&mut first, 7, 7);
-        tally.received(&mut first, 7, 8);
+        tally.received(&mut stranger, 7, Some(7));
+        tally.received(&mut first, 7, Some(7));
+        tally.received(&mut first, 7, Some(8));
         assert_eq!((tally.counts().missing, tally.counts().repeated), (1, 2));
         assert_eq!(tally.places.available_permits(), 0);
-        tally.received(&mut second, 7, 7);
+        tally.received(&mut second, 7, Some(7));
         assert_eq!(tally.places.available_permits(), 1);
         assert!(tally.state.lock().incomplete.is_empty());
+    }
+
+    #[test]
+    fn only_the_events_after_a_withdrawn_members_newest_are_unverified() {
+        let (tally, [mut gone, mut other]) = (Tally::new(2, 0), members(1));
+        for (seq, position) in [(2, 10), (1, 20), (0, 30)] {
+            tally.sent(seq, 0, Instant::now(), Permit::None);
+            tally.received(&mut other, seq, Some(position));
+        }
+        tally.received(&mut gone, 1, Some(20));
+        tally.withdraw(&gone);
+        assert_eq!((tally.counts().missing, tally.counts().unverified), (1, 1));
     }
 
     #[test]
@@ -285,11 +317,11 @@ mod tests {
         Arc::get_mut(&mut tally).unwrap().incomplete_max = 3;
         for seq in 0..10 {
             tally.sent(seq, 0, Instant::now(), Permit::None);
-            tally.acknowledged(seq);
+            tally.acknowledged(seq, None);
         }
         assert_eq!(tally.state.lock().incomplete.len(), 3);
         for seq in 0..9 {
-            tally.received(&mut member, seq, seq.into());
+            tally.received(&mut member, seq, Some(seq.into()));
         }
         tally.withdraw(&member);
         let counts = tally.counts();

@@ -39,7 +39,10 @@ async fn finish(child: Child) -> (i32, Value) {
 /// Publishes the events 0 to 9 to three clients.
 async fn run(fault: Fault, seq: u64) -> (i32, Value) {
     let url = mock::start(fault, seq).await;
-    let timeout = if matches!(fault, Fault::Drop | Fault::Forget) {
+    let timeout = if matches!(
+        fault,
+        Fault::Drop | Fault::Forget | Fault::ForgetAndKick | Fault::Freeze | Fault::Partition
+    ) {
         4
     } else {
         60
@@ -75,6 +78,22 @@ async fn each_fault_is_counted_as_its_own_kind() {
             "{fault:?}: {report}"
         );
     }
+}
+
+#[tokio::test]
+async fn the_events_behind_a_frozen_or_partitioned_node_are_not_lost() {
+    let (frozen, partitioned) = tokio::join!(run(Fault::Freeze, 0), run(Fault::Partition, 0));
+    for (exit, report) in [frozen, partitioned] {
+        assert_eq!((exit, faults(&report)), (3, [0, 0, 0]), "{report}");
+        let acknowledged = report["publishes"]["acknowledged"].as_u64().unwrap();
+        assert_eq!(report["deliveries"]["unverified"], 3 * acknowledged);
+    }
+}
+
+#[tokio::test]
+async fn a_gap_is_a_loss_even_if_its_client_drops_out() {
+    let (_, report) = run(Fault::ForgetAndKick, 8).await;
+    assert_eq!(faults(&report), [3, 0, 0], "{report}");
 }
 
 #[tokio::test]

@@ -30,6 +30,12 @@ pub(crate) enum Fault {
     Stall,
     /// One client is disconnected.
     Kick,
+    /// No client receives the event. One is disconnected after the next event.
+    ForgetAndKick,
+    /// From this event on, the clients' connections stay open but are silent.
+    Freeze,
+    /// From this event on, the clients receive no events, and their joins fail.
+    Partition,
 }
 
 pub(crate) const STALL: Duration = Duration::from_secs(2);
@@ -39,6 +45,7 @@ type Outbox = mpsc::Sender<String>;
 struct Room {
     fault: Fault,
     faulty_seq: u64,
+    is_cut_off: bool,
     members: Vec<Outbox>,
     held: Vec<(Outbox, String)>,
 }
@@ -50,6 +57,7 @@ pub(crate) async fn start(fault: Fault, faulty_seq: u64) -> String {
     let room = Arc::new(Mutex::new(Room {
         fault,
         faulty_seq,
+        is_cut_off: false,
         members: Vec::new(),
         held: Vec::new(),
     }));
@@ -108,7 +116,8 @@ impl Room {
     fn handle(&mut self, packet: &str, outbox: &Outbox) -> Fault {
         if let Some(auth) = packet.strip_prefix("40") {
             send(outbox, r#"40{"sid":"s"}"#);
-            // Only the first client gets its room from the connect.
+            // Only the first client gets its room from the connect. The others get
+            // `roomcast:session` without rooms, or not at all.
             let room = &serde_json::from_str::<Value>(auth).unwrap()["roomcast:join"];
             if room.is_string() && self.members.is_empty() {
                 send(
@@ -116,11 +125,20 @@ impl Room {
                     &format!("42{}", json!(["roomcast:session", { "rooms": [room] }])),
                 );
                 self.members.push(outbox.clone());
+            } else if room.is_string() && self.fault == Fault::None {
+                send(outbox, r#"42["roomcast:session",{"recovered":false}]"#);
             }
-        } else if packet.starts_with("420[\"join\"") {
+        } else if packet.contains("[\"join\"") && self.is_cut_off {
+            if self.fault == Fault::Partition {
+                send(
+                    outbox,
+                    r#"431[{"ok":false,"error":{"code":"unavailable"}}]"#,
+                );
+            }
+        } else if let Some((head, _)) = packet.split_once("[\"join\"") {
             self.members.retain(|member| !member.same_channel(outbox));
             self.members.push(outbox.clone());
-            send(outbox, r#"430[{"ok":true}]"#);
+            send(outbox, &format!(r#"43{}[{{"ok":true}}]"#, &head[2..]));
         } else if let Some((head, _)) = packet.split_once("[\"publish\"") {
             return self.publish(head[2..].parse().unwrap(), outbox);
         }
@@ -146,11 +164,15 @@ impl Room {
             _ => json!({ "ok": true, "offset": offset }),
         };
         send(outbox, &format!("43{seq}[{reply}]"));
+        self.is_cut_off |= matches!(fault, Fault::Freeze | Fault::Partition);
         let mut after = std::mem::take(&mut self.held);
         for (index, member) in self.members.iter().enumerate() {
             let delivery = (member.clone(), event.clone());
             match (fault, index) {
-                (Fault::Drop, 0) | (Fault::Forget | Fault::Reject | Fault::Stall, _) => {}
+                _ if self.is_cut_off => {}
+                (Fault::ForgetAndKick, 0) => self.held.push((member.clone(), "41".to_owned())),
+                (Fault::Drop, 0)
+                | (Fault::Forget | Fault::ForgetAndKick | Fault::Reject | Fault::Stall, _) => {}
                 (Fault::Repeat, 0) => after.extend([delivery.clone(), delivery]),
                 (Fault::Swap, 0) | (Fault::CommitLate, _) => self.held.push(delivery),
                 (Fault::Kick, 0) => send(member, "41"),

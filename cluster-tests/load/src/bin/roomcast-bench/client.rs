@@ -17,6 +17,8 @@ use crate::run::Run;
 /// A node that ignores the room in a connect sends no `roomcast:session`. Only the first clients
 /// of a URL wait this long to find that out.
 const SESSION_EVENT_WITHIN: Duration = Duration::from_millis(500);
+/// The acknowledgement ID of the join at the end of a run. Other joins have 0.
+const LAST_JOIN: u64 = 1;
 /// A join with one of these errors is retried.
 const TEMPORARY: [&str; 5] = [
     "overloaded",
@@ -77,7 +79,7 @@ pub(crate) async fn receive(run: Arc<Run>, number: usize, turn: OwnedSemaphorePe
     };
     run.ended.run_until_cancelled(work).await;
     match current {
-        Some(connection) => connection.close().await,
+        Some(connection) => client.finish(connection).await,
         None => run.tally.withdraw(&client.member),
     }
 }
@@ -159,21 +161,46 @@ impl<'a> Client<'a> {
         }
     }
 
+    /// Missing events count as lost only if the node proves that it has none left to send.
+    async fn finish(&mut self, mut connection: Connection<'_>) {
+        let run = self.run;
+        if run.tally.has_pending(&self.member) {
+            let check = timeout(run.options.timeout, self.catch_up(&mut connection));
+            let result = run.aborted.run_until_cancelled(check).await;
+            if !matches!(result, Some(Ok(Ok(true)))) {
+                run.tally.withdraw(&self.member);
+            }
+        }
+        connection.close().await;
+    }
+
+    /// Repeats the join, whose acknowledgement follows all earlier events of the room. Returns
+    /// whether it has succeeded, which it cannot on a frozen or partitioned node.
+    async fn catch_up(&mut self, connection: &mut Connection<'_>) -> Result<bool, Failure> {
+        let (run, mut result) = (self.run, None);
+        run.note_once("deliveries are missing; checking whether their nodes respond".to_owned());
+        let request = format!("{LAST_JOIN}{}", json!(["join", self.room]));
+        connection.send(&run.packets.write("42", &request)).await?;
+        while result.is_none() {
+            let heed = |message: &[u8]| match run.packets.acknowledgement(message) {
+                Some((LAST_JOIN, arguments)) => result = Some(json(arguments)[0]["ok"] == true),
+                _ => self.heed(message),
+            };
+            connection.read(heed).await?;
+        }
+        Ok(result == Some(true))
+    }
+
     fn heed(&mut self, message: &[u8]) {
         let (run, packets) = (self.run, &self.run.packets);
         if let Some(seq) = packets.delivery(message) {
             let offset = offset_of(message);
             self.offset = offset.or(self.offset);
-            let position = offset.map_or_else(
-                || {
-                    run.note_once(
-                        "events have no offsets, so their order is not checked".to_owned(),
-                    );
-                    run.tally.counts().deliveries.into()
-                },
-                position,
-            );
-            run.tally.received(&mut self.member, seq, position);
+            if offset.is_none() {
+                run.note_once("events have no offsets, so their order is not checked".to_owned());
+            }
+            run.tally
+                .received(&mut self.member, seq, offset.map(position));
         } else if let Some((_, arguments)) = packets.acknowledgement(message) {
             let reply = &json(arguments)[0];
             if reply["ok"] == true {

@@ -96,8 +96,9 @@ impl Publisher<'_> {
         };
         let reply = &json(arguments)[0];
         if reply["ok"] == true {
-            run.tally.acknowledged(seq);
-            if let Some(position) = offset_in(reply).map(position)
+            let position = offset_in(reply).map(position);
+            run.tally.acknowledged(seq, position);
+            if let Some(position) = position
                 && let Some((last_seq, last_position)) = self.last.replace((seq, position))
                 && seq.cmp(&last_seq) != position.cmp(&last_position)
             {

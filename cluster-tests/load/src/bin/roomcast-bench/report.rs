@@ -5,6 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
 use roomcast_load::latencies::Latencies;
+use roomcast_load::schedule::overrun_max;
 use serde::Serialize;
 
 use crate::progress::Progress;
@@ -12,8 +13,6 @@ use crate::run::Run;
 
 /// Further error codes are counted as `other`.
 const CODES_MAX: usize = 32;
-/// A run that ends later than this after `--duration` has not sustained its rate.
-const OVERRUN_SECONDS_MAX: f64 = 5.0;
 /// The failure of a node leaves some outcomes unknown. A larger share fails the run.
 const UNKNOWN_SHARE_MAX: f64 = 0.1;
 /// Above either value, the generator may limit the result.
@@ -160,11 +159,6 @@ impl Report {
         let totals = std::mem::take(&mut *run.totals.lock());
         let (cores, lag_p99_ms) = (progress.cpu_seconds / seconds, progress.lag.ms(99));
         let is_bottleneck = cores > GENERATOR_CORES_MAX || lag_p99_ms > GENERATOR_LAG_MS_MAX;
-        let not_awaited = if totals.signals > 1 {
-            counts.missing
-        } else {
-            0
-        };
         let mut report = Self {
             result: Verdict::Passed,
             problems: Vec::from_iter(totals.failure),
@@ -187,10 +181,10 @@ impl Report {
             publishes: totals.publishes,
             deliveries: Deliveries {
                 received: counts.deliveries,
-                lost: counts.missing - not_awaited,
+                lost: counts.missing,
                 repeated: counts.repeated,
                 reordered: counts.reordered,
-                unverified: counts.unverified + not_awaited,
+                unverified: counts.unverified,
             },
             deliveries_per_second: counts.deliveries as f64 / seconds,
             acknowledgement_ms: Percentiles::of(&totals.acknowledgements),
@@ -201,7 +195,7 @@ impl Report {
                 is_bottleneck,
             },
         };
-        report.judge(options.publishes(), totals.signals > 0);
+        report.judge(options.publishes(), totals.is_interrupted);
         report
     }
 
@@ -231,12 +225,12 @@ impl Report {
         if unsent > 0 && !is_interrupted {
             problems.push(format!("{unsent} publishes were not sent"));
         }
-        if overrun > OVERRUN_SECONDS_MAX {
-            problems.push(format!("the run fell {overrun:.0} s behind its schedule"));
+        if overrun > overrun_max(Duration::from_secs(self.load.seconds)).as_secs_f64() {
+            problems.push(format!("the run fell {overrun:.1} s behind its schedule"));
         }
         if unverified > 0 {
             problems.push(format!(
-                "{unverified} deliveries were pending for disconnected clients"
+                "{unverified} deliveries were still pending at the end"
             ));
         }
         if deliveries.lost + deliveries.repeated + deliveries.reordered > 0 {

@@ -10,7 +10,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use parking_lot::Mutex;
 use roomcast_load::latencies::Latencies;
 use roomcast_load::packet::Packets;
-use roomcast_load::schedule::Schedule;
+use roomcast_load::schedule::{MEASURABLE, Schedule};
 use roomcast_load::tally::Tally;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, SetOnce};
@@ -46,8 +46,8 @@ pub(crate) struct Totals {
     pub(crate) acknowledgements: Latencies,
     /// The first permanent failure of a connection, which stops the run.
     pub(crate) failure: Option<String>,
-    /// The first signal stops the publishers, and the second ends the wait for deliveries.
-    pub(crate) signals: u32,
+    /// Set by the first signal, which stops the publishers.
+    pub(crate) is_interrupted: bool,
 }
 
 pub(crate) struct Run {
@@ -65,6 +65,8 @@ pub(crate) struct Run {
     pub(crate) schedule: SetOnce<Schedule>,
     /// Stops further publishes.
     pub(crate) stopping: CancellationToken,
+    /// Ends the wait for deliveries, after a second signal.
+    pub(crate) aborted: CancellationToken,
     /// Closes the connections.
     pub(crate) ended: CancellationToken,
     notices: Mutex<BTreeSet<String>>,
@@ -89,12 +91,18 @@ pub(crate) async fn run(options: Options) -> io::Result<Option<Report>> {
         return failure.map_or(Ok(None), |why| Err(io::Error::other(why)));
     }
     let (connect_time, mut progress) = (started.elapsed(), Progress::start());
-    let time = tokio::select! {
+    let mut time = tokio::select! {
         time = run.publish() => time,
         never = progress.watch(&run) => match never {},
     };
     progress.sample(&run);
+    let delivered = run.tally.counts().deliveries;
     run.end(tasks).await;
+    // Deliveries during the clients' last check make the run late too.
+    if run.tally.counts().deliveries > delivered {
+        time = started.elapsed().saturating_sub(connect_time);
+        progress.sample(&run);
+    }
     Ok(Some(Report::new(&run, &progress, connect_time, time)))
 }
 
@@ -115,6 +123,7 @@ impl Run {
             totals: Mutex::default(),
             schedule: SetOnce::new(),
             stopping: CancellationToken::new(),
+            aborted: CancellationToken::new(),
             ended: CancellationToken::new(),
             notices: Mutex::default(),
             options,
@@ -135,7 +144,9 @@ impl Run {
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
                 run.note_once("stopping; press Ctrl-C again to skip pending deliveries".to_owned());
-                run.totals.lock().signals += 1;
+                if std::mem::replace(&mut run.totals.lock().is_interrupted, true) {
+                    run.aborted.cancel();
+                }
                 run.stopping.cancel();
             }
         });
@@ -212,12 +223,17 @@ impl Run {
     /// Publishes, and waits for the deliveries. Returns the time until the last activity.
     async fn publish(&self) -> Duration {
         let (options, started) = (&self.options, Instant::now());
+        if options.duration < MEASURABLE {
+            note(&format!(
+                "a --duration under {MEASURABLE:?} is too short to verify the rate"
+            ));
+        }
         self.schedule.set(Schedule::starting_now(options.rate)).ok();
         self.stopping
             .run_until_cancelled(sleep(options.duration))
             .await;
         let (stopped, mut active, mut before) = (Instant::now(), Instant::now(), None);
-        while active.elapsed() < options.timeout && self.totals.lock().signals < 2 {
+        while active.elapsed() < options.timeout && !self.aborted.is_cancelled() {
             let (sent, pending) = {
                 let publishes = &self.totals.lock().publishes;
                 (publishes.sent, publishes.pending())

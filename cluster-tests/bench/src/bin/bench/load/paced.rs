@@ -149,7 +149,7 @@ impl PacedPublisher {
         let room = rand::random_range(0..self.rooms.len());
         tally.sent(seq, room, Instant::now(), place);
         // In a benchmark, a rejected publish counts as lost too.
-        tally.acknowledged(seq);
+        tally.acknowledged(seq, None);
         let text = self.packets.publish(seq, &self.rooms[room], &self.body);
         self.socket.send(text.as_bytes()).await
     }

@@ -168,7 +168,7 @@ async fn receive(
     let mut heed = |message: &[u8]| {
         // There is one publisher, so its numbers give the order on any server.
         if let Some(seq) = packets.delivery(message) {
-            tally.received(&mut member, seq, seq.into());
+            tally.received(&mut member, seq, Some(seq.into()));
         }
     };
     while socket.read(&mut heed).await.is_ok() {}
