@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 use self::group_commit::GroupCommit;
 use self::queue::{Budget, Queue};
-use self::storm::StormPause;
+use self::storm::Storm;
 use super::encode;
 use super::leader_link::Leader;
 use super::lease::Lease;
@@ -98,7 +98,9 @@ pub(crate) struct Proposer<L> {
     next_sequence: u64,
     /// [`RESEND_AFTER`] plus the round trips. Recomputed each time it expires.
     resend_after: Duration,
-    storm_pause: Option<StormPause>,
+    /// After a batch with many connects or disconnects, more of them are collected until this time.
+    coalesce_until: Option<Instant>,
+    storm: Storm,
     group_commit: GroupCommit,
     metrics: Metrics,
 }
@@ -159,7 +161,8 @@ impl<L: Leader> Proposer<L> {
             in_flight: VecDeque::new(),
             next_sequence: 1,
             resend_after: RESEND_AFTER,
-            storm_pause: None,
+            coalesce_until: None,
+            storm: Storm::default(),
             group_commit: GroupCommit::default(),
             metrics: Metrics::new(),
         }
@@ -330,7 +333,7 @@ impl<L: Leader> Proposer<L> {
         match self.in_flight.len() - self.granted_count() {
             limits::BATCHES_IN_FLIGHT_MAX.. => false,
             _ if waiting.count >= limits::BATCH_OPS_WORTHWHILE => true,
-            0 if !is_held && self.storm_pause.is_none() => waiting.count > 0,
+            0 if !is_held && self.coalesce_until.is_none() => waiting.count > 0,
             0 if !is_held && waiting.churn < waiting.count => true,
             _ => {
                 waiting.bytes >= limits::BATCH_BYTES_WORTHWHILE
@@ -365,7 +368,7 @@ impl<L: Leader> Proposer<L> {
         let (now, op_count) = (Instant::now(), taken.len());
         let deadlines: Vec<_> = taken.iter().map(|it| it.deadline).collect();
         let churn = taken.iter().filter(|it| it.is_churn()).count();
-        self.storm_pause = StormPause::after(now, churn);
+        self.coalesce_until = self.storm.pause_after(now, churn);
         let split = |it: Submission| {
             (
                 Op {
@@ -450,7 +453,7 @@ impl<L: Leader> Proposer<L> {
             give_up,
             sweep,
             held,
-            self.storm_pause.map(|pause| pause.until),
+            self.coalesce_until,
         ]
         .into_iter()
         .flatten()
@@ -460,9 +463,7 @@ impl<L: Leader> Proposer<L> {
 
     fn on_timer(&mut self) {
         let now = Instant::now();
-        let (waiting, is_in_flight) = (self.queue.totals().churn, !self.in_flight.is_empty());
-        let pause = self.storm_pause;
-        self.storm_pause = pause.and_then(|pause| pause.check(now, waiting, is_in_flight));
+        self.coalesce_until.take_if(|until| *until <= now);
         let has_leader = self.lease.is_fresh(LEADER_SEEN_WITHIN);
         for batch in &mut self.in_flight {
             if batch.deadline.is_none_or(|deadline| now < deadline) {

@@ -4,38 +4,24 @@
 //! In a reconnect storm, entries with a few such operations each would cost more than the
 //! operations themselves.
 
-use roomcast_types::limits::{BATCH_CROWD_MIN, BATCH_CROWD_PAUSE, STORM_PAUSES_MAX};
+use roomcast_types::limits::{
+    BATCH_CROWD_MIN, BATCH_CROWD_PAUSE, STORM_BATCH_MIN, STORM_LASTS, STORM_PAUSE,
+};
 use tokio::time::Instant;
 
-/// The pause after a batch with many such operations.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct StormPause {
-    pub(super) until: Instant,
-    /// The operations that were waiting when the pause was last extended.
-    waiting: usize,
-    extensions_left: u32,
-}
+/// Until when a storm lasts. Clients arrive in waves, so one small batch does not end it.
+#[derive(Debug, Default)]
+pub(super) struct Storm(Option<Instant>);
 
-impl StormPause {
-    /// Returns the pause after a batch that has `churn` such operations, if any.
-    pub(super) fn after(now: Instant, churn: usize) -> Option<Self> {
-        (churn >= BATCH_CROWD_MIN).then(|| Self {
-            until: now + BATCH_CROWD_PAUSE,
-            waiting: 0,
-            extensions_left: STORM_PAUSES_MAX - 1,
-        })
-    }
-
-    /// Ends a pause that is due, unless several operations have arrived during it. While the batch
-    /// is in flight, its clients have had no chance to send their next ones.
-    pub(super) fn check(self, now: Instant, waiting: usize, is_in_flight: bool) -> Option<Self> {
-        if now < self.until {
-            return Some(self);
+impl Storm {
+    /// Records a batch with `churn` such operations. Returns until when further ones wait.
+    pub(super) fn pause_after(&mut self, now: Instant, churn: usize) -> Option<Instant> {
+        if churn >= STORM_BATCH_MIN {
+            self.0 = Some(now + STORM_LASTS);
         }
-        (is_in_flight || waiting > self.waiting + 1).then_some(Self {
-            until: self.until + BATCH_CROWD_PAUSE,
-            waiting,
-            extensions_left: self.extensions_left.checked_sub(1)?,
-        })
+        match self.0.is_some_and(|until| now < until) {
+            true => Some(now + STORM_PAUSE),
+            false => (churn >= BATCH_CROWD_MIN).then(|| now + BATCH_CROWD_PAUSE),
+        }
     }
 }

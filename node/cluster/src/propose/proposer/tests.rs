@@ -298,17 +298,25 @@ async fn a_burst_of_joins_delays_the_next_batch_of_joins_but_not_an_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn joins_that_keep_arriving_share_a_batch_for_a_limited_time() {
+async fn a_storm_outlasts_a_small_batch_and_ends_by_itself() {
     let rig = Rig::registered().await;
-    rig.submit(&["+a", "+b", "+c"]).await;
+    rig.submit(&["+a"; 6]).await;
     assert_eq!(rig.batches().len(), 1);
-    rig.apply(1, 3).await;
-    for _ in 0..limits::STORM_PAUSES_MAX {
-        rig.submit(&["+d", "+e"]).await;
+    rig.apply(1, 6).await;
+    for sequence in [2, 3] {
+        rig.submit(&["+b"]).await;
+        pass(limits::STORM_PAUSE / 2).await;
         assert_eq!(rig.batches(), []);
-        pass(limits::BATCH_CROWD_PAUSE).await;
+        pass(limits::STORM_PAUSE / 2).await;
+        assert_eq!(rig.batches(), [batch(sequence, "+b")]);
+        rig.apply(sequence, 1).await;
     }
-    assert_eq!(rig.batches(), [batch(2, "+d +e +d +e +d +e +d +e +d +e")]);
+    pass(limits::STORM_LASTS).await;
+    for sequence in [4, 5] {
+        rig.submit(&["+c"]).await;
+        assert_eq!(rig.batches(), [batch(sequence, "+c")]);
+        rig.apply(sequence, 1).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
