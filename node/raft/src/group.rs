@@ -129,14 +129,13 @@ impl Group {
             unreadable: log.unreadable.clone(),
         };
         let lagging_disks = network.lagging_disks.clone();
-        let raft_config = raft_config(&config.timings)?;
+        let (raft_config, strand) = (raft_config(&config.timings)?, Strand::default());
         let end = log.end().1.map_or(0, |last| last.index);
         let replayed = || {
             let applied = divergence.applied.load(Ordering::Relaxed);
             format!("group {id} to replay its log: entry {applied} of {end}")
         };
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
-        let strand = Strand::default();
         let raft = progress::with_progress(&peers.waits, replayed, strand.scope(raft)).await;
         let raft = raft.map_err(|e| failed(&e))?;
         // After this call the metrics have the membership of the log.
