@@ -11,7 +11,7 @@
  * @typedef {{resolve: (answer: any) => void, reject: (error: Error) => void}} Question
  * @typedef {{text: string, id: number}} Unsent
  * @typedef {object} Options
- * @property {Record<string, unknown>} [auth]
+ * @property {Record<string, unknown> | ((send: (auth: object) => void) => void)} [auth]
  * @property {boolean} [reconnection]
  * @property {number} [reconnectionDelay]
  * @property {number} [reconnectionDelayMax]
@@ -285,7 +285,10 @@ class Socket extends Emitter {
   #take(packet) {
     if (packet.startsWith("0")) {
       const returns = this.#pid ? { pid: this.#pid, offset: this.#offset } : {};
-      this.io.engine?.send(`40${this.#prefix}${JSON.stringify({ ...this.#auth, ...returns })}`);
+      const { engine } = this.io;
+      const send = (/** @type {object} */ auth) => engine?.send(`40${this.#prefix}${JSON.stringify({ ...auth, ...returns })}`);
+      if (typeof this.#auth === "function") this.#auth(send);
+      else send(this.#auth);
       return;
     }
     // Binary values stay placeholders, so that the rest of such an event or history page still arrives.

@@ -16,7 +16,7 @@ use crate::socket_core::state::SocketCore;
 
 /// The node's limit. With more rooms, the CONNECT names none.
 const ROOMS_MAX: usize = 1000;
-/// A CONNECT names no rooms if it would be larger. A node retains only 16 KiB of `auth`.
+/// A CONNECT names no rooms if it would be larger. Earlier nodes retain only 16 KiB of `auth`.
 const CONNECT_BYTES_MAX: usize = 8 << 10;
 /// How long the server's CONNECT waits for `roomcast:session`, which other servers never send.
 /// After that, the subscription sends a `join`.

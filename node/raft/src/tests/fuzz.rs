@@ -202,7 +202,7 @@ async fn send(cluster: &Cluster, channel: Channel, mutator: &mut Mutator) -> Res
             }
             chunk.checksum = xxh3_64(&chunk.data);
             let end = offer.meta.as_ref().and_then(|meta| meta.last_log_id);
-            if end.is_none_or(|end| end.index > index) {
+            if end.is_none_or(|end| end.index > index && end.term >= log_id_to_wire(&last).term) {
                 send_snapshot(cluster, offer, chunk).await?;
                 until("the purge", || {
                     group.last().unwrap().index >= group.applied()
