@@ -29,6 +29,8 @@ CALLGRIND = [
     # A node samples its metrics every ten seconds. That would fall into some measurements only.
     "--toggle-collect=roomcast::*::Diagnostics::read",
     "--toggle-collect=roomcast::*::Insight::read",
+    # So would the digest of the state, which a young log takes often.
+    "--toggle-collect=<roomcast*::seeded_hash",
     "--collect-atstart=yes",
 ]
 SAMPLING = re.compile(r"metrics_exporter_prometheus::formatting::write_")

@@ -211,7 +211,7 @@ class Operation:
     ping_interval_ms: int = NEVER_MS
 
 
-IDLE = Operation("idle", "Idle second", lambda _clients, _rounds: idle_second, 6)
+IDLE = Operation("idle", "Idle second", lambda _clients, _rounds: idle_second, 3)
 OPERATIONS = [
     IDLE,
     Operation("connect", "Connect, then join", connect_then_join, 9),
