@@ -11,7 +11,7 @@ const STABLE_MS = 5000;
 const SILENCE_MS = 10_000;
 /** The node's limit. Further rooms need a `join`. */
 const CONNECT_ROOMS_MAX = 1000;
-/** A connect names no rooms if its `auth` would be larger. A node retains only 16 KiB of `auth`. */
+/** A connect names no rooms if its `auth` would be larger. Earlier nodes retain only 16 KiB. */
 const CONNECT_BYTES_MAX = 8192;
 
 export interface Observer {

@@ -297,6 +297,10 @@ mod tests {
         tally.received(&mut second, 7, Some(7));
         assert_eq!(tally.places.available_permits(), 1);
         assert!(tally.state.lock().incomplete.is_empty());
+        tally.sent(8, 0, Instant::now(), Permit::None);
+        tally.received(&mut first, 8, Some(9));
+        tally.received(&mut second, 8, Some(9));
+        assert_eq!(tally.places.available_permits(), 1, "it held no permit");
     }
 
     #[test]

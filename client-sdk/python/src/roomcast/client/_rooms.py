@@ -17,7 +17,7 @@ from ._position import is_offset
 
 # The node's limit. Further rooms need a join.
 CONNECT_ROOMS_MAX = 1000
-# A connect names no rooms if its `auth` would be larger. A node retains only 16 KiB of `auth`.
+# A connect names no rooms if its `auth` would be larger. Earlier nodes retain only 16 KiB.
 CONNECT_BYTES_MAX = 8 << 10
 
 RoomToken = Callable[[str], str | Awaitable[str | None] | None]

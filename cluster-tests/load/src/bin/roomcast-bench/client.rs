@@ -129,12 +129,14 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
+    fn join_packet(&self, id: u64) -> String {
+        let request = format!("{id}{}", json!(["join", self.room]));
+        self.run.packets.write("42", &request)
+    }
+
     async fn join(&mut self, connection: &mut Connection<'_>) -> Result<(), Failure> {
         self.membership = Membership::Missing;
-        let request = format!("0{}", json!(["join", self.room]));
-        connection
-            .send(&self.run.packets.write("42", &request))
-            .await?;
+        connection.send(&self.join_packet(0)).await?;
         while matches!(self.membership, Membership::Missing) {
             connection.read(|message| self.heed(message)).await?;
         }
@@ -179,8 +181,7 @@ impl<'a> Client<'a> {
     async fn catch_up(&mut self, connection: &mut Connection<'_>) -> Result<bool, Failure> {
         let (run, mut result) = (self.run, None);
         run.note_once("deliveries are missing; checking whether their nodes respond".to_owned());
-        let request = format!("{LAST_JOIN}{}", json!(["join", self.room]));
-        connection.send(&run.packets.write("42", &request)).await?;
+        connection.send(&self.join_packet(LAST_JOIN)).await?;
         while result.is_none() {
             let heed = |message: &[u8]| match run.packets.acknowledgement(message) {
                 Some((LAST_JOIN, arguments)) => result = Some(json(arguments)[0]["ok"] == true),
