@@ -14,6 +14,10 @@ BLOCK_DIRECTIVES = {"file", "append", "background", "output", "source", "skip"}
 
 DIRECTIVE = re.compile(r"<!-- ([a-z]+)(?:: (.+?))? -->")
 HIDDEN_START, HIDDEN_END, FENCE = "<!-- test", "-->", "```"
+# Longer hidden blocks make a page's source hard to read. They belong in SCRIPTS.
+HIDDEN_LINES_MAX = 2
+SCRIPTS = Path(__file__).resolve().parent / "scripts"
+SECTION = re.compile(r"^### (\S+)\n", re.MULTILINE)
 
 
 class PageError(Exception):
@@ -30,10 +34,11 @@ class Step:
     location: str
 
 
-def steps(page: Path, parents: tuple[Path, ...] = ()) -> list[Step]:
-    """Returns the steps of `page` in order, with those of the pages that it includes."""
-    if page in parents:
+def parts(page: Path, parents: tuple[Path, ...] = ()) -> list[list[Step]]:
+    """Returns the steps of each independent part of `page`, with those of the pages that it includes."""
+    if page in parents[1:]:
         raise PageError(f"{page}: the page includes itself")
+    finished: list[list[Step]] = []
     found: list[Step] = []
     pending: tuple[str, str] | None = None
     lines = enumerate(page.read_text().splitlines(), 1)
@@ -47,20 +52,50 @@ def steps(page: Path, parents: tuple[Path, ...] = ()) -> list[Step]:
         elif pending and stripped:
             raise PageError(f"{location}: expected a code block after the directive `{pending[0]}`")
         elif stripped == HIDDEN_START:
-            found.append(Step("test", "", _until(lines, HIDDEN_END, indent, location), location))
+            text = _until(lines, HIDDEN_END, indent, location)
+            if text.count("\n") > HIDDEN_LINES_MAX:
+                raise PageError(f"{location}: the hidden block is too long; move it to {SCRIPTS}")
+            found.append(Step("test", "", text, location))
         elif directive := DIRECTIVE.fullmatch(stripped):
             name, argument = directive[1], directive[2] or ""
             if name == "include":
-                found += steps((page.parent / argument).resolve(), (*parents, page))
+                found += parts((page.parent / argument).resolve(), (*parents, page))[0]
+            elif name == "test":
+                found.append(Step("test", argument, _section(argument, location), location))
+            elif name == "reset":
+                # An included page contributes only its first part, which its later parts may include.
+                if parents:
+                    break
+                finished.append(found)
+                found = []
             elif name not in BLOCK_DIRECTIVES:
                 raise PageError(f"{location}: `{name}` is not a known directive")
             elif not argument and name != "output":
                 raise PageError(f"{location}: the directive `{name}` needs an argument")
             else:
                 pending = (name, argument)
+    finished.append(found)
     if not parents:
-        _check_programs_are_used(found)
+        for part in finished:
+            _check_programs_are_used(part)
+    return finished
+
+
+def sections(script: Path) -> dict[str, str]:
+    """Returns the text of each section of a hidden script, by name."""
+    _, *pieces = SECTION.split(script.read_text())
+    found = dict(zip(pieces[::2], pieces[1::2], strict=True))
+    if len(found) * 2 != len(pieces):
+        raise PageError(f"{script}: two sections have the same name")
     return found
+
+
+def _section(reference: str, location: str) -> str:
+    file, _, name = reference.partition("#")
+    script = SCRIPTS / file
+    if not script.is_file() or (text := sections(script).get(name)) is None:
+        raise PageError(f"{location}: expected FILE#SECTION of a script in {SCRIPTS}, found `{reference}`")
+    return text
 
 
 def _until(lines: Iterator[tuple[int, str]], end: str, indent: int, location: str) -> str:

@@ -1,4 +1,4 @@
-"""Executes the examples of the manual. Each page runs in one Bash, in an empty directory."""
+"""Executes the examples of the manual. Each part of a page runs in one Bash, in an empty directory."""
 
 import argparse
 import contextlib
@@ -14,7 +14,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from page import ROOT, PageError, Step, steps
+from page import ROOT, PageError, Step, parts
 
 HERE = Path(__file__).resolve().parent
 PAGES = ("README.md", "docs/**/*.md", "helm/README.md", "client-sdk/README.md", "client-sdk/*/README.md")
@@ -101,14 +101,8 @@ def report(found: list[Step], folder: Path, what: str) -> str:
     return f"{text}--- {found[index].location} {what}:\n{found[index].text}"
 
 
-def run_page(page: Path, binary: Path, isolation: list[str]) -> str | None:
-    """Runs the page's steps and ends all processes that they started. Returns a failure report."""
-    try:
-        found = steps(page)
-    except (PageError, OSError) as error:
-        return f"{error}\n"
-    if not found:
-        return None
+def run_part(found: list[Step], binary: Path, isolation: list[str]) -> str | None:
+    """Runs the steps and ends all processes that they started. Returns a failure report."""
     if not isolation:
         require_free_ports()
     started = time.monotonic()
@@ -152,29 +146,47 @@ def run_page(page: Path, binary: Path, isolation: list[str]) -> str | None:
             shell.wait()
         if not (folder / "finished").exists():
             return report(found, folder, what)
-    print(f"ok {time.monotonic() - started:4.0f} s  {os.path.relpath(page, ROOT)}", flush=True)
+    print(f"ok {time.monotonic() - started:4.0f} s  up to {found[-1].location}", flush=True)
     return None
+
+
+def run_pages(pages: list[Path], binary: Path, isolation: list[str], jobs: int = 1) -> list[str]:
+    """Runs all parts of the pages. Returns the failure reports."""
+    failures: list[str] = []
+    runnable: list[list[Step]] = []
+    for page in pages:
+        try:
+            found = parts(page)
+        except (PageError, OSError) as error:
+            failures.append(f"{error}\n")
+            continue
+        for part in filter(None, found):
+            needs_release = any("RELEASED_BIN" in step.text for step in part)
+            if needs_release and not os.environ.get("ROOMCAST_RELEASED_BIN"):
+                print(f"SKIPPED: the last release is not in the Git history ({os.path.relpath(page, ROOT)})")
+            else:
+                runnable.append(part)
+    with ThreadPoolExecutor(jobs if isolation else 1) as pool:
+        failures += filter(None, pool.map(lambda part: run_part(part, binary, isolation), runnable))
+    return failures
+
+
+def manual() -> list[Path]:
+    pages = [page for pattern in PAGES for page in sorted(ROOT.glob(pattern))]
+    return [page for page in pages if "node_modules" not in page.parts]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--bin", type=Path, required=True, help="the roomcast binary")
-    parser.add_argument("--jobs", type=int, default=1, help="how many pages run at a time")
+    parser.add_argument("--jobs", type=int, default=1, help="how many parts run at a time")
     parser.add_argument("--times", type=int, default=1, help="how often each page runs")
     parser.add_argument("pages", type=Path, nargs="*", help="default: the whole manual")
     options = parser.parse_args()
-    manual = [page for pattern in PAGES for page in sorted(ROOT.glob(pattern))]
-    pages = [page.resolve() for page in options.pages or manual if "node_modules" not in page.parts]
-    if not os.environ.get("ROOMCAST_RELEASED_BIN"):
-        for page in [page for page in pages if "RELEASED_BIN" in page.read_text()]:
-            print(f"SKIPPED: the last release is not in the Git history ({os.path.relpath(page, ROOT)})")
-            pages.remove(page)
-    binary, isolation = options.bin.resolve(strict=True), find_isolation()
-    with ThreadPoolExecutor(options.jobs if isolation else 1) as pool:
-        reports = pool.map(lambda page: run_page(page, binary, isolation), pages * options.times)
-        failures = [each for each in reports if each]
-    if failures:
-        sys.exit("\n".join(failures) + f"\nexamples: {len(failures)} pages failed")
+    pages = [page.resolve() for page in options.pages or manual()]
+    binary = options.bin.resolve(strict=True)
+    if failures := run_pages(pages * options.times, binary, find_isolation(), options.jobs):
+        sys.exit("\n".join(failures) + f"\nexamples: {len(failures)} parts failed")
     print(f"examples: {len(pages)} pages passed")
 
 

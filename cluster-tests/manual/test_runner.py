@@ -4,7 +4,8 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from run import find_isolation, run_page
+from page import SCRIPTS, parts, sections
+from run import find_isolation, manual, run_pages
 
 ISOLATION = find_isolation()
 
@@ -13,7 +14,7 @@ def failure(text):
     with tempfile.TemporaryDirectory() as folder:
         page = Path(folder) / "page.md"
         page.write_text(text)
-        return run_page(page, Path("/bin/true"), ISOLATION)
+        return "".join(run_pages([page], Path("/bin/true"), ISOLATION)) or None
 
 
 class Runner(unittest.TestCase):
@@ -26,6 +27,25 @@ class Runner(unittest.TestCase):
             "<!-- background: job -->\n```sh\necho $x; sleep 1000\n```\n"
             "<!-- test\nawait_text 5 job.log\n-->\n"
         ))
+
+    def test_parts_share_only_what_they_include(self):
+        self.assertIsNone(failure(
+            "```sh\ntouch first\n```\n"
+            "<!-- reset -->\n```sh\ntest ! -e first\ntouch second\n```\n"
+            "<!-- reset -->\n<!-- include: page.md -->\n```sh\ntest -e first\ntest ! -e second\n```\n"
+        ))
+
+    def test_only_the_named_section_of_a_script_runs(self):
+        with tempfile.NamedTemporaryFile("w") as script:
+            print("### good\ntrue\n### bad\nfalse", file=script, flush=True)
+            self.assertIsNone(failure(f"<!-- test: {script.name}#good -->\n"))
+            self.assertIn("page.md:1 failed", failure(f"<!-- test: {script.name}#bad -->\n"))
+            self.assertIn("expected FILE#SECTION", failure(f"<!-- test: {script.name}#other -->\n"))
+
+    def test_the_manual_uses_every_section_of_the_scripts(self):
+        used = {step.argument for page in manual() for part in parts(page) for step in part}
+        defined = {f"{script.name}#{name}" for script in SCRIPTS.glob("*.sh") for name in sections(script)}
+        self.assertEqual(defined - used, set())
 
     def test_wrong_pages_fail(self):
         impatient = '<!-- test\neventually() { "$@"; }\n-->\n'
@@ -47,6 +67,8 @@ class Runner(unittest.TestCase):
             ("<!-- flie: a -->\n", "not a known directive"),
             ("<!-- include: page.md -->\n", "includes itself"),
             ("```sh\ntrue\n", "no closing"),
+            ("```sh\ntrue\n```\n<!-- reset -->\n```sh\nfalse\n```\n", "page.md:5 failed"),
+            ("<!-- test\ntrue\ntrue\ntrue\n-->\n", "is too long"),
         ]:
             with self.subTest(text):
                 self.assertIn(expected, failure(text) or "")

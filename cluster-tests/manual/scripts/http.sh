@@ -1,0 +1,62 @@
+# Hidden set-up and assertions for docs/reference/http.md.
+
+### start
+dev() { roomcast dev "$@" > dev.log 2>&1 & cluster=$!; }
+stop_dev() { kill "$cluster"; wait "$cluster" || true; }
+holds() { curl -sf "$api/v1/$1" | jq -e "$2"; }
+dev --nodes 1 --data-dir one
+await_ready 3001 3000
+cat > clients.mjs <<'END'
+import { io } from "socket.io-client";
+
+for (const [identity, ...rooms] of [["ada", "lobby"], ["bob", "lobby", "staff"], ["eve", "banned"]]) {
+  const socket = io("http://127.0.0.1:3000/chat", { auth: { identity }, forceNew: true });
+  socket.onAny((name, ...args) => console.log(identity, name, JSON.stringify(args)));
+  socket.on("vote", (ack) => ack("yes"));
+  socket.on("disconnect", (reason) => console.log(identity, reason));
+  for (const room of rooms) await socket.emitWithAck("join", room);
+}
+console.log("joined");
+END
+node clients.mjs > clients.log 2>&1 &
+clients=$!
+await_text joined clients.log
+
+### publishing
+await_text 'ada line ["ann","hello"' clients.log
+await_text 'eve one' clients.log
+await_text 'eve two' clients.log
+await_text 'ada file [{"type":"Buffer","data":[104,101,108,108,111]}' clients.log
+
+### reading-state
+grep -oP '\{"ok":true,"sockets":.*?"next":null\}' "$OUTPUT" | jq -e '[.sockets[].identity] == ["ada"]'
+await_text '"count":2,"members"'
+grep -P '"rooms":\[\{[^}]*"lobby"' "$OUTPUT"
+await_text '"event":"line","args":["ann","hello"]'
+
+### revoking-client-tokens
+test "$(grep -oF '{"ok":true}' "$OUTPUT" | wc -l)" = 2
+has_revocations() { curl -sf $api/metrics | grep -P '^roomcast_revocations\{.*\} 2$'; }
+eventually has_revocations
+
+### consuming-the-event-stream
+fails grep -E 'hello|gap' follow.log
+kill "$clients"
+stop_dev
+dev --data-dir three
+await_ready 3001 3002 3003
+both_respond() {
+  curl -sf $api/v1/server-side-emit -H "$json" -d '{"namespace":"/chat","event":"probe","with_ack":true}' |
+    jq -e '(.answers | length) == 2'
+}
+eventually both_respond
+
+### status-and-admin-routes
+await_text '"namespace":{"name":"/chat","group":'
+grep -P '"hash":"[0-9a-f]{32}"' "$OUTPUT"
+stop_dev
+
+### tokens
+dev --nodes 1 --data-dir one --api-token-file tokens
+await_ready 3001
+test "$(curl -s -o /dev/null -w '%{http_code}' $api/v1/rooms)" = 401

@@ -1,0 +1,48 @@
+# Hidden set-up and assertions for docs/guides/production.md.
+
+### smoke-test
+api() { curl -s -o /dev/null -w '%{http_code}' --cacert ca/service.crt "https://127.0.0.11:4000$1" "${@:2}"; }
+test "$(api /metrics)" = 401
+test "$(api /metrics -H "authorization: Bearer $(cat secrets/prometheus-token)")" = 200
+test "$(api /v1/rooms -H "authorization: Bearer $(cat secrets/app-token)")" = 403
+for n in 1 2 3; do test -f node$n/data/node.json; done
+
+# Strict mode rejects an empty list of rooms.
+empty() { api "/v1/$1" -H "authorization: Bearer $(cat secrets/ops-token)" -H 'content-type: application/json' -d "{\"rooms\":[],$2}"; }
+for path in publish emit-with-ack; do test "$(empty $path '"event":"e"')" = 400; done
+for verb in join leave; do test "$(empty sockets-$verb "\"$verb\":\"a\"")" = 400; done
+test "$(empty disconnect-sockets '"close":true')" = 400
+curl -sS --cacert ca/service.crt https://127.0.0.11:4000/v1/publish-batch -H "authorization: Bearer $(cat secrets/ops-token)" \
+  -H 'content-type: application/json' -d '{"publishes":[{"rooms":[],"event":"e"},{"event":"e"}]}' > batch
+grep -q 'rooms is empty.*"offset"' batch
+
+# It also rejects a reloaded policy with a probable mistake.
+echo '"chat:${org}" = "join"' >> node3/policy.toml
+await_text 'strict is on' node3.log
+
+# A token without the audience is rejected.
+roomcast token --secret-file secrets/jwt-secret --sub u42 > no-audience
+SSL_CERT_FILE=ca/service.crt fails roomcast check --url https://localhost:3443 --client-token-file no-audience 2> rejected
+grep -q audience rejected
+
+# The policy alone is enough for the check.
+roomcast token --secret-file secrets/jwt-secret --aud rooms.acme.example --sub u42 > plain
+SSL_CERT_FILE=ca/service.crt roomcast check --url https://localhost:3443 --client-token-file plain
+
+# The nodes see the client's address, not that of HAProxy or the one that the client claims.
+polling="https://localhost:3443/socket.io/?EIO=4&transport=polling"
+client() { curl -4 -sSf --cacert ca/service.crt --interface 127.0.0.99 -H 'x-forwarded-for: 192.0.2.1' "$@"; }
+eventually client -D headers -H 'origin: https://app.acme.example' "$polling"
+grep -qi '^access-control-allow-origin: https://app.acme.example' headers
+eventually grep -q 'session opened.*remote=127.0.0.99:' node1.log node2.log node3.log
+
+### smoke-test-2
+cat > page.mjs <<END
+import { readFileSync } from "node:fs";
+import { io } from "socket.io-client";
+const getToken = async () => readFileSync("plain", "utf8").trim();
+$(sed 's|https://rooms.acme.example|https://localhost:3443|' client.mjs)
+const { events } = await socket.emitWithAck("history", "user:u42", { last: 1 });
+process.exit(events[0]?.args[0] === "Welcome" ? 0 : 1);
+END
+NODE_EXTRA_CA_CERTS=ca/service.crt eventually timeout 30 node page.mjs

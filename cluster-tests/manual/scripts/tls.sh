@@ -1,0 +1,17 @@
+# Hidden set-up and assertions for docs/guides/tls.md.
+
+### client-port-and-api
+export CURL_CA_BUNDLE=$PWD/ca.crt PRACTICE_SCHEME=https
+for n in 1 2 3; do
+  fails curl -sf 127.0.0.1:300$n/healthz
+  fails curl -sf 127.0.0.1:400$n/v1/status
+  practice_history $n plain
+done
+
+### peer-port
+for n in 1 2 3; do
+  eventually peer_request --cert tls.crt --key tls.key https://127.0.0.1:500$n/
+  fails peer_request http://127.0.0.1:500$n/
+done
+practice_publish 1 encrypted
+practice_history 3 "plain encrypted"
