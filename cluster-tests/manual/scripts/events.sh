@@ -1,5 +1,9 @@
 # Hidden set-up and assertions for docs/reference/events.md.
 
+### cluster
+roomcast dev --nodes 1 > dev.log 2>&1 &
+await_ready 3001 3000
+
 ### start
 cat > requests.mjs <<'END'
 import assert from "node:assert/strict";
@@ -15,10 +19,9 @@ async function member(identity, ...rooms) {
 }
 const socket = await member("ada", "lobby", "news");
 const muted = await member("bob", "lobby", "muted");
-END
 
-### joining-in-the-connect
-cat >> requests.mjs <<'END'
+const wanted = ["sports", "weather"];
+const reader = io("http://127.0.0.1:3000", { auth: { "roomcast:join": wanted }, forceNew: true });
 assert.deepEqual((await new Promise((resolve) => reader.once("roomcast:session", resolve))).rooms, wanted);
 reader.close();
 END
@@ -30,12 +33,21 @@ await socket.emitWithAck("publish", "lobby", "fence");
 await Promise.all([socket.fenced, muted.fenced]);
 assert.deepEqual([socket.received, muted.received], [["hello"], []]);
 
+const page = await socket.emitWithAck("members", "lobby", { limit: 2 });
 assert.deepEqual(Object.keys(page).sort(), ["count", "members", "next", "offset", "ok"]);
 assert.deepEqual(Object.keys(page.members[0]).sort(), ["data", "id", "identity", "since", "state"]);
 assert.deepEqual([page.count, page.members.length, typeof page.next], [3, 2, "string"]);
 
+const history = await socket.emitWithAck("history", "lobby", { last: 20 });
 assert.deepEqual([history.complete, history.more, history.events[0].args], [true, false, [{ text: "hello" }]]);
 assert.deepEqual(Object.keys(history.events[0]).sort(), ["args", "at", "event", "offset"]);
+
+const present = await socket.emitWithAck("presence", "lobby");
+assert.deepEqual(Object.keys(present).sort(), Object.keys(page).sort());
+const changed = new Promise((resolve) => socket.once("presence", resolve));
+await muted.emitWithAck("status", "busy");
+const diff = await changed;
+assert.deepEqual([diff.room, diff.from, diff.update], ["lobby", present.offset, [{ id: muted.id, data: null, status: "busy" }]]);
 
 console.log(JSON.stringify(await socket.emitWithAck("join", muted.id)));
 process.exit();

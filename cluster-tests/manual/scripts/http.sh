@@ -4,6 +4,7 @@
 dev() { roomcast dev "$@" > dev.log 2>&1 & cluster=$!; }
 stop_dev() { kill "$cluster"; wait "$cluster" || true; }
 holds() { curl -sf "$api/v1/$1" | jq -e "$2"; }
+post() { curl -sf "$api/v1/$1" -H "$json" -d "$2" | jq -er "${3:-.ok}"; }
 dev --nodes 1 --data-dir one
 await_ready 3001 3000
 cat > clients.mjs <<'END'
@@ -23,6 +24,10 @@ clients=$!
 await_text joined clients.log
 
 ### publishing
+post publish '{"namespace":"/chat","rooms":["lobby"],"event":"typing","class":"volatile"}' '.ok and .offset == null'
+post publish-batch '{"publishes":[{"namespace":"/chat","event":"one"},{"namespace":"/chat","event":"two","key":"t-2"}]}' \
+  '[.outcomes[].ok] == [true, true]'
+post emit-with-ack '{"namespace":"/chat","rooms":["lobby"],"event":"vote"}' '.answers[0].args == ["yes"] and .missing == []'
 await_text 'ada line ["ann","hello"' clients.log
 await_text 'eve one' clients.log
 await_text 'eve two' clients.log
@@ -33,11 +38,31 @@ grep -oP '\{"ok":true,"sockets":.*?"next":null\}' "$OUTPUT" | jq -e '[.sockets[]
 await_text '"count":2,"members"'
 grep -P '"rooms":\[\{[^}]*"lobby"' "$OUTPUT"
 await_text '"event":"line","args":["ann","hello"]'
+post sockets-join '{"namespace":"/chat","rooms":["lobby"],"join":["vip"]}'
+post sockets-leave '{"namespace":"/chat","rooms":["lobby"],"except":["staff"],"leave":["vip"]}'
+post disconnect-sockets '{"namespace":"/chat","rooms":["banned"],"close":true}'
+eventually holds 'members?namespace=/chat&room=vip' '[.members[].identity] == ["bob"]'
+await_text 'eve io server disconnect' clients.log
+socket=$(holds 'sockets?namespace=/chat&room=lobby' '.sockets[0].id')
+post set-data '{"namespace":"/chat","socket":'"$socket"',"data":{"mood":"calm"}}'
+eventually holds 'sockets?namespace=/chat&room=lobby' '.sockets[0].data == {mood: "calm"}'
 
 ### revoking-client-tokens
 test "$(grep -oF '{"ok":true}' "$OUTPUT" | wc -l)" = 2
 has_revocations() { curl -sf $api/metrics | grep -P '^roomcast_revocations\{.*\} 2$'; }
 eventually has_revocations
+post lift-revocation '{"token":"b3f1"}'
+holds revocations '[.revocations[] | .identity, .complete] == ["u42", true]'
+post renew-tokens '{"namespace":"/chat","identity":"u7"}'
+post close-namespaces '{"namespaces":["/trial-*"]}'
+holds fences '.fences == [{namespaces: "/trial-*", closed: true, location: "here", complete: true}]'
+spam=$(post publish '{"namespace":"/chat","rooms":["news"],"event":"spam"}' .offset)
+post delete-event '{"namespace":"/chat","offset":"'"$spam"'"}'
+holds 'history?namespace=/chat&room=news' '.events == [] and .complete'
+
+### followed-event
+await_text 'event: mark' follow.log
+post publish '{"namespace":"/chat","rooms":["lobby"],"event":"line","args":["ann","bye"]}'
 
 ### consuming-the-event-stream
 fails grep -E 'hello|gap' follow.log
@@ -50,6 +75,8 @@ both_respond() {
     jq -e '(.answers | length) == 2'
 }
 eventually both_respond
+post 'drain?node=3' '{}'
+eventually grep -q 'node 3 .*exited' dev.log
 
 ### status-and-admin-routes
 await_text '"namespace":{"name":"/chat","group":'
@@ -60,3 +87,7 @@ stop_dev
 dev --nodes 1 --data-dir one --api-token-file tokens
 await_ready 3001
 test "$(curl -s -o /dev/null -w '%{http_code}' $api/v1/rooms)" = 401
+
+### drained
+await_text '{"ok":true,"rooms":[]'
+eventually grep -q 'node 1 .*exited' dev.log
