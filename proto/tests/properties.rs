@@ -201,6 +201,8 @@ proptest! {
         }
     }
 
+    /// An Engine.IO 3 payload counts UTF-16 code units. It has the binary form if it contains
+    /// binary data and the handshake had no `b64`.
     #[test]
     fn engine_io_3_payloads_survive_the_wire(
         text in any::<String>(), bytes in vec(any::<u8>(), 0..300), binary in any::<bool>(),

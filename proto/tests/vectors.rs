@@ -134,6 +134,8 @@ fn decode_both(bytes: &Bytes) -> Result<socketio::Packet, DecodeError> {
     }
 }
 
+/// Base64 from a client is decoded as `Buffer.from` decodes it. Line breaks, missing padding and
+/// the URL-safe alphabet are accepted, and malformed input is decoded as far as possible.
 #[test]
 fn engine_packets_match_their_vectors_both_ways() {
     for vector in vectors(include_str!("../testdata/engineio.txt")) {

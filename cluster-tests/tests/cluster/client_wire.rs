@@ -1,6 +1,5 @@
 //! Tests the client protocol frame by frame: which clients are offered recovery, the packet order
 //! after a recovery, the CONNECT payload, and packets pipelined with CONNECT.
-//! docs/internals/protocol.md lists all rules and their tests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -85,6 +84,8 @@ fn assert_counted(events: &[Value], count: u64) {
     assert!(offsets.windows(2).all(|pair| pair[0] < pair[1]));
 }
 
+/// With `recovery=0` in the query or `{recovery: false}` in `auth`, the client receives no `pid`,
+/// no offset and no additional argument.
 #[tokio::test]
 async fn a_client_that_declines_recovery_gets_no_pid_and_no_offset() {
     let cluster = three().await;
@@ -201,6 +202,8 @@ async fn the_same_order_holds_on_polling() {
     counter.finish().await;
 }
 
+/// CONNECT contains `"resume":{"ok","from","reason"}` after each attempt to resume, and at no other
+/// time.
 #[tokio::test]
 async fn id_and_pid_survive_three_resumes_and_connect_reports_the_result() {
     let cluster = three().await;

@@ -137,6 +137,8 @@ async fn a_drain_sends_no_close_code_unless_the_client_has_opted_in() {
     assert_eq!(closed, Frame::Closed { code, word });
 }
 
+/// During a temporary failure, a CONNECT packet is held for up to 5 s. After that, the transport is
+/// closed.
 #[tokio::test]
 async fn without_a_quorum_transports_are_closed_and_new_clients_get_503() {
     let mut cluster = three().await;

@@ -80,6 +80,8 @@ async fn sessions_per_address_are_limited_and_a_close_frees_a_slot() {
     assert_eq!(answer.kind, '0', "{answer:?}");
 }
 
+/// A handshake above `handshakes_per_address` receives 429 with `Retry-After`, delayed by one
+/// second.
 #[tokio::test]
 async fn handshakes_per_address_are_rate_limited() {
     let limits = [

@@ -79,24 +79,33 @@ async fn channels_survive_broken_streams_and_dead_nodes() {
     succeed(&mut node(None, "channels.test.mjs")).await;
 }
 
+/// A Socket.IO 2 client joins `/` implicitly. The query of its CONNECT becomes `auth`. The response
+/// has no payload, and an error has either its data or its message. A missing `EIO` means 3. If
+/// nothing serves `/`, it is acknowledged without a socket. A stale token in a CONNECT is replaced
+/// or rejected.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn socket_io_2_clients_behave_as_on_socket_io() {
     succeed(&mut node(None, "socketio2.test.mjs")).await;
 }
 
+/// The Python client counts code points, so it always gets the binary form. The node recognizes it
+/// by the fraction in its `t`.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn python_socketio_4_works_on_every_transport() {
     succeed(&mut node(None, "socketio2_python.test.mjs")).await;
 }
 
+/// A broadcast is compressed once per encoding and window size.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn websockets_are_compressed_on_every_path() {
     succeed(&mut node(None, "compression.test.mjs")).await;
 }
 
+/// The `sid` of an Engine.IO 3 connection ends with `.3`, which version 0.1.0 rejects. An upgrade
+/// on another node is compressed only if the owner could serve it through a tunnel.
 #[tokio::test]
 #[ignore = "needs Node.js packages and an earlier release"]
 async fn released_nodes_never_get_a_wire_format_that_they_lack() {

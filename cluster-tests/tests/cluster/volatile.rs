@@ -168,6 +168,8 @@ async fn cut_at_random(fixture: &Fixture, index: usize, owed: usize, mut rng: St
     amid
 }
 
+/// Every event without an ack ID ends with an offset, including volatile events. The node has sent
+/// the socket all of its logged events up to that offset.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn volatile_events_never_touch_a_replay_that_is_cut_at_random() {

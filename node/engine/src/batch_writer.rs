@@ -9,6 +9,11 @@
 //! Batch writers start when the [`WriteScope`] is dropped, so each connection receives all frames
 //! of that scope in one write. If one writer suffices, the scope's own task does its work, because
 //! starting a task would wake another thread.
+//!
+//! The batch writer and the connection's task never write at the same time. A batch writer holds
+//! the outbox's lock while it writes, and it writes only as much as the connection accepts
+//! immediately. It leaves the remainder, including a partly written frame, and all errors to the
+//! connection's task.
 
 use std::cell::RefCell;
 use std::marker::PhantomData;

@@ -1,4 +1,21 @@
-//! Establishes that no member has an entry any more (docs/internals/design.md, "Lost events").
+//! Establishes that no member has an entry any more.
+//!
+//! If no member has an entry any more, its readers would fail until its events expire. From feature
+//! level 9, a node that cannot backfill an entry therefore asks all voters and learners whether
+//! they lack it too. Dropping an event is permanent, so the evidence must be complete:
+//!
+//! - **Every member must confirm that it has purged the entry and has it in no file.** Silence, an
+//!   error or a failed read confirms nothing. An unreachable member therefore delays the decision
+//!   until it returns or is removed.
+//! - **A member confirms nothing while it lags behind the asking node**, installs a snapshot,
+//!   doubts its disk, or knows other members.
+//! - **The same members must confirm again at least 10 seconds later**, because a copy may have
+//!   been in transit.
+//!
+//! The node then proposes one operation for each event, so the limit of a batch bounds the work.
+//! Apply drops the event as an eviction would, and every reader that needs it is told of a gap.
+//! That includes a durable subscriber, whose resume fails with `dropped`. The event's idempotency
+//! key remains. A restore drops the events that its backup lacks in the same way.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,11 @@
 //! The namespaces that the caller of a request may use.
+//!
+//! An API token can be limited to namespace patterns. The table of routes rejects such a token
+//! unless the route is marked as namespaced, and each such route checks every namespace before it
+//! reads any state. The node that authenticates the token makes all checks, so other nodes need not
+//! know of the limit: it rejects `?node=`, and checks a backend's messages before it passes them
+//! on. A limited backend's instance is prefixed with its token's name, so it cannot replace another
+//! token's stream. Limited tokens have fixed shares of a node's requests, streams and backends.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Describes which tokens to revoke (docs/internals/design.md, "Revocation").
+//! Describes which tokens to revoke (see `node/state/src/revocations.rs`).
 
 use std::time::Duration;
 

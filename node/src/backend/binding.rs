@@ -1,4 +1,10 @@
 //! Binds each of this node's sockets to a backend, and rebinds it when that backend disconnects.
+//!
+//! - **A backend is notified of a socket before it receives anything else about that socket.**
+//!   Otherwise it would receive events from a socket that it does not know.
+//! - **A socket is bound to the backend that admitted it**, because that backend's middlewares may
+//!   have stored state that its handlers need. The binding travels with a session that moves to
+//!   another node. Otherwise each upgrade would look like a disconnect.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,5 +1,12 @@
 //! Limits the bytes of the large messages that wait in one direction of a stream. Each stream has
 //! its own budgets, so a backend or node that does not read takes nothing from the other streams.
+//!
+//! A backend's stream or tunnel queues 1/512 of the memory limit in each direction, or one larger
+//! message. Messages of up to 8 KiB do not count. Each tunnel has its own budget for replies. A
+//! tunnel that has no room for a reply for 3 s is closed. The packets of channels have a second
+//! budget of that size. Packets without room are dropped, and the backend repeats them. The waiting
+//! calls of other nodes draw on `requests`, or fail as `overloaded`. An event between backends
+//! pauses the tunnel instead.
 
 use std::sync::Arc;
 

@@ -1,4 +1,10 @@
 //! The cluster's backends as known to this node, and the choice of a backend for each socket.
+//!
+//! If the backend that authorizes connects is down, connects wait. Other backends that serve the
+//! same namespace cannot admit clients. A node remembers the authorizing backend by name, until a
+//! backend with that name registers without `admits`. A node that has just started does not have
+//! this knowledge, so the other backends declare it in their registration (`guarded`). Without this
+//! rule, every client would be admitted while the authorizing backend restarts.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize};

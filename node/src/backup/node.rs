@@ -2,6 +2,9 @@
 //!
 //! The stream is paced by its reader and by the node's bulk rate limit. The sender holds one page
 //! of events at a time, and the encoded state of one group, as a snapshot does.
+//!
+//! The state is never older than the backup command, because the node first sends an entry through
+//! each group's log.
 
 use std::io;
 use std::sync::Arc;

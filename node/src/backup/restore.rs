@@ -4,6 +4,9 @@
 //! identical logs. The cluster ID is derived from the backup, the member list and a random cluster
 //! token that the operator passes to every node. Nodes from different files or different restores
 //! therefore belong to different clusters and never communicate.
+//!
+//! `node.json` is written last. A node refuses to start if it finds data without that file, because
+//! it would otherwise bootstrap an empty cluster.
 
 use std::collections::BTreeSet;
 use std::io::Read;

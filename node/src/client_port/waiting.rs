@@ -1,5 +1,9 @@
 //! Bounds the memory of HTTP connections that wait for a request. Idle and old ones give way, so a
 //! new connection, such as a probe's, is never rejected for it.
+//!
+//! HTTP connections that wait for a request use the free part of `connections`, at least a
+//! sixteenth, and what polling sessions have reserved. New connections have a second for their
+//! first request. They may use another quarter of the pool's size, and then the port pauses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

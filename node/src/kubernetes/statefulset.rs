@@ -1,6 +1,10 @@
 //! Keeps the membership in line with the size of the node's Kubernetes StatefulSet. A node whose
 //! pod is scaled away leaves before it drains. The leader removes members whose pods were scaled
 //! away and could not leave. Neither step uses the API port, its tokens or its certificate.
+//!
+//! On SIGTERM, a node reads the number of replicas. It removes the scaled-down members that are
+//! down, and then removes itself if its own pod was scaled away. A StatefulSet without pods keeps
+//! all members.
 
 use std::time::Duration;
 

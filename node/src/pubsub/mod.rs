@@ -1,5 +1,4 @@
-//! The built-in handler, which provides publish and subscribe without application code
-//! (docs/internals/design.md, "The built-in handler").
+//! The built-in handler, which provides publish and subscribe without application code.
 //!
 //! - `request`: parses the arguments of clients' events.
 //! - `reply`: formats acknowledgements.

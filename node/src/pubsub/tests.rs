@@ -445,6 +445,9 @@ async fn numbers_name_rooms_and_events_as_their_digits_do() {
     node.end().await;
 }
 
+/// Payloads are passed through unchanged. Code that reads a payload sees half of a surrogate pair
+/// (text that was cut inside an emoji) as U+FFFD, and a number that is too large for JavaScript as
+/// `null`.
 #[tokio::test]
 async fn an_unpaired_surrogate_is_handled_consistently() {
     let node = node().await;

@@ -1,5 +1,5 @@
-//! Closes, opens and purges namespaces, and moves them between cells
-//! (docs/internals/design.md, "Fences").
+//! Closes, opens and purges namespaces, and moves them between cells (see
+//! `node/state/src/fences/mod.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Makes, lists and lifts revocations across the cluster (docs/internals/design.md, "Revocation").
+//! Makes, lists and lifts revocations across the cluster (see `node/state/src/revocations.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

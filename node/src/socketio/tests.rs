@@ -233,6 +233,8 @@ async fn expect_violation(node: &Node, texts: &[&str]) {
     );
 }
 
+/// An event before CONNECT, a `44` from a client, or a reserved event name closes the connection.
+/// So does a namespace name above 4 KiB.
 #[tokio::test]
 async fn a_protocol_violation_by_the_client_closes_the_connection() {
     let node = Script::new().node().await;
@@ -276,6 +278,8 @@ async fn an_unknown_namespace_is_rejected_and_the_connection_stays_open() {
     node.end().await;
 }
 
+/// A client that the application rejects receives the application's message and data. It may send
+/// CONNECT again.
 #[tokio::test]
 async fn a_rejected_client_may_retry_on_the_same_connection() {
     let script = Script::new();
@@ -295,6 +299,7 @@ async fn a_rejected_client_may_retry_on_the_same_connection() {
     node.end().await;
 }
 
+/// Events and acks may be binary, with at most 10 attachments.
 #[tokio::test]
 async fn attachments_are_delivered_with_their_event_and_its_ack() {
     let script = Script::new();

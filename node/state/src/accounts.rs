@@ -1,5 +1,4 @@
-//! The accounts of a [`crate::fair_queue::FairQueue`], which choose the item to evict
-//! (docs/internals/design.md, "Shares").
+//! The accounts of a [`crate::fair_queue::FairQueue`], which choose the item to evict.
 //!
 //! Each room and each client identity has an *account*. A *share* is what one publisher has in one
 //! room; it counts towards both accounts. The heaviest share of the heaviest account loses its
@@ -7,6 +6,15 @@
 //!
 //! A namespace can have an account for each of its events. All accounts therefore share flat
 //! collections, and an account with one item needs no allocation of its own.
+//!
+//! Room accounts alone would let one user evade the rule by publishing to many rooms. Identity
+//! accounts alone would let a busy room displace the quiet rooms of the same publisher.
+//!
+//! - An event weighs its bytes, but at least `retention_bytes / retention_count`. One order of
+//!   accounts thus serves both limits.
+//! - An event for several rooms is charged to the one that had the most events when it was
+//!   published.
+//! - Keys have no rooms, so the heaviest publisher loses its oldest key.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -1,4 +1,23 @@
 //! The work that no client waits for (docs/internals/design.md, "Bounded work").
+//!
+//! Each kind of work can be delayed, with these effects:
+//!
+//! - Marking the sessions of a detached node as away (the *sweep*): no effect on lists and
+//!   operations, which treat these *orphans* as away. Lifecycle records and resume windows start
+//!   later. A session that cannot be recovered is listed as away until the sweep ends it.
+//! - Expiry of sessions, events, idempotency keys and revocations: they last longer. A session can
+//!   still be resumed.
+//! - Releasing resumed sessions and pinned events after a cursor report: cursors lag, and events
+//!   are stored for longer.
+//! - Ending durable subscribers that exceed a limit: they exceed it for longer.
+//! - Rebuilding the accounts and evicting, after a change of a size limit or a room rule, or after
+//!   a large publish (from level 9): the namespace exceeds its limits for longer. Each publish does
+//!   a part of the work.
+//! - Dropping events that have lost their last pin (from level 9): they stay replayable, as if
+//!   another subscriber had pinned them.
+//! - Closing the sessions that a revocation or `disconnectSockets` has selected (from level 9): the
+//!   operation's result waits. The sessions are listed until they end.
+//! - Disconnecting and purging behind a fence (from level 9): the namespace cannot be opened yet.
 
 use std::sync::Arc;
 

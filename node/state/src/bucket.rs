@@ -1,5 +1,9 @@
-//! Maps namespaces to buckets by hash, and buckets to groups by a table in the state
-//! (docs/internals/design.md, "Groups").
+//! Maps namespaces to buckets by hash, and buckets to groups by a table in the state.
+//!
+//! The hash function is part of the format, and the table is fixed at bootstrap. If either changed,
+//! nodes would look for a namespace's events in the wrong log.
+//!
+//! Namespaces that share a group leave gaps in each other's offsets; these gaps have no meaning.
 
 use roomcast_types::ids::GroupId;
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,5 +1,5 @@
-//! A bounded queue in log order in which no room and no publisher can displace the others
-//! (docs/internals/design.md, "Shares").
+//! A bounded queue in log order in which no room and no publisher can displace the others (see
+//! `node/state/src/accounts.rs`).
 //!
 //! The newest items, up to half of each limit, are never evicted. Older items are *charged* to the
 //! [`Accounts`], which choose the item to evict. A queue that is less than half full therefore
@@ -7,6 +7,14 @@
 //!
 //! Charged items can be *protected*. They have accounts of their own, and are not evicted while
 //! they take at most a quarter of the capacity.
+//!
+//! Items are evicted, so a publish never fails at these limits. Events can leave retention out of
+//! order.
+//!
+//! A namespace's low-water mark only says that no later event has left. Each room's last dropped
+//! position decides a resume. If a room has dropped an event from after a session's leave, that
+//! position cannot tell whether the room has also dropped earlier events, and the resume counts
+//! them as dropped.
 
 use std::cmp::Reverse;
 

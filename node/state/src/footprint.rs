@@ -1,7 +1,9 @@
-//! The memory that each part of the state counts for (docs/internals/design.md, "Memory of the
-//! state").
+//! The memory that each part of the state counts for (see `node/state/src/group/memory.rs`).
 //!
 //! Every number here is part of the format. Each is a measured cost, including the indexes.
+//!
+//! Apply cannot read the heap, so each item counts for a fixed number of bytes. The sums are
+//! functions of the state, and a snapshot omits them.
 
 use std::sync::Arc;
 

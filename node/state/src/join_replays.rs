@@ -1,4 +1,4 @@
-//! What a session's joins with a starting point replay (docs/internals/design.md, "Join replays").
+//! What a session's joins with a starting point replay (see `node/state/src/group/join_replay.rs`).
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,5 +1,30 @@
-//! The logs that a restored log continues, and which of their offsets are still valid in it
-//! (docs/internals/design.md, "Backup and restore").
+//! The logs that a restored log continues, and which of their offsets are still valid in it.
+//!
+//! A restored cluster keeps every position and gets a new epoch, so idempotency keys, cursors and
+//! room memberships stay valid. Raft finds a snapshot and a log that starts after it. The first
+//! leader chooses the epoch at random, so two restores of the same backup never share an epoch.
+//!
+//! The state records the epoch of each earlier log, and the last entry that it shares with that
+//! log. An old offset up to that entry is valid for resumes, acknowledgements, streams and history.
+//! For a session from the backup, the result of a resume depends on the client's offset:
+//!
+//! - An offset within the backup, or from the new log: the session resumes exactly at that offset.
+//! - Any other offset: the session is not recovered (`dropped`).
+//! - No offset: the session is not recovered. A durable subscriber continues at its cursor in the
+//!   backup, with at-least-once delivery.
+//!
+//! A stream that starts at any other offset begins with a gap, and a history page that starts there
+//! is not `complete`. Both continue with the first event after the restore, because the reader has
+//! probably seen the backup's events.
+//!
+//! After `recover`, the entries at the end of the disk that a later leader may have replaced do not
+//! count as shared. A node stores its commit index within a second. This therefore affects at most
+//! the entries of the node's last second, and the entries that it never saw committed.
+//!
+//! One limitation remains. A client's offset advances only with the events that the client
+//! receives. If a client joined or left a room after the backup but received no event after the
+//! backup, the cluster cannot detect the change. That client is recovered with the rooms that it
+//! had in the backup.
 
 use crate::codec::{Reader, SnapshotError, Writer};
 use crate::versions::{FORMAT_OF_EPOCHS, FORMAT_OF_UNTRUSTED_USERS};

@@ -1,5 +1,4 @@
-//! Lifecycle records: the recent changes to sessions, in log order
-//! (docs/internals/design.md, "Lifecycle records").
+//! Lifecycle records: the recent changes to sessions, in log order.
 //!
 //! The records cannot be derived from the log later, because a detach or an expiry does not name
 //! its sessions. Apply therefore writes a record along with each effect.

@@ -1,4 +1,20 @@
-//! Tokens that were revoked before their expiry (docs/internals/design.md, "Revocation").
+//! Tokens that were revoked before their expiry.
+//!
+//! Revoking a token writes an entry to each group. The operation ends all sessions that were opened
+//! with the token, including away sessions. Later connects and resumes with the token are rejected
+//! as `token_revoked`.
+//!
+//! Revoking an identity covers all tokens that were issued for it up to now. Issue times have a
+//! resolution of one second, so a token that is issued in the same second is rejected too. The
+//! issue time comes from the issuer's clock. That clock may be ahead, so every session of the
+//! identity ends, and the revocation extends to the latest issue time among their tokens. Each
+//! group sees only its own sessions. The node therefore repeats the revocation with the latest time
+//! until all groups agree. A token with a later issue time that no session uses stays valid. A
+//! token without an issue time counts as issued before the revocation.
+//!
+//! The log contains a token's time and ID, never the token itself. A revocation is forgotten after
+//! the tokens that it covers have expired, measured in log time. No revocation is forgotten earlier
+//! unless it is lifted, because that would readmit a revoked client.
 
 use std::ops::Bound;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! For each room rule, an upper bound on what its forgotten rooms have dropped.
+//!
+//! A bound outlives a deleted namespace, and only rooms of the same rule raise it.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! Durable subscribers (docs/internals/design.md, "Durable subscribers"): named sessions that
-//! outlive the resume window. Their events are kept until they acknowledge them, within
-//! per-subscriber limits.
+//! Durable subscribers: named sessions that outlive the resume window. Their events are kept until
+//! they acknowledge them, within per-subscriber limits.
 //!
 //! An event that leaves retention, by a limit or an early drop, is *pinned* while it is addressed
 //! to a subscriber that has not acknowledged it. A pinned event stays replayable, in its rooms and
@@ -16,6 +15,11 @@
 //! subscriber in its rooms, and one list slot per recipient. The slot is freed when the cursor
 //! passes it. Beyond its retention, a namespace therefore stores at most `subscribers_max` times
 //! the per-subscriber limits.
+//!
+//! A client's offset is its last event, so it often precedes its cursor. Such a resume is exact if
+//! no acknowledged event lies between the two, or if those events are still retained. A room's last
+//! dropped event cannot decide that after the subscriber has left the room. While a subscriber has
+//! pinned events, its session therefore records its own last dropped event.
 
 use std::sync::Arc;
 

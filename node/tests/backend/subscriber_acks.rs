@@ -39,6 +39,9 @@ fn hello(events: &[&str]) -> Hello {
     hello
 }
 
+/// The `ack` event with an offset advances the cursor, in every namespace whose application has no
+/// `ack` handler of its own. An application's acknowledgement on behalf of a client has the same
+/// effect.
 #[tokio::test]
 async fn events_that_a_subscriber_has_acknowledged_are_not_redelivered() {
     let node = Node::start().await;

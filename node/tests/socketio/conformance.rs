@@ -48,6 +48,8 @@ async fn join(client: &mut Wire, packet: &str, namespace: &str, auth: &str) {
     assert_eq!(client.next_but_pings().await, event);
 }
 
+/// CONNECT may carry `auth`, and each namespace gets its own `sid`. `40/x` is accepted without a
+/// comma.
 #[tokio::test]
 async fn namespaces_are_joined_and_left() {
     let server = server(&PATIENT).await;

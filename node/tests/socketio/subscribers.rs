@@ -1,5 +1,5 @@
 //! Tests durable subscribers: their names, the retention of unacknowledged events, and their end
-//! (docs/internals/design.md, "Durable subscribers").
+//! (see `node/state/src/subscribers.rs`).
 
 #![allow(clippy::disallowed_methods, reason = "this is an application")]
 
@@ -54,6 +54,11 @@ async fn expect(wire: &mut Wire, numbers: std::ops::RangeInclusive<usize>) -> St
     last
 }
 
+/// `resume` is `{"ok":true,"from":"…"}` or `{"ok":false,"reason":"…"}`. After a failure, the client
+/// starts again under the same name, in no rooms. The reasons are `unknown` (no subscriber had the
+/// name), `limit`, `dropped` (an event after the offset was dropped) and `invalid` (the offset is
+/// impossible). A connect with the name takes the subscriber over from a socket that still appears
+/// to be alive. The old socket receives `roomcast:disconnect` and then `41`.
 #[tokio::test]
 async fn a_subscriber_resumes_by_name_and_gets_its_missed_events() {
     let mut options = small();
@@ -99,6 +104,9 @@ async fn a_subscriber_resumes_by_name_and_gets_its_missed_events() {
     node.die().await;
 }
 
+/// A subscriber ends when it exceeds `subscriber_window` (7 days away, in log time),
+/// `subscriber_events` (10,000) or `subscriber_bytes` (64 MiB). If it is connected, it is closed
+/// with code 4002. Only events that the namespace would not retain anyway count against the limits.
 #[tokio::test]
 async fn a_subscriber_over_its_limit_is_closed_and_gets_the_reason_on_reconnect() {
     let node = one_node(small()).await;
@@ -123,6 +131,8 @@ async fn verdicts(node: &Node, mut auth: Value) -> (Wire, Value, [Value; 2], Str
     (wire, connect["pid"].clone(), reasons, offset)
 }
 
+/// From feature level 7, a loss is reported again until the client confirms it. `resume` repeats it
+/// only to a client without the new `pid`.
 #[tokio::test]
 async fn a_loss_is_reported_until_the_subscriber_shows_that_it_knows() {
     let node = one_node(small()).await;
@@ -182,6 +192,11 @@ async fn a_client_can_end_its_durable_subscription() {
     node.die().await;
 }
 
+/// A subscriber beyond `subscribers_max` (1,000) in a namespace, or beyond its identity's share,
+/// receives `44` with `"code":"subscribers_full"`. The client receives `44` with an explanation if
+/// the name is not a string, is empty or exceeds 256 bytes, if `ack` or `end` is invalid, or if
+/// recovery is off. Nothing is changed. In a namespace where recovery is opt-in, a subscriber name
+/// opts in.
 #[tokio::test]
 async fn an_invalid_subscriber_is_rejected_with_the_reason() {
     let node = one_node(small()).await;

@@ -4,6 +4,11 @@
 //! The replay runs page by page, at the pace of the transport, until it reaches the fan-out. Each
 //! event is matched against the socket's rooms as they were at the event's position. The task holds
 //! one page while it reads, and nothing while it waits for the transport.
+//!
+//! Near the end of a replay, new events are buffered for the socket, up to a limit. The end of the
+//! replay then stays fixed until the replay reaches it. If the limit is exceeded, the buffer is
+//! discarded and the replay reads those events from the log too. Without this buffer, a socket in a
+//! busy room might never become live.
 
 use std::borrow::Cow;
 use std::sync::{Arc, Weak};

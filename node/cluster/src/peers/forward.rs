@@ -146,6 +146,8 @@ mod tests {
 
     use super::*;
 
+    /// A node that does not know the owner yet responds with 503, so that a load balancer tries
+    /// another node.
     #[tokio::test]
     async fn a_node_that_waits_for_its_cluster_does_not_call_a_session_unknown() {
         let forwarder = Forwarder::new(Duration::from_secs(1));

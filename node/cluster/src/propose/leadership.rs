@@ -3,6 +3,11 @@
 //! The leader stamps commands with log time, bootstraps the log, and starts a new epoch after a
 //! rollback. It tracks the producers' leases in memory, and proposes ticks while a timer is due or
 //! the state has a backlog.
+//!
+//! While there is a backlog, the leader writes one tick at a time. After each tick it pauses for as
+//! long as the tick took, which leaves half of the time to clients and to slower nodes.
+//!
+//! A new leader knows nothing about earlier renewals, so it grants every incarnation a full lease.
 
 use std::sync::Arc;
 use std::time::Duration;

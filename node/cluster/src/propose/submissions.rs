@@ -1,4 +1,8 @@
 //! Reserves memory for operations, and passes them to a group's proposer.
+//!
+//! Operations hold memory of the pool `writes` until they are applied. A further quarter of that
+//! size is for operations other than publishes, and for the publishes of namespaces that hold
+//! almost nothing. Disconnects are never rejected.
 
 use std::sync::Arc;
 

@@ -1,8 +1,27 @@
-//! Reads events back from the Raft log by position, one page at a time (docs/internals/design.md,
-//! "Reading events").
+//! Reads events back from the Raft log by position, one page at a time.
 //!
 //! - `entries`: copies events out of entries, and merges the loads of an entry.
 //! - `peers`: reads events from other nodes, and for them.
+//!
+//! A query returns positions. Replays, history and streams then read those events from the log in
+//! pages of 256 KiB, or of one larger event.
+//!
+//! - **A read costs what it returns.** The sizes in the state cut the page before anything is read.
+//!   The events are copied out of their entries, and only the copies travel between nodes.
+//! - **Both nodes reserve the page** in the pool `reads`, for its namespace and node. A thin
+//!   gateway does not know the sizes, so it reserves an estimate. If the page is larger, the member
+//!   returns only its size, and the gateway asks again.
+//! - **Replays and streams wait for the pool.** A history request fails as `overloaded` after 2
+//!   seconds. A member never waits for another member's pool, because the two could deadlock.
+//! - **A slow consumer does not hold the pool.** Each read runs in a task that ends when the page
+//!   is complete. A member releases a page when the gateway confirms it, or after 5 seconds.
+//! - **Equal reads are merged.** Each group also runs only one disk read at a time, and each entry
+//!   serves all reads that wait for it. Namespaces take turns. If the disk fails or hangs for 5
+//!   seconds, the other members are asked.
+//!
+//! Whole entries are fetched only below feature level 9, or if no single member has the page. Those
+//! fetches are merged like disk reads. A member reserves a page of entries only while it reads it,
+//! so the pool does not cover what it sends to gateways of release 0.2.0.
 
 mod entries;
 mod peers;

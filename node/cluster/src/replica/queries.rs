@@ -1,5 +1,12 @@
 //! Runs a query of the whole state: on this node if it has a replica, otherwise on another node
 //! (docs/internals/design.md, "Reads").
+//!
+//! A query never reads the past: a member waits until it has applied everything that the gateway
+//! has seen in updates or in earlier results. For a resume, the position of the query for the
+//! session counts as the client's arrival.
+//!
+//! Queries cannot starve each other. Each kind has 32 slots per gateway and group. A member runs
+//! the queries whose work is not bounded by a page on a separate thread, one at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! A replica sends empty pieces while a read is queued or running. The reader leaves only a replica
 //! that is silent, so a busy replica's work is not repeated at the next one.
+//!
+//! Reads and queries share a connection that carries nothing else. A read is cancelled on both
+//! nodes when its socket or request ends.
 
 use std::time::Duration;
 

@@ -1,5 +1,18 @@
-//! The metadata argument, which a client can request on every event
-//! (docs/internals/design.md, "Event metadata").
+//! The metadata argument, which a client can request on every event.
+//!
+//! The publisher's node writes the origin and the sender into the publish, so that history and
+//! replay have them after the session has ended. Retention charges these bytes. An event is the
+//! server's only if it is marked as such. An older node that drops the fields can therefore not
+//! turn a client's event into the server's.
+//!
+//! Apply does not read these fields. The fan-out decodes them from the entry only if a recipient
+//! has asked for metadata. Receivers differ in their rooms and in whether they see the sender, and
+//! the fan-out encodes one frame for each combination that occurs. The permission `sender` is
+//! evaluated at delivery, so a replay follows the current policy.
+//!
+//! `at` is the leader's wall clock, which every release writes into the entry, so it needs no
+//! feature level. For an event that bypasses the Raft log, and for a backend's packet, the
+//! receiver's node reads its own clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,8 @@
 //! What the node itself tells a client: CONNECT, and the events whose names begin with `roomcast:`.
+//!
+//! `roomcast:disconnect` precedes DISCONNECT, and `roomcast:reconnect` precedes a closed transport.
+//! They differ because released Python clients treat the first as final. Neither has an offset
+//! beyond the outbox.
 
 use std::sync::Arc;
 

@@ -2,6 +2,9 @@
 //!
 //! The Raft log does not say who requested a leave. A client's own leaves are submitted by its
 //! node, which therefore remembers them while they are pending.
+//!
+//! The notice is not replicated, so `roomcast:session` lists the rooms after a resume. A removal
+//! during the move of a connection is not announced.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};

@@ -4,6 +4,9 @@
 //! A snapshot contains the state but not the events that the state refers to, and a repaired file
 //! lacks its damaged entries. They are fetched in the background, newest first, because resumes are
 //! most likely to need those. Until then, a resume reads them from another node.
+//!
+//! Backfilled history is stored only at indexes that Raft has purged, so it cannot conflict with
+//! Raft's own entries.
 
 use std::collections::BTreeSet;
 use std::io;

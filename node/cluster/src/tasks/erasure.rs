@@ -1,5 +1,18 @@
 //! Schedules the erasures, which remove the bytes of deleted and expired events from this node's
-//! log (docs/internals/design.md, "Erasure").
+//! log.
+//!
+//! 1. The node seals its active segment, and marks all files as *due*.
+//! 2. After 10 minutes, it purges the entries of these files, and takes a snapshot first if
+//!    necessary. The delay spares lagging nodes a snapshot install.
+//! 3. It copies the needed operations of each purged due file to an archive, and deletes the file.
+//!    An archive that contains nothing else is only read. The node handles about one segment's
+//!    bytes every 5 seconds.
+//!
+//! An erasure does not track deletions. A payload can also be in a repeated batch, a retried
+//! publish or a truncated entry, and a node that installs a snapshot never sees the deletion.
+//! Keeping only the needed data covers all these cases, and needs no stored progress. It costs at
+//! most four copies of the retained events and four snapshots of each group per day. Snapshots
+//! contain no payloads, and files are never reused.
 
 use std::time::{Duration, Instant};
 

@@ -3,6 +3,10 @@
 //! The task takes a snapshot after enough writes, advances the purge index, and reclaims files that
 //! neither Raft nor the event history needs. It handles one group at a time to spread the disk
 //! load.
+//!
+//! Snapshots write fewer bytes than the log. A group's next snapshot waits until the log has grown
+//! by twice the size of all groups' snapshots. A restart replays that much more. The rule does not
+//! apply to a low disk, to an erasure, to a repair, or to snapshots of at most 1 MiB in total.
 
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};

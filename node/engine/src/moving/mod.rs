@@ -7,6 +7,23 @@
 //! The old owner stops the session and hands over all of its state. After that, no request involves
 //! the old owner. If the session cannot be handed over, the WebSocket's bytes are tunnelled to the
 //! old owner instead.
+//!
+//! 1. After the client has confirmed the upgrade, the old owner waits until no work is in progress
+//!    that only it can finish.
+//! 2. The old owner stops every socket at a known position. It then hands over the whole
+//!    connection: the unwritten frames, the heartbeat state, partly received packets and the
+//!    handshake.
+//! 3. The new node writes the frames and resumes each socket from its position.
+//!
+//! The client sees neither a CONNECT packet nor a new ID.
+//!
+//! - **All unwritten frames move**, and each socket's position is the one after those frames.
+//!   Neither node has to distinguish what was written from what can be replayed.
+//! - **A socket has no holder between its release and its attachment.** The old node stops the
+//!   socket first, and the new node's resume is an ordinary entry. If the old node receives no
+//!   confirmation that the socket is attached, it reports the session as away. Apply rejects that
+//!   report if the resume came first. If both nodes held the socket even briefly, events would be
+//!   delivered twice.
 
 mod departure;
 

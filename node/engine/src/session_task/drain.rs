@@ -2,6 +2,15 @@
 //!
 //! A client keeps sending until it notices the end of its connection. The session therefore reads
 //! until the client has closed its own side.
+//!
+//! The node first works off the client's backlog, which the next connection would overtake. It then
+//! sends the JavaScript client a second OPEN packet with a heartbeat deadline of zero. That client
+//! closes, buffers its further events and reconnects. For other clients, the node closes only its
+//! own direction, at a moment when no acknowledgement is outstanding.
+//!
+//! The socket's disconnect enters the Raft log after the queued events have been handled, because
+//! it would invalidate their operations. The node ends its backends' streams last. A node that only
+//! tunnels a WebSocket asks the session's owner to drain it.
 
 use std::pin::pin;
 use std::time::Duration;

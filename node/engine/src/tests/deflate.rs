@@ -43,6 +43,8 @@ fn read(bytes: &[u8]) -> Result<Packet, CloseReason> {
     packet.map_err(|error| error.close_reason())
 }
 
+/// The node disables context takeover in both directions. It uses a window of 9 bits if the client
+/// limits it to between 9 and 14 bits, and declines a limit of 8.
 #[test]
 fn the_first_valid_offer_is_accepted() {
     for (parameters, expected) in [
@@ -93,6 +95,7 @@ fn the_examples_of_the_rfc_inflate_and_no_context_is_shared() {
     assert_eq!(inflate(b"\x00", 0).unwrap(), "");
 }
 
+/// A compressed message may continue after a final block, up to 63 times.
 #[test]
 fn a_bounded_number_of_final_blocks_may_precede_more_data() {
     let hello = b"\xf3\x48\xcd\xc9\xc9\x07\x00";
@@ -107,6 +110,7 @@ fn a_bounded_number_of_final_blocks_may_precede_more_data() {
     assert!(inflate(&hello.repeat(65), 1000).is_err());
 }
 
+/// A client that is known to keep its compression context between messages gets no compression.
 #[test]
 fn browsers_with_the_engine_of_safari_15_0_to_15_3_get_no_compression() {
     for (system, browser, is_accepted) in [
@@ -133,6 +137,8 @@ fn browsers_with_the_engine_of_safari_15_0_to_15_3_get_no_compression() {
     }
 }
 
+/// A message that inflates beyond `max_payload` closes the connection with 1009. Malformed data
+/// closes it with 1002, and so does a packet above 128 bytes that is mostly padding.
 #[test]
 fn compressed_frames_obey_the_rules_of_plain_ones() {
     let compressed = |byte, len| DEFLATE.compress(&vec![byte; len]).unwrap();

@@ -23,6 +23,8 @@ async fn told_to_leave(kind: ClientKind) -> Rig {
     rig
 }
 
+/// In a drain, the JavaScript client receives a second `0{…}` with a heartbeat deadline of zero.
+/// The node handles the packets of every client until its end of stream.
 #[tokio::test(start_paused = true)]
 async fn a_drain_handles_the_packets_that_are_in_flight_when_it_ends_the_session() {
     for kind in [ClientKind::Browser, ClientKind::Roomcast, ClientKind::Other] {

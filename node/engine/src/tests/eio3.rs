@@ -8,6 +8,8 @@ async fn old_rig() -> Rig {
     opened(rig_of("EIO=3", small(), b"").await).await
 }
 
+/// An Engine.IO 3 client sends the PINGs. They advance no cursor, because a client may send them
+/// without having read anything.
 #[tokio::test(start_paused = true)]
 async fn pings_keep_a_session_open_and_prove_no_delivery() {
     let mut rig = old_rig().await;

@@ -10,6 +10,10 @@ async fn answer_ping(rig: &mut Rig) {
     rig.send_text("3").await;
 }
 
+/// The node sends a PING one interval after the open packet and one interval after each PONG. The
+/// PING may be up to a thousandth of the interval early, so that connections can share a timer. A
+/// missing PONG closes the connection. If the node has paused reading since the PING, it repeats
+/// the PING instead.
 #[tokio::test(start_paused = true)]
 async fn pings_follow_pongs_and_a_missing_pong_ends_the_session() {
     let mut rig = rig().await;

@@ -23,6 +23,7 @@ async fn the_open_packet_comes_first_with_the_settings_and_no_upgrades() {
     );
 }
 
+/// A text frame contains a packet, and a binary frame contains a message.
 #[tokio::test(start_paused = true)]
 async fn literal_frames_become_messages_and_back() {
     let mut rig = rig().await;
@@ -64,6 +65,8 @@ async fn bytes_that_arrive_with_the_handshake_are_not_lost() {
     assert_eq!(rig.seen.recv().await, Some(Seen::Text("b".into())));
 }
 
+/// Frames and fragments may arrive in pieces of any size. The node responds to WebSocket pings
+/// between fragments.
 #[tokio::test(start_paused = true)]
 async fn frames_arrive_in_any_pieces() {
     let mut rig = rig().await;
@@ -139,6 +142,7 @@ async fn violations_are_parse_errors_with_1002() {
     }
 }
 
+/// An unexpected `0{}`, `3`, `5` or `6` is ignored.
 #[tokio::test(start_paused = true)]
 async fn meaningless_packets_are_ignored() {
     let mut rig = rig().await;
@@ -179,6 +183,7 @@ async fn a_temporary_failure_closes_the_connection_without_a_close_frame() {
     rig.expect_close(1000, "").await;
 }
 
+/// The close code is 1007. On long-polling, the POST receives `ok`, and the connection is closed.
 #[tokio::test(start_paused = true)]
 async fn text_that_is_not_utf8_has_a_code_of_its_own() {
     let mut rig = rig().await;
@@ -206,6 +211,7 @@ async fn the_server_responds_to_a_client_close_with_a_close_frame() {
     assert_eq!(rig.expect_end().await, CloseReason::TransportClosed);
 }
 
+/// A client that sends `roomcast=1` receives a close frame with a code and a reason.
 #[tokio::test(start_paused = true)]
 async fn each_close_reason_sends_its_code_after_any_flushed_messages() {
     for reason in CloseReason::ALL {

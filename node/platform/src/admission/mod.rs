@@ -1,11 +1,30 @@
-//! Decides when new work may begin, so that running work finishes in time
-//! (docs/internals/design.md, "Admission").
+//! Decides when new work may begin, so that running work finishes in time.
 //!
 //! - `gate`: bounds running work by the speed at which it finishes.
 //! - `pacer`: spreads handshakes over time.
 //! - `queue`: the requests that wait at a gate, and when they are rejected.
 //! - `rate`: the recent speed of something.
 //! - `turns`: keeps the scheduler's queue short.
+//!
+//! A node that begins all offered work finishes none of it in time. Expensive requests therefore
+//! pass a *gate* before they run. Each namespace has a gate for batches of publishes and one for
+//! history. Each node has one for handshakes.
+//!
+//! - **A gate admits as much work as has recently finished within 200 ms.** While the CPU has time
+//!   to spare, it adds 2,048 events and the fastest round trips, so distance costs no throughput.
+//! - **A batch keeps its place until it has an outcome**, even if its caller has left. It counts
+//!   for the namespace of its first publish.
+//! - **A handshake's cost is the client's first connects, joins and replays.** They begin later, so
+//!   this gate also limits how fast its rate grows. It closes too while timers or the fan-out are
+//!   over 50 ms late. Twenty handshakes per second always pass.
+//! - **A rejected handshake gets 429.** After a 503, nginx would try each node, mark them all as
+//!   failed, and so end the polling sessions. In a flood, a WebSocket handshake without TLS is
+//!   rejected before the node sets up HTTP for its connection.
+//! - **A list that may visit over 8,192 rooms or sockets runs on a separate thread**, one at a time
+//!   per group.
+//!
+//! A node keeps accepting connections that it will reject. Leaving them in the kernel's backlog
+//! would cost less, but probes and the requests of polling clients would wait behind them.
 
 mod gate;
 mod pacer;

@@ -2,6 +2,9 @@
 //!
 //! tokio has no priorities. If thousands of connections had input at once, a heartbeat would wait
 //! behind all of them at each of its steps. Such connections wait here instead.
+//!
+//! Namespaces share the rounds equally with TLS handshakes and with rejections. A page of history,
+//! members or a stream is charged by its size.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -2,6 +2,43 @@
 //!
 //! - `pool`: bytes that many owners share.
 //! - `transfer`: ends transfers that hold scarce memory and make no progress.
+//!
+//! # The buffers of connections
+//!
+//! The buffers of all connections draw on three pools of `memory-limit`. Each queue has an
+//! allowance of 2 KiB and each upload one of 8 KiB, so small messages take no lock and never wait.
+//!
+//! - `requests` holds client messages until their handler returns, API requests and large HTTP
+//!   responses. When it is short of space, reading from a client pauses, and an API caller gets
+//!   `overloaded`.
+//! - `deliveries` holds outboxes, frames held for a socket, and queued unlogged events. When it is
+//!   short of space, a socket catches up from the log earlier, and large unlogged events are
+//!   dropped.
+//! - `connections` holds a fixed cost for each connection and socket. When it is short of space, a
+//!   handshake receives 503.
+//!
+//! The users of these pools follow these rules:
+//!
+//! - **An upload reserves its whole size at once**, on behalf of the namespace that last admitted
+//!   its client. Half-received uploads therefore cannot deadlock.
+//! - **A frame counts once**, however many outboxes share it.
+//! - **A backlog grows only while half of `deliveries` is free.** The other half is for clients
+//!   that keep up. If the pool is full, a replay borrows from `requests`, one event at a time.
+//! - **A stalled transfer loses scarce memory.** If other work needs the pool, the node ends an
+//!   upload that takes three seconds for 64 KiB, and a connection that accepts nothing for that
+//!   long. The client resumes. `roomcast_limits_reached_total` counts this as `stalled_transfer`.
+//! - **The kernel holds 256 KiB for a client that does not read.** The node keeps only as many of
+//!   these clients as the free part of `connections` covers.
+//! - **Events between backends wait for a pool of their own**, which has half the size of
+//!   `requests`. The sender's stream pauses meanwhile. After 500 ms, the event fails as
+//!   `overloaded`. Each recipient's copy counts until it is queued.
+//! - **Webhook responses above 16 KiB wait for a pool of their own**, which has half the size of
+//!   `requests`. The wait counts against the delivery's deadline, but not against the attempt's
+//!   timeout.
+//! - **Each address that `sessions_per_address` counts is an owner of `connections`.** An exempt
+//!   address can use the whole pool.
+//!
+//! The pools omit the allowances and the kernel's other buffers.
 
 mod pool;
 mod transfer;

@@ -2,6 +2,13 @@
 //!
 //! Entries are read from the log at the gateway's pace, so a slow gateway costs only a log position
 //! and no memory. A gateway whose next entry has been purged receives a snapshot.
+//!
+//! A gateway receives only the payloads that its own sockets need. The replica knows from its state
+//! which rooms those sockets are in. For other events, it sends only what apply needs: the rooms,
+//! the size and the key. The replica's state may be slightly newer than the entry, so a payload
+//! that a socket needs can be missing. That socket then catches up like a slow socket, and the
+//! payload is read from another node. This filter therefore affects what is sent to the gateway,
+//! but never what is delivered.
 
 use std::sync::Arc;
 

@@ -13,6 +13,13 @@
 //! A gateway has no vote and no files. A replica sends a thin gateway the effects that concern it.
 //! It sends a full gateway a snapshot and then each committed entry. Both kinds send their
 //! proposals to the leader, and read history from other nodes.
+//!
+//! A gateway is not a member. It counts towards no majority, and no membership entry is written
+//! when it arrives or leaves. It gets a new ID each time it starts.
+//!
+//! A gateway announces a graceful shutdown to the other nodes, outside the log, because the end of
+//! a lease looks the same after a shutdown and after a hang. Members report the gateways that left
+//! without an announcement.
 
 mod feed;
 mod reports;

@@ -1,5 +1,10 @@
 //! The task that keeps one group current on a gateway. It follows one replica at a time, and
 //! switches to another one if that replica is silent or may be stale.
+//!
+//! A gateway leaves a replica that is cut off. Such a replica does not know that its data is stale,
+//! but the leader's responses to lease renewals reveal it. If those responses have not confirmed
+//! the gateway's position for 1.5 seconds, the gateway continues from its last entry at another
+//! replica. This happens before the gateway would lose its lease.
 
 use std::sync::Arc;
 use std::time::Duration;

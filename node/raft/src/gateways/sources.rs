@@ -1,5 +1,8 @@
 //! Chooses the replica that a gateway follows. Gateways prefer followers, so that they do not load
 //! the leader, and spread evenly over them.
+//!
+//! A replica whose disk lags by 500 ms rejects a gateway that comes from a working replica, and the
+//! gateway returns to that one.
 
 use roomcast_types::ids::{GroupId, NodeId};
 use xxhash_rust::xxh3::xxh3_64;

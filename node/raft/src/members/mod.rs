@@ -1,4 +1,4 @@
-//! Membership changes (docs/internals/design.md, "Members").
+//! Membership changes.
 //!
 //! - `reconcile`: the steps that leaders take automatically.
 //! - `readiness`: when a node that has started may report ready.
@@ -12,6 +12,23 @@
 //!
 //! A change of voters cannot be undone without a majority of the new voters. [`set_voters`]
 //! therefore checks every such change, in every group, immediately before it is made.
+//!
+//! - **Node IDs come from the log.** The leader of group 0 writes each ID that it assigns to the
+//!   log, so no ID is assigned twice. A request to add a node can arrive twice. The same leader
+//!   then returns the same ID if the new node has stored nothing yet. Any leader rejects the
+//!   request if the node responds under its ID.
+//! - **A learner becomes a voter after it has everything**: each group's entries on its disk, all
+//!   retained events, and its leases. Otherwise replacing two disks in a row could lose events that
+//!   a majority still had.
+//! - A majority of the new voters must report a healthy disk, and must then store a new entry.
+//!   Heartbeats do not count, because a node with a full disk still responds to them.
+//! - **Only one change runs at a time.** If the leader changes, the next leader finishes it.
+//! - **The leader records a member's new address** after the member has advertised it as its first
+//!   choice and has responded there. If a node is added at the old address first, the same entry
+//!   records the move, so that the new node does not count as a replacement. A node discards what a
+//!   member has advertised if the membership then gets another address for that member.
+//! - **A removed node drains and exits** after a leader has notified it. If it uses seeds, it moves
+//!   its old data aside on its next start and joins as a new node.
 
 mod readiness;
 mod reconcile;

@@ -1,6 +1,10 @@
 //! The steps that a leader takes automatically. It finishes a change that an earlier leader began.
 //! In group 0 it records new addresses, completes removals and assigns votes. In any other group it
 //! follows group 0.
+//!
+//! The leader of another group acts only after it has applied all of group 0's log. It obtains the
+//! end of that log from group 0's leader, and accepts it only if a majority of the voters reports
+//! no later term.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -9,6 +9,9 @@
 //!
 //! That is safe because the leader's lease only decides when it stops accepting work. Nothing may
 //! take the lease or a heartbeat as proof of leadership, as openraft's linearizable reads do.
+//!
+//! Followers still receive every heartbeat, so they start an election no later. A leader that is
+//! cut off notices that up to two intervals later than it would otherwise.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

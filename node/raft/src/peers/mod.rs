@@ -14,6 +14,24 @@
 //!
 //! This module verifies that a request comes from this cluster and is addressed to this node. It
 //! does not interpret requests; `RaftHandler` and [`PeerHandler`] do.
+//!
+//! # Retries
+//!
+//! Heartbeats, votes, lease renewals and grants use a control connection that carries no events. A
+//! call that times out is cancelled. The *transfer time* below is 8 seconds per MB in flight, and
+//! at most 30 seconds.
+//!
+//! - A batch is sent again after a rejection, a broken stream, a new term, or 5 s plus the transfer
+//!   time. The pause before a large batch doubles with each attempt.
+//! - An append stream is replaced after 3 s plus the transfer time without a response. The follower
+//!   writes no entry twice.
+//! - A grant is requested again from a new leader, or after a failed call.
+//! - Heartbeats, votes, lease renewals and probes are not repeated before their next interval.
+//! - A registration, tick, detach or settings change is repeated as another entry.
+//! - A membership change is repeated while there is no leader, but not after a timeout.
+//! - A relayed event, a forwarded request and an upgrade are never repeated.
+//! - The control connection and any connection to a gateway end after 2 s of silence. Other
+//!   connections end after 8 s, or with the control connection. The next call connects again.
 
 mod settings;
 

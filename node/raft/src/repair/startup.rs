@@ -2,6 +2,19 @@
 //!
 //! A group needs a snapshot and every later entry. The node keeps all that is intact, because it
 //! may hold the only copy of what another node has lost.
+//!
+//! The node fetches substitutes for a hole, or else a snapshot that covers it. Members serve both
+//! before their own groups start, so three damaged nodes repair each other.
+//!
+//! - **A substitute must be the entry that the node had.** That is certain if both nodes know it as
+//!   committed, or if the member's log agrees with the first known entry after the hole.
+//!   Substitutes take at most half as much memory as the pool `reads`, and one page.
+//! - **A hole that is not known to be committed is truncated** if the leader lacks the entry, or if
+//!   every member lacks it. The disk is then in doubt. With any other hole, the node waits and a
+//!   single node fails, because skipping an entry would produce another state.
+//! - **The disk is also in doubt unless a checkpoint follows the damage.** A checkpoint has every
+//!   group's vote and last entry. One joins a write about every second, and one is written at
+//!   shutdown. Doubt must be rare: it costs the majority while another node is down.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -4,6 +4,28 @@
 //! founders are ready, the one with the lowest id creates the cluster from their tokens. The other
 //! founders enter the cluster that has their token. Any other node without a cluster on its disk
 //! is a newcomer, even if the cluster knows its id: the earlier owner of that id may have voted.
+//!
+//! The *founders* are the nodes in `initial_cluster`, or the first `bootstrap_expect` seeds. All
+//! founders must respond with the same list of nodes and the same number of groups. Otherwise two
+//! halves of a list could bootstrap two clusters.
+//!
+//! A node ID is never reused after its disk is lost. With `seeds`, an empty node is admitted under
+//! a new ID. With `initial_cluster`, an empty node refuses to start if the cluster knows its ID,
+//! unless the leader confirms that the ID has no vote.
+//!
+//! # Finding a cluster
+//!
+//! A node with an empty data directory queries every address that it can know: `initial_cluster` or
+//! `seeds`, each address that a seed's name resolves to, each member that has called it, and each
+//! member that a response lists. If any of these nodes belongs to a cluster, the node joins that
+//! cluster. If a cluster only calls the node, the node joins it in two cases: the cluster has a
+//! member at a configured address, or no other address is configured.
+//!
+//! If the node finds no cluster, it listens for two election timeouts (1.2 s by default). Every
+//! running voter calls its members within that time. The node listens 4 s longer if an address is
+//! silent, because other nodes may be starting. A call from a member of any cluster prevents a
+//! bootstrap. A configured address that has a server but returns no response also prevents it,
+//! because that server may be a member that hangs or has different TLS settings.
 
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;

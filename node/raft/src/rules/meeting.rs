@@ -1,5 +1,14 @@
 //! Which of two clusters stops serving when a node of one responds at an address that the other
 //! has for a member or a seed.
+//!
+//! A sole founder that loses its disk while all other members are down cannot know that a cluster
+//! exists, so it bootstraps a second cluster. This also happens if its configuration names no other
+//! member and its TLS settings reject their calls.
+//!
+//! A cluster's age is determined by the wall-clock time of its bootstrap or restore. A cluster that
+//! was created by version 0.1.0 counts as older than any other. Every member of the stopped cluster
+//! writes `superseded.json`, so that a restart does not make it serve again. The stopped cluster's
+//! data is left unchanged.
 
 use roomcast_proto::peer as pb;
 

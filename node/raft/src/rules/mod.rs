@@ -7,6 +7,13 @@
 //! - `meeting`: which of two clusters stops serving.
 //! - `plan`: the next membership change that the leader makes automatically.
 //! - `change`: when a membership change is safe, and when it is finished.
+//!
+//! Two models run these functions for three to five nodes, and visit every reachable state.
+//!
+//! The models check three properties: at most one cluster acknowledges writes, no acknowledged
+//! entry is lost while a majority of the current disks survives, and such a majority can elect a
+//! leader. They abstract Raft to its committed log, and they assume that a running member calls a
+//! node that is listening for it.
 
 pub(super) mod bootstrap;
 pub(super) mod change;

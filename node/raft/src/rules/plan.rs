@@ -2,6 +2,11 @@
 //!
 //! A learner that has caught up is promoted if it replaces an unreachable voter, or if the number
 //! of voters becomes odd. Four voters would tolerate no more failures than three.
+//!
+//! A voter is replaced automatically in two cases. In the first, a learner has appeared at the
+//! voter's address, and the voter has not responded for 5 seconds. In the second, the voter has not
+//! responded for 5 minutes, and a spare learner is available. In the second case, the former voter
+//! remains a member. In the first case, it is removed after the votes have been exchanged.
 
 use core::time::Duration;
 use std::collections::BTreeSet;

@@ -3,6 +3,21 @@
 //! A disk in doubt may have forgotten entries, votes and membership changes. The node therefore
 //! takes the newest membership that any peer reports, and waits for enough of its voters that one
 //! of them was in every majority.
+//!
+//! Half of the voters in that membership must respond with disks that are not in doubt, because
+//! every majority then included one of them. Alternatively, all voters must respond, which allows
+//! copies of all disks to start together. After that, the node follows no leader of an earlier
+//! term, and it votes only for a candidate that has all entries. The node is trusted again after
+//! its own log has all entries.
+//!
+//! A sole voter queries its peers before it leads, because it needs no votes and no peer could stop
+//! it later. It listens for as long as an empty node does. If its disk is in doubt, every address
+//! that it knows must respond. If it has led alone and later learns that the cluster had grown, its
+//! log has forked. It then stops serving permanently, as a younger cluster does, and must be
+//! replaced. A rolled-back sole voter whose TLS settings reject the other members cannot learn that
+//! the cluster had grown, because it does not wait for a server that may be unrelated. Only the
+//! groups in which the node is the sole voter count in this check: a node may stop while its
+//! cluster grows, and the groups that have already grown may change without it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

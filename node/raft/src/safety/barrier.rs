@@ -1,5 +1,5 @@
 //! The vote barrier, which keeps a node from voting and leading while it may lack acknowledged
-//! entries (docs/internals/design.md, "Old disks").
+//! entries (see `node/raft/src/rules/rejoin.rs`).
 //!
 //! The barrier closes when the log has lost its tail, or when the disk is old or a copy.
 //! [`crate::safety::catch_up`] opens it again after the node has caught up.

@@ -10,6 +10,14 @@
 //!
 //! With every `Identify` and vote request, nodes exchange their own generation and the one that
 //! they remember of the peer.
+//!
+//! Peers learn the generation about once a minute, so they can miss a snapshot that was taken in
+//! the last minute before the node was killed. The leader then sends the lost entries again, as it
+//! does to a slow node.
+//!
+//! One case is detected too late: a volume was rolled back, and no running node has been up since
+//! then. If the node with that disk votes twice in one term, a node that followed the first leader
+//! does not follow the second, and reports the conflict (`roomcast_replicas_differ`).
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,7 +1,23 @@
-//! The latest rollback of each group (docs/internals/design.md, "Rollbacks").
+//! The latest rollback of each group.
 //!
 //! The records are stored and exchanged together with the disk generations. A leader therefore has
 //! the records of all nodes that have voted for it.
+//!
+//! If a majority of the voters' disks is in doubt, even the furthest log may lack acknowledged
+//! entries. The group would then give their positions to other events. An offset must never name
+//! two events, so the group starts a new epoch.
+//!
+//! 1. A node that finds too few trusted disks records a *rollback* in `life.json`.
+//! 2. The node forces an election. Votes carry the record, so every later leader has it, even a
+//!    leader whose own disk is trusted.
+//! 3. A leader whose log has never had the recorded epoch proposes it, and rejects all other
+//!    commands until it is applied. The record is never deleted, so a crash cannot skip this step.
+//!
+//! A node that crashes while a majority is still in doubt can cause a second epoch.
+//!
+//! The entry needs feature level 9. Below it, the leader accepts only the commands that let it
+//! raise the level. If a node reports a lower level, or after three leases, the leader logs a
+//! warning and continues in the old epoch.
 
 use std::collections::BTreeMap;
 

@@ -19,7 +19,7 @@ const LOCK_NAME: &str = "LOCK";
 /// The subdirectory in which a restore builds the new content; see [`crate::offline`].
 pub(crate) const UNFINISHED: &str = "unfinished";
 
-/// How far the node has come in joining a cluster (docs/internals/design.md, "Bootstrap").
+/// How far the node has come in joining a cluster (see `node/raft/src/rules/bootstrap.rs`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stage {

@@ -1,5 +1,13 @@
-//! Verifies and repairs the small files of a data directory (docs/internals/design.md, "Small
-//! files").
+//! Verifies and repairs the small files of a data directory (see
+//! `node/platform/src/files/small/mod.rs`).
+//!
+//! If no copy of a file is intact at start-up, the result depends on the file:
+//!
+//! - `node.json`: the node does not start.
+//! - `life.json`, `log/synced`: the disk is in doubt.
+//! - `superseded.json`: the node still does not serve.
+//! - `addresses.json`, `memory.json`, `settings.json`, `provider-keys-*.json`: the node deletes the
+//!   file, and starts without it.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -6,6 +6,13 @@
 //!
 //! The sender offers a snapshot and continues at the receiver's offset. Received data survives the
 //! connection, so every attempt makes progress, even on a slow or unreliable network.
+//!
+//! The sender prefers the snapshot in transit to a newer one. It also retains the log after that
+//! snapshot until the receiver has caught up, unless its disk has no space. Otherwise a transfer
+//! over a slow link would restart repeatedly.
+//!
+//! If the log already contains a snapshot's last entry, the node commits that entry instead of
+//! installing the snapshot. Its clients then miss no events.
 
 mod outgoing;
 

@@ -3,6 +3,15 @@
 //! A sealed segment is deleted when Raft has purged all its entries and none is retained as
 //! history. If only a small part is retained, that part is first copied to an archive. A namespace
 //! with long retention therefore does not pin the data of other namespaces.
+//!
+//! - **An archive contains trimmed entries**, which keep only the operations whose events are
+//!   needed. History reads accept both full and trimmed entries. Apply rejects a trimmed entry,
+//!   because the rest of its batch is gone.
+//! - **An archive whose entries are all needed is not rewritten**, except to merge many small
+//!   archives into one. Otherwise rewriting would never stop.
+//! - **A segment with a truncation or a snapshot install is deleted only after all earlier
+//!   segments.** Otherwise a restart would restore the discarded entries. When such segments waste
+//!   half a segment, the earlier ones are archived, however much of them is needed.
 
 use std::io;
 use std::ops::{Range, RangeInclusive};

@@ -3,6 +3,19 @@
 //! A torn end of the newest segment is truncated. Damaged bytes are skipped and reported, and the
 //! entries in them become holes. A missing file, or valid frames that contradict each other, are
 //! an error.
+//!
+//! Each batch starts with the amount of data that was durable before it, which distinguishes damage
+//! from a torn end. Otherwise a damaged file would look like a crash, and acknowledged events would
+//! disappear.
+//!
+//! A node syncs the newest file of an earlier run, even if that file is already sealed. A killed
+//! process leaves its unsynced writes readable, and a later power loss would remove them from the
+//! middle of the log.
+//!
+//! A missing file, a file of another node and contradictory frames indicate an incomplete copy or a
+//! bug, which a repair would hide. The exception is a log that has lost its synced end, which may
+//! have recorded purges and deletions. It uses the files that are present, and its snapshots must
+//! cover the missing entries.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -3,6 +3,10 @@
 //! A segment is preallocated, starts with a header and is filled with frames. A sealed segment ends
 //! with a [`Kind::Seal`] frame. The `log-` segments form one sequence. An `archive-` file holds
 //! retained entries that were copied out of mostly obsolete segments.
+//!
+//! All blocks of a segment are allocated when the segment is created. Small writes also fill the
+//! next 256 KiB with zeros in advance, because the first write to a block makes a sync wait for the
+//! file system's metadata too. Under light load, every byte of the log is therefore written twice.
 
 use std::io;
 use std::sync::Arc;

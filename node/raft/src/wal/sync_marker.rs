@@ -5,7 +5,15 @@
 //! entry is missing, even if the end of the log is torn. If the log ends earlier, data was lost,
 //! and the file records the loss until the log is repaired.
 //!
-//! The file has a checksum and a second copy (docs/internals/design.md, "Small files").
+//! The file has a checksum and a second copy (see `node/platform/src/files/small/mod.rs`).
+//!
+//! The copy of `synced` is `synced.copy.unfinished`. Earlier releases update `synced` without its
+//! checksum, and delete files with that suffix. The checksum therefore counts only if the copy
+//! exists.
+//!
+//! Syncing the file would double the syncs of a commit. After a power loss, it can therefore lag by
+//! the kernel's writeback delay, 30 seconds by default. Damage that begins after its position and
+//! that no mark follows then looks like a torn write.
 
 use std::collections::BTreeSet;
 use std::io;

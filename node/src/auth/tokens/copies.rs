@@ -1,4 +1,10 @@
 //! Copies of a provider's keys, which a node uses while it cannot reach the provider.
+//!
+//! A provider's keys are not in the Raft log, so sharing them needs no feature level. Each member
+//! saves the provider's last response in `provider-keys-*.json`. After a failed fetch, a node
+//! adopts the newest copy from its disk or from a member. A node without keys is unready only while
+//! another member may have them. Otherwise one provider's outage would also lock out guests and the
+//! clients of other issuers.
 
 use std::time::Duration;
 

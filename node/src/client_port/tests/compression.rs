@@ -43,6 +43,9 @@ fn inflated(head: &str, body: &[u8]) -> String {
     text
 }
 
+/// Responses of 1,024 bytes or more are compressed with gzip or deflate, according to
+/// `Accept-Encoding` (`http_compression`). The node that received the request compresses the
+/// response.
 #[tokio::test]
 async fn large_responses_are_compressed_according_to_accept_encoding() {
     let (port, _) = port();

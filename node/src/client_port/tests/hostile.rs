@@ -56,6 +56,8 @@ async fn a_head_that_trickles_is_cut_off_in_time() {
     assert_eq!(port.engine().registry().count(), 0);
 }
 
+/// If a write is blocked for `http_idle_timeout` plus 10 s, the TCP connection is closed
+/// (`roomcast_client_write_timeouts_total`).
 #[tokio::test]
 async fn an_unread_response_closes_its_connection() {
     let (port, _) = port();
@@ -70,6 +72,8 @@ async fn an_unread_response_closes_its_connection() {
     expect_empty(port).await;
 }
 
+/// A POST may take the ping interval plus the ping timeout, or 20 s at a node that forwards it. It
+/// then receives 400, and the connection is closed.
 #[tokio::test]
 async fn a_body_that_trickles_ends_with_its_session() {
     steady_clock();
@@ -119,6 +123,8 @@ async fn a_body_that_trickles_for_another_node_is_given_up() {
     expect_empty(owner).await;
 }
 
+/// A request with more than 64 headers or 16 KiB of them receives 431. Up to 256 headers and 64
+/// KiB, a browser page is allowed to read this response.
 #[tokio::test]
 async fn too_many_or_oversized_headers_are_rejected() {
     let (port, _) = port();

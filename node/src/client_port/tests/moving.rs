@@ -121,6 +121,8 @@ async fn left(port: &ClientPort) {
     .await;
 }
 
+/// An upgrade that arrives at another node moves the connection to that node. Late long-polling
+/// requests receive 400, code 3.
 #[tokio::test]
 async fn a_session_moves_to_where_its_websocket_landed() {
     steady_clock();
@@ -182,6 +184,8 @@ async fn a_session_moves_with_a_confirmation_alone() {
     assert_eq!(leaves.taken.load(SeqCst), 1);
 }
 
+/// If work that cannot move is in progress, the connection stays with its owner, and the other node
+/// relays the WebSocket's bytes.
 #[tokio::test]
 async fn a_session_that_cannot_move_is_proxied() {
     let (owner, elsewhere, _) = two_of(Upper::default(), Upper::default());

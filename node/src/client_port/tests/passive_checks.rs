@@ -17,6 +17,8 @@ fn port_for(http: HttpSettings, acceptor: impl Acceptor + 'static) -> ClientPort
     port_speaking(http, Arc::new(engine), Arc::default(), (100, 100), None)
 }
 
+/// The .NET client ignores the status, so from its ninth GET the body is truncated. The node
+/// recognizes it by the `Content-Type` of its GETs.
 #[tokio::test]
 async fn every_request_for_an_ended_session_gets_400() {
     let (port, _) = port();
@@ -40,6 +42,8 @@ async fn every_request_for_an_ended_session_gets_400() {
     }
 }
 
+/// The response has `Connection: close`. The node then discards input for up to 1 s, to avoid a TCP
+/// reset.
 #[tokio::test]
 async fn an_unwanted_body_causes_no_reset() {
     steady_clock();
@@ -61,6 +65,8 @@ async fn an_unwanted_body_causes_no_reset() {
     }
 }
 
+/// A request receives 431 if `Origin`, `Access-Control-Request-Headers` and the first subprotocol
+/// together exceed 3 KiB. The response would repeat them, and nginx accepts a head of only 4 KiB.
 #[tokio::test]
 async fn echoed_headers_keep_the_response_head_within_4_kib() {
     let (port, _) = port();
@@ -90,6 +96,8 @@ async fn the_method_proxy_is_not_a_proxy_header() {
     assert_eq!(status, "400");
 }
 
+/// `sessions_per_address` also limits the HTTP connections of an address. An excess HTTP connection
+/// receives 429 immediately, or is closed if 64 others are being rejected.
 #[tokio::test]
 async fn a_connection_over_the_limit_of_its_address_gets_429() {
     steady_clock();
@@ -113,6 +121,8 @@ async fn a_connection_over_the_limit_of_its_address_gets_429() {
     assert_eq!(ask(&port, "GET /healthz", "Host: a\r\n").await.0, "429");
 }
 
+/// A POST that is held back for 50 s, for example by a rate limit, receives 200. The body follows
+/// when the packets have been handled.
 #[tokio::test]
 async fn a_post_that_is_held_back_gets_its_response_head_within_a_minute() {
     let mut config = EngineConfig::standard();
@@ -151,6 +161,7 @@ impl Acceptor for Filtered {
     }
 }
 
+/// The status is 429, because only the state of the whole node may cause 503.
 #[tokio::test]
 async fn a_filter_that_hangs_or_panics_on_one_handshake_causes_4xx() {
     let gate = Gate::new(|handshake: Handshake| {

@@ -103,6 +103,8 @@ async fn waiting(port: &ClientPort) {
     .await;
 }
 
+/// A GET waits for packets. Packets are separated by `\x1e`. Binary data is sent as `b` followed by
+/// base64.
 #[tokio::test]
 async fn messages_go_both_ways_in_payloads() {
     let (port, upper) = port();
@@ -124,6 +126,7 @@ async fn messages_go_both_ways_in_payloads() {
     assert_eq!(upper.handshakes.lock().len(), 1);
 }
 
+/// A POST with `application/octet-stream` receives 400, and the connection is closed.
 #[tokio::test]
 async fn other_methods_and_binary_bodies_are_rejected() {
     let (port, _) = port();
@@ -140,6 +143,7 @@ async fn other_methods_and_binary_bodies_are_rejected() {
     assert_eq!(get(&port, &sid).await, answer(400, UNKNOWN));
 }
 
+/// A second concurrent GET receives 400. The connection is closed, and the first GET receives `1`.
 #[tokio::test]
 async fn an_overlapping_get_ends_the_session_and_the_pending_get() {
     let (port, _) = port();
@@ -154,6 +158,8 @@ async fn an_overlapping_get_ends_the_session_and_the_pending_get() {
     assert_eq!(closes(&port, CloseReason::TransportError), 1);
 }
 
+/// A second concurrent POST receives 400. The connection is closed, and so is the TCP connection of
+/// the first POST.
 #[tokio::test]
 async fn an_overlapping_post_ends_the_session_and_the_pending_post() {
     let (port, _) = port();
@@ -381,6 +387,8 @@ async fn volatile_is_writable_only_while_a_get_waits() {
     assert!(!session.is_writable());
 }
 
+/// A payload has at most `maxPayload` bytes; a larger packet is sent alone. A payload has at most
+/// 16 packets, because the Python client accepts no more.
 #[tokio::test]
 async fn a_payload_contains_queued_packets_up_to_the_size_limit() {
     let (port, _) = port();

@@ -6,6 +6,7 @@ use super::*;
 use crate::client_port::Addresses;
 use crate::config::{CountedAddresses, NodeConfig, RatesSection};
 
+/// Unknown query parameters are stored with the handshake.
 #[tokio::test]
 async fn a_session_opens_echoes_and_ends_over_tcp() {
     let (port, upper) = port();
@@ -261,6 +262,8 @@ async fn an_unsupported_websocket_version_gets_the_supported_version_in_the_resp
     assert!(head.contains("sec-websocket-version: 13\r\n"), "{head}");
 }
 
+/// An idle TCP connection stays open for 75 s (`http_idle_timeout`).
+///
 /// Load balancers reuse a connection after a minute.
 #[tokio::test]
 async fn an_idle_connection_has_a_longer_timeout_than_a_partial_request_head() {
@@ -308,6 +311,8 @@ async fn a_node_without_memory_for_a_connection_rejects_its_handshake() {
     open(&port).await;
 }
 
+/// While the node is behind with new clients, a handshake waits, or receives 429 with
+/// `Retry-After`.
 #[tokio::test]
 async fn a_node_with_a_backlog_of_new_clients_rejects_further_ones_without_503() {
     let port = small_port(HttpSettings::standard());

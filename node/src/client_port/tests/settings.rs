@@ -212,6 +212,8 @@ fn bundle(directory: &Path) -> ClientBundle {
     ClientBundle::load(directory).unwrap()
 }
 
+/// The bundle is served under eight fixed names, with `ETag`, 304 responses and `public, max-age=0`
+/// (`client_bundle_dir`). A request for a missing file receives 404.
 #[tokio::test]
 async fn the_client_bundle_is_served_by_its_fixed_names() {
     let dir = tempfile::tempdir().unwrap();

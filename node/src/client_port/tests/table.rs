@@ -122,6 +122,7 @@ const WORDS: [&str; 6] = [
     "Unsupported protocol version",
 ];
 
+/// A node checks the transport first, then the `sid`, the method and the protocol version.
 #[tokio::test]
 async fn each_rejection_has_its_status_and_json() {
     let port = at_path("/socket.io/");
@@ -164,6 +165,8 @@ async fn a_forbidden_handshake_returns_the_message_of_the_application() {
     assert_eq!(port.engine().registry().count(), 0);
 }
 
+/// A POST receives 200 with `text/html` and the body `ok`, after its packets have been handled.
+/// `b64=1` does not affect long-polling. On WebSocket, text that starts with `b` is read as base64.
 #[tokio::test]
 async fn polling_responses_match_the_expected_bytes() {
     let port = at_path("/socket.io/");
@@ -246,6 +249,8 @@ async fn unknown_paths_get_404() {
     }
 }
 
+/// A preflight request receives 204. Listed origins are allowed with credentials, and `*` allows
+/// any origin without credentials. CORS can also be turned off (`cors_origins`, `cors_max_age`).
 #[tokio::test]
 async fn the_preflight_response_matches_the_expected_bytes() {
     let port = port_with_http(HttpSettings {

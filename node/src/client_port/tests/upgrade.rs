@@ -66,6 +66,9 @@ async fn a_get_that_overlaps_the_upgrade_packet_is_a_bad_request() {
     assert_eq!(hear(&mut stream).await, "4hello");
 }
 
+/// In an upgrade, the client sends `2probe`, the node responds with `3probe` and releases the
+/// pending GET with `6`, and the client confirms with `5`. A long-polling request after the upgrade
+/// receives 400, code 3. The connection is not affected.
 #[tokio::test]
 async fn an_upgrade_releases_the_get_and_moves_the_session() {
     let (port, upper) = port();
@@ -149,6 +152,8 @@ async fn a_second_probe_is_closed_and_the_first_continues() {
     assert_eq!(hear(&mut first).await, "4a");
 }
 
+/// If no confirmation arrives within 10 s, the node closes the WebSocket. The connection stays on
+/// long-polling.
 #[tokio::test]
 async fn an_abandoned_upgrade_is_given_up() {
     let (port, _) = port();

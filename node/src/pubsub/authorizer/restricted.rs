@@ -1,4 +1,10 @@
 //! Keeps the clients that the policy excludes out of a namespace, whichever handler serves it.
+//!
+//! A namespace's name alone selects its policy section, and the claim values that own it. The token
+//! is compared afterwards, so a namespace has one owner, and a rejected token cannot fall back to a
+//! broader section. A wrapper around every handler enforces these restrictions, because a backend
+//! can take over a namespace at any time. A policy change closes an excluded client's transport but
+//! keeps its session, so a mistake that is corrected within the resume window loses no events.
 
 use std::sync::Arc;
 

@@ -124,6 +124,8 @@ async fn a_removal_follows_the_backlog_and_shows_after_a_resume() {
     node.end().await;
 }
 
+/// With metadata, `roomcast:disconnect` precedes `41`, and `roomcast:reconnect` precedes a close
+/// after which the client should return.
 #[tokio::test]
 async fn the_reason_precedes_a_disconnect_and_a_closed_transport() {
     let guarded = Guarded::with_policy(POLICY).await;

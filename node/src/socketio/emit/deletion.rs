@@ -1,4 +1,4 @@
-//! Deletes published events (docs/internals/design.md, "Deleting an event").
+//! Deletes published events (see `node/state/src/group/moderation.rs`).
 
 use std::sync::Arc;
 

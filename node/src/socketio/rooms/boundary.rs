@@ -1,4 +1,4 @@
-//! Offsets that lie between two events (docs/internals/design.md, "Join replays").
+//! Offsets that lie between two events (see `node/state/src/group/join_replay.rs`).
 //!
 //! `before` and `after` both exclude the event that an offset names, so the start of a replay must
 //! not name an event that the client lacks. Two operations of one entry have no position between

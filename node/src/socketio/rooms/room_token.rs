@@ -1,5 +1,5 @@
-//! Joins a room with a room token, and reads the grants that the session has from such tokens
-//! (docs/internals/design.md, "Room tokens").
+//! Joins a room with a room token, and reads the grants that the session has from such tokens (see
+//! `node/state/src/group/tokens.rs`).
 
 use std::time::Duration;
 

@@ -86,6 +86,9 @@ async fn json_over_the_limits_gets_an_error_ack() {
     expect_empty(node).await;
 }
 
+/// These packets are ignored: an event or ack without a payload, an ack without an ID or without a
+/// matching request, and a `41` for a namespace that was not joined.
+///
 /// Packets that the Node.js server accepts or ignores must not close a shared connection.
 #[tokio::test]
 async fn meaningless_packets_are_ignored() {
@@ -119,6 +122,9 @@ async fn meaningless_packets_are_ignored() {
     expect_empty(node).await;
 }
 
+/// A second CONNECT to the same namespace gets no separate response while the first is in progress.
+/// After the socket is attached, a repeated CONNECT receives the same response again.
+///
 /// React's strict mode disconnects and reconnects before the first response arrives.
 #[tokio::test]
 async fn a_repeated_connect_to_a_namespace_creates_one_socket() {
@@ -316,6 +322,7 @@ async fn attachments_that_never_come_are_waited_for_until_the_ping_timeout() {
     node.end().await;
 }
 
+/// Text between attachments, or binary data that was not announced, closes the connection.
 #[tokio::test]
 async fn an_invalid_attachment_sequence_closes_the_connection() {
     let node = Script::new().node().await;

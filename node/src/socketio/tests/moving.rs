@@ -49,6 +49,8 @@ async fn depart(client: &mut Client) -> Departed {
         .expect("it can move")
 }
 
+/// A moved client keeps its ID, its partly received packet and its open acknowledgement requests.
+/// The new node delivers requests that were issued during the move.
 #[tokio::test]
 async fn a_moved_client_continues_on_its_new_connection() {
     let script = Script::new();

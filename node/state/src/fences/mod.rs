@@ -1,8 +1,50 @@
-//! The namespaces for which a group accepts no operations, and the rules for changing that
-//! (docs/internals/design.md, "Fences").
+//! The namespaces for which a group accepts no operations, and the rules for changing that.
 //!
 //! - `patterns`: the names that a change selects.
 //! - `table`: the status of every name.
+//!
+//! Each group has a table that gives every name a flag `closed` and a location: `here`, `leaving`,
+//! `arriving` or `elsewhere`. Apply accepts a namespace's operations only if it is `here` and open.
+//! A check on the receiving node would miss the operations in flight. The table has prefixes as
+//! well as names, so that a wrong route cannot create a namespace in a second cell.
+//!
+//! A fence disconnects its sessions in slices, and they stay resumable. A purge also runs in
+//! slices. It leaves the low-water mark, so that readers are told of a gap. Unlogged events need no
+//! check, because they have no recipients left.
+//!
+//! # Splits
+//!
+//! A split is a restore that discards nothing, so even a client without an offset is recovered. It
+//! has four steps:
+//!
+//! 1. The begin marks the names as `leaving` in the old cell.
+//! 2. A backup and `restore --split` create the new cell, where the names are `arriving`. All other
+//!    names are purged there, and are `elsewhere`.
+//! 3. The release, with the new cell's *ticket*, marks the names as `elsewhere` in the old cell.
+//! 4. The accept, with the old cell's *receipt*, marks them as `here` in the new cell.
+//!
+//! These rules keep a namespace in one cell:
+//!
+//! - **The ticket names the backup's positions and the new cell's epochs.** The old cell releases
+//!   to one cell, and only if the backup has the last begin or abandon and the last disconnect. An
+//!   older backup could lack an event, or a client's offset.
+//! - **A change reaches the groups in order**, so group 0 decides between a release and an abandon.
+//!   An interrupted step can be repeated. A repeated release changes nothing, because it would
+//!   otherwise give away the namespaces of a later split.
+//! - **A change names the last entry that its node had applied.** Apply rejects it if the fences
+//!   have changed since, so a delayed entry cannot undo a newer one.
+//! - **Sessions, events and keys do not expire** until one resume window after the accept or
+//!   abandon. A slow split would otherwise lose them.
+//! - **History and streams fail unless the namespace is `here`.** The new cell would not know their
+//!   offsets.
+//! - **`roomcast split finish` repeats the missing revocations** after the release, which proves
+//!   that the new cell is the right one, and before the accept, so that no revoked session resumes.
+//!   A repeated revocation of an identity also covers the tokens that were issued in between. A
+//!   revocation that was lifted after the backup stays in effect in the new cell.
+//!
+//! Cells do not communicate, so a forced open or a restore can still give a namespace to two of
+//! them. After a forced open, a session from before the split is not recovered with the other
+//! cell's offset. Its replay would repeat old events, and omit the lost ones.
 
 mod patterns;
 mod table;

@@ -3,6 +3,12 @@
 //! The sessions that do not fit the entry wait in the backlog, and the operation has no result
 //! until they are closed. A waiting session that is to end is *cut off*: its node has stopped
 //! delivering to it, and it can neither act nor resume.
+//!
+//! A revocation or `disconnectSockets` selects its sessions at one position. The sessions that do
+//! not fit the entry end in the backlog, even if the caller's node fails. The batch stays suspended
+//! until the backlog has no such session left, so that no list shows one after the result. The
+//! node's later operations in this group wait too. A revoked room token loses its grants at once,
+//! but each of its sessions receives events until its own turn.
 
 use roomcast_types::ids::SocketId;
 

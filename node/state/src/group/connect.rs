@@ -2,6 +2,38 @@
 //!
 //! A resume is decided during apply, at the position of its entry, so that every replica reaches
 //! the same verdict (docs/internals/design.md, "Resume").
+//!
+//! Apply compares the offset with the position of the resume entry itself, never with the position
+//! that a particular node has applied. The client may have received its events from a faster node.
+//!
+//! # Delayed entries
+//!
+//! An entry can be delayed until after its client has connected again. Each entry therefore names
+//! the session's generation that its node saw. A connect or resume also names the last entry that
+//! the node had applied when the client arrived. If the session was created or resumed after that,
+//! apply decides by the rules below. A rejection closes the transport like any temporary failure,
+//! so a client whose node merely lags connects again.
+//!
+//! - A move is rejected, and so is a durable subscriber's connect after a failed resume.
+//! - A resume is rejected if its permissions would remove rooms.
+//! - A resume with another token is rejected. That token may be the older one, and its revocation
+//!   would end the session.
+//! - Any other resume is accepted. The newer connection closes, and its client resumes again.
+//!
+//! A CONNECT packet has no sequence number, so a delay before it reaches a node is not detected. A
+//! durable subscriber without its current `pid` is identified only by its admission, so its node
+//! cannot name a generation. From feature level 7, the subscriber therefore stores the position of
+//! its last resume. A connect with `end: true` is not checked.
+//!
+//! # Sessions per identity
+//!
+//! `sessions_per_identity_max` limits the number of sessions that one identity has in a namespace.
+//! The limit applies across the whole cluster, because each namespace has one log. A new session
+//! above the limit evicts the oldest session.
+//!
+//! With the `refuse` policy, only away sessions are evicted, because a page reload leaves such a
+//! session behind. If no session can be evicted, the new session is rejected. A resume is never
+//! rejected because of this limit.
 
 use std::sync::Arc;
 
@@ -310,9 +342,8 @@ impl GroupState {
         self.end_session(position, &id, Ending::Disconnected(reason), effects);
     }
 
-    /// Chooses the sessions to evict so that an identity can have one more in a namespace
-    /// (docs/internals/design.md, "Sessions per identity"). `replaced` ends anyway and is not
-    /// counted.
+    /// Chooses the sessions to evict so that an identity can have one more in a namespace.
+    /// `replaced` ends anyway and is not counted.
     fn choose_evictions(
         &self,
         identity: Option<&str>,

@@ -1,5 +1,11 @@
-//! Starts a new epoch after a rollback, and decides which offsets of earlier epochs are valid
-//! (docs/internals/design.md, "Rollbacks").
+//! Starts a new epoch after a rollback, and decides which offsets of earlier epochs are valid (see
+//! `node/raft/src/safety/rollback.rs`).
+//!
+//! Offsets of the old epoch stay valid up to the last entry that a majority of the disks had, or
+//! that any of them had applied. A later entry may have been replaced after the copies were made.
+//! Readers are then treated as after a restore, except that a session without an offset is
+//! recovered. Moving all disks thus loses no session. Events within the copies keep their offsets.
+//! The server accepts their positions under the new epoch too.
 
 use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::{Incarnation, Position};

@@ -1,5 +1,5 @@
 //! Enforces the fences: rejects operations, disconnects sessions, and stops the aging of a
-//! namespace that moves between cells (docs/internals/design.md, "Fences").
+//! namespace that moves between cells (see `node/state/src/fences/mod.rs`).
 
 use std::sync::Arc;
 

@@ -1,5 +1,20 @@
-//! Keeps former retention settings for a while, so that a change can be undone
-//! (docs/internals/design.md, "Grace periods").
+//! Keeps former retention settings for a while, so that a change can be undone.
+//!
+//! When new settings retain less than the previous ones, the state keeps the previous ones for
+//! `retention_grace`. All of these settings decide what is stored, and only the current ones decide
+//! what readers see. An event that only former settings retain is extended and *hidden*. It stays
+//! in its rooms and moves no gap bound, so an undo only removes its mark. An empty room can still
+//! report a false gap, as after any change of the rules.
+//!
+//! - A room's readers start after its newest hidden event. A join replay starts there too, so a
+//!   later join can replay restored events.
+//! - Resumes ignore the mark. They deliver only what was addressed to the session, and a failed
+//!   resume could not be undone.
+//! - A period ends by log time, by a confirmation, or when the current settings retain at least as
+//!   much. The events are then reviewed in slices.
+//! - The size limits have no grace period, because they bound the memory. Former rules protect
+//!   their hidden events from eviction. If the protected quarter is full, a hidden event is evicted
+//!   instead of the event of a current rule.
 
 use roomcast_proto::command;
 

@@ -1,5 +1,24 @@
-//! Joins with a starting point: records their replays, reads them, and resumes within them
-//! (docs/internals/design.md, "Join replays").
+//! Joins with a starting point: records their replays, reads them, and resumes within them.
+//!
+//! A join with `after` is a history read that is delivered as events, at the position of the join.
+//! P2 and P3 describe all other events. The session stores one interval per room, and apply decides
+//! `complete`. A resume or a move can therefore continue in the middle of a replay on any node.
+//!
+//! - The offset that is appended to a replayed event has five parts: the join's offset, and the
+//!   event's index and operation. It sorts directly before the join, so a library that keeps its
+//!   last offset never moves back.
+//! - The permission `history` is checked at the join. A resume removes only the intervals of rooms
+//!   that the client may not be in.
+//! - The node applies exclusions while it reads. If it skips the last events, it reports that in
+//!   the log. Otherwise they would count as lost after retention has dropped them.
+//! - The gap notice of a server's join has an offset within the replay, so it is replayed like an
+//!   event.
+//! - The acknowledgement precedes the replay. Otherwise a client could advance its offset past a
+//!   gap and lose its connection before it is told.
+//! - An incomplete replay skips events that are dropped while it runs. It starts at the oldest
+//!   retained event, so in a busy room it would otherwise fail again and again.
+//! - A session keeps at most 1,024 intervals more than it has rooms. A resume from before a
+//!   discarded interval fails with `dropped`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Drops the events whose payloads no log holds any more (docs/internals/design.md, "Lost events").
+//! Drops the events whose payloads no log holds any more (see `node/raft/src/absence.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,21 @@
-//! Keeps the state within its memory limit (docs/internals/design.md, "Memory of the state").
+//! Keeps the state within its memory limit.
+//!
+//! From feature level 9, apply rejects growth that the state has no memory for.
+//!
+//! - **A namespace's events and its sessions are two owners** under the rule of P13. An identity
+//!   may hold only as much as is free.
+//! - **The last sixteenth is for owners that hold at most 1/256.** Otherwise a few floods in a row
+//!   would leave almost nothing. Growth must leave 16 times its size there, and a new namespace
+//!   must leave more. Small events are therefore rejected last. Those of the lightest namespaces
+//!   may exceed the capacity by an eighth, because floods in several groups can overshoot it.
+//! - **A group's lifecycle records may hold an eighth of the free memory, and so may the last
+//!   dropped positions of deleted rooms.** Their readers already handle gaps.
+//! - **A publish pays in advance** if a room rule will extend its event, or if durable subscribers
+//!   already lag behind. Subscribers that fall behind later can take the state above its capacity,
+//!   by 36 bytes for each of their pinned events.
+//! - **The state gets less than half of the limit**, because a node that installs a snapshot holds
+//!   the old state and the new one. Groups load and install one at a time, so only the largest
+//!   group counts twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

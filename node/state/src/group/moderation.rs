@@ -1,4 +1,10 @@
 //! Deletes events, and lists and lifts revocations.
+//!
+//! A deleted event keeps its metadata, and is retained, pinned and dropped like any other. Only
+//! readers skip it. A deletion therefore never changes the verdict of a resume or causes a gap,
+//! unless only a room rule retained the event. Removing the metadata would require a visit to every
+//! session that has left one of the event's rooms. The state no longer needs the payload, so
+//! backups omit it, and an erasure removes it from the disks.
 
 use roomcast_proto::command;
 use roomcast_proto::command::lift_revocation::Whose;
@@ -11,8 +17,8 @@ use crate::token::token_id;
 use crate::versions::LEVEL_OF_UNTRUSTED_USERS;
 
 impl GroupState {
-    /// Hides an event from all readers (docs/internals/design.md, "Deleting an event"). The
-    /// operation is stale if the namespace retains no event at the offset.
+    /// Hides an event from all readers. The operation is stale if the namespace retains no event at
+    /// the offset.
     pub(super) fn delete_event(
         &mut self,
         delete: &command::DeleteEvent,

@@ -1,4 +1,4 @@
-//! Removes the data of fenced namespaces, in slices (docs/internals/design.md, "Fences").
+//! Removes the data of fenced namespaces, in slices (see `node/state/src/fences/mod.rs`).
 
 use std::sync::Arc;
 

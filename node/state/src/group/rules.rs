@@ -1,4 +1,4 @@
-//! What room rules need beyond a single namespace (docs/internals/design.md, "Room rules").
+//! What room rules need beyond a single namespace (see `node/state/src/namespace/aging.rs`).
 
 use std::sync::Arc;
 

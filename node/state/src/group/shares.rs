@@ -1,5 +1,8 @@
-//! Each identity's share of the limits that reject a connect: durable subscribers and namespaces
-//! (docs/internals/design.md, "Shares").
+//! Each identity's share of the limits that reject a connect: durable subscribers and namespaces.
+//!
+//! The first half of these limits is open to every identity. The second half is reserved for
+//! identities that hold less than 1/32 of the limit. A namespace counts for the identity whose
+//! connect created it, until the namespace is empty.
 
 use std::sync::Arc;
 

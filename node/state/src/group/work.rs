@@ -1,5 +1,27 @@
 //! Bounds the work of an entry's operations, and frees events in later entries
 //! (docs/internals/design.md, "Bounded work").
+//!
+//! The proposer cannot know what an operation costs: a disconnect may end one membership or a
+//! thousand. From feature level 9, apply therefore counts the work of a batch, and suspends the
+//! batch after 32,768 units. The node sends the same batch again, and apply continues with the next
+//! operation. Nothing in the batch is rejected or reordered, and other nodes' batches are applied
+//! in between. An operation's position is in the entry that completes it.
+//!
+//! A broadcast with acknowledgements captures the member sets of its rooms without visiting the
+//! members. Only the node that sent the broadcast lists them, in its fan-out.
+//!
+//! An entry can exceed the limit by one of these steps, each listed with its bound:
+//!
+//! - `socketsJoin` or `socketsLeave`, whose result holds at one position: more than 100,000
+//!   memberships are rejected.
+//! - Selecting sessions, and noting them in the backlog: one visit to each membership of the
+//!   selection.
+//! - Ending or resuming one session: `rooms_per_socket_max`, and one counter for each of
+//!   `subscriber_events`.
+//! - Publishing, pinning or dropping one event: 16,384 rooms, and `subscribers_max`.
+//! - Discarding the old accounts before a rebuild: freeing one list for each publisher in each
+//!   room.
+//! - Passing changed settings or fences to the namespaces: one visit to each of `namespaces_max`.
 
 use std::sync::Arc;
 

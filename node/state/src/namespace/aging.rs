@@ -1,5 +1,20 @@
 //! Takes a namespace's events out of retention as they age, unless a room rule or a grace period
-//! extends them (docs/internals/design.md, "Room rules").
+//! extends them.
+//!
+//! A rule of `retention_by_room` *extends* an event that would leave retention because of its age
+//! or because all sessions have acknowledged it. The event stays until no rule of its rooms covers
+//! it any more. It still counts towards the size limits.
+//!
+//! A rule never shortens retention. One session is usually in several rooms. If a dashboard room
+//! kept only its last value, every client that missed two values would lose its whole session.
+//!
+//! - A rule with a count covers an event while its room has fewer readable events after it. A
+//!   displaced event stays for a quarter of `retention_min`, so that a join that has just chosen it
+//!   can replay it.
+//! - A publish reviews the events that it displaces. A change of the rules reviews all extended
+//!   events, in slices.
+//! - A rule without a time limit does not cover a deleted event, because its room could then never
+//!   be freed. This is the only case in which a deletion drops an event.
 
 use roomcast_proto::command::RoomRetention;
 use roomcast_types::ids::Position;

@@ -1,4 +1,4 @@
-//! The events that only former settings retain (docs/internals/design.md, "Grace periods").
+//! The events that only former settings retain (see `node/state/src/group/grace.rs`).
 //!
 //! They stay in the queue and in their rooms. This index only tells readers where to start.
 

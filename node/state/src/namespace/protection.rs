@@ -1,9 +1,13 @@
-//! Protects the events that a room rule covers from eviction (docs/internals/design.md, "Room
-//! rules").
+//! Protects the events that a room rule covers from eviction (see
+//! `node/state/src/namespace/aging.rs`).
 //!
 //! From `LEVEL_OF_EXACT_RULES` on, a charged event is protected exactly while a rule covers it.
 //! Each change that may affect this schedules a *recheck*, and evictions wait for the due rechecks.
 //! Below that level, an event never loses its protection.
+//!
+//! Without protection, these events would lose against a flood of rooms with one event each,
+//! because they are the oldest. A displaced event loses its protection so that a busy gauge cannot
+//! fill the protected quarter.
 
 use roomcast_types::ids::Position;
 

@@ -48,6 +48,11 @@ fn a_moved_socket_gets_the_ack_requests_sent_during_its_move() {
     );
 }
 
+/// A client's ack IDs may have up to 64 bits. The node's ack IDs count from 0 for each socket and
+/// fit in 31 bits, because the Java, C++, .NET and Rust clients read them as signed 32-bit
+/// integers. A resumed socket starts with different IDs, and so does a new socket while a
+/// disconnected client's acknowledgement is outstanding. A late acknowledgement therefore cannot
+/// match another request.
 #[test]
 fn ack_ids_begin_at_zero_for_each_socket_and_fit_32_bits() {
     let mut fanout = fanout();

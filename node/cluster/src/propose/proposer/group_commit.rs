@@ -3,6 +3,10 @@
 //! A log entry costs far more than an operation, so operations that overlap in time should share
 //! one. Like PostgreSQL's `commit_delay`, the wait applies only while operations do overlap. A
 //! lone caller that waits for each acknowledgement never waits here.
+//!
+//! After three batches in a row have overlapped with other operations, the next batch waits for up
+//! to 0.9 ms after each commit. The runtime's timer has steps of 1 ms, so the wait can last about 2
+//! ms if nothing else arrives. Each node decides this for its own operations.
 
 use roomcast_types::limits::{GROUP_COMMIT_DELAY, GROUP_COMMIT_ROUNDS_MIN};
 use tokio::time::Instant;

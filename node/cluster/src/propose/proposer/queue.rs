@@ -1,8 +1,15 @@
-//! The operations that wait for a batch (docs/internals/design.md, "Backpressure").
+//! The operations that wait for a batch (see `node/cluster/src/propose/admission.rs`).
 //!
 //! Each namespace has a lane that keeps its order. The lanes share the log by bytes, using
 //! start-time fair queuing. A node-wide operation never overtakes an earlier operation, and
 //! nothing overtakes an admin command.
+//!
+//! A publish that has waited for 3 seconds is rejected as `overloaded`. Until its namespace's queue
+//! is empty, publishes beyond one second of work are then rejected on arrival. Other operations
+//! wait for 4 seconds, so they outlast the publishes before them. So do the publishes of a
+//! namespace whose queue has at most 1 KiB. All operations of a backend with channels wait for 5
+//! seconds, because they depend on each other. While there is a leader, every batch has 5 seconds
+//! to commit, counted from when it is first sent.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -3,6 +3,10 @@
 //!
 //! In a reconnect storm, entries with a few such operations each would cost more than the
 //! operations themselves.
+//!
+//! After a batch with three or more connects, resumes, joins or disconnects, further ones wait for
+//! 4 ms. A batch with six or more starts a storm: for the next 100 ms, they wait for 10 ms after
+//! every batch. A wait ends at once with 64 operations, or with any other kind of operation.
 
 use roomcast_types::limits::{
     BATCH_CROWD_MIN, BATCH_CROWD_PAUSE, STORM_BATCH_MIN, STORM_LASTS, STORM_PAUSE,

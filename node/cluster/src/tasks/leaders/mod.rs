@@ -1,4 +1,4 @@
-//! Balances group leadership across the nodes. (docs/internals/design.md, "Leaders".)
+//! Balances group leadership across the nodes.
 //!
 //! - `rule`: the pure balancing rule.
 //! - `backoff`: how long a node declines leadership after it lost an election.
@@ -6,6 +6,22 @@
 //! A node transfers all its groups if its disk is low, slow, stalled or possibly outdated, if its
 //! peers cannot connect to it, or if it shuts down. Each node decides for the groups that it leads.
 //! It learns about the other nodes from their lease renewals.
+//!
+//! A leader does more work than a follower, and a group whose leader dies is unavailable for about
+//! a second. The nodes therefore balance the groups' leaders among themselves.
+//!
+//! - **No group moves shortly after a change.** Balancing also pauses while a node is catching up,
+//!   and while an unreachable node may only be restarting. Each transfer pauses its group for a few
+//!   milliseconds.
+//! - **A leader that its peers cannot connect to transfers leadership**, provided that they form a
+//!   quorum without it. The peers would continue to receive its entries but would still lose their
+//!   leases, because a renewal is a call to the leader. With the leaders spread over all nodes, no
+//!   node would be ready.
+//! - **A leader that an operator has chosen stays for ten minutes**, and so do all other leaders.
+//!   During that time, only a node that cannot lead transfers its groups.
+//!
+//! A node that shuts down first transfers its groups, and waits until they have new leaders.
+//! Publishes wait during the transfer; none is rejected.
 
 mod backoff;
 mod rule;

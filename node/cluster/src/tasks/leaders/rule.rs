@@ -1,6 +1,9 @@
 //! The pure rule that balances leaders.
 //!
 //! Nodes with the same view compute the same transfer, and only the group's leader executes it.
+//!
+//! The rule moves a group from the node with the most groups to the node with the fewest, as long
+//! as that improves the balance.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -4,6 +4,12 @@
 //! - `propose`: applies settings to every group.
 //!
 //! The state machine reads settings only from the Raft log, never from the local configuration.
+//!
+//! An entry contains only the keys that it changes. A node proposes only the keys that have changed
+//! in its own configuration since its last proposal, which it records in its data directory. A
+//! restart with an old file therefore changes nothing, and two nodes that change different keys
+//! both succeed. For each key, the last entry in the first group's log wins, and the other groups
+//! follow.
 
 mod memory;
 mod propose;

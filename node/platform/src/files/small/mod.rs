@@ -1,5 +1,17 @@
-//! Stores the JSON files of a data directory, each with a checksum and a second copy
-//! (docs/internals/design.md, "Small files").
+//! Stores the JSON files of a data directory, each with a checksum and a second copy.
+//!
+//! A reader uses the copy if the file is damaged or unreadable, so one damaged file changes no
+//! decision. A node repairs these files at start-up and when it verifies its disk. If both copies
+//! are damaged, a running node rewrites them from memory.
+//!
+//! - **A JSON file's checksum is a last line of spaces and tabs.** Earlier releases ignore that
+//!   line, whereas they would reject a new field in `addresses.json`. Valid JSON without the line
+//!   takes precedence over the copy, and is unprotected until the next start. An edit that keeps
+//!   the line counts as damage.
+//! - **`NAME.copy` is written first, and is ignored if `NAME` is missing.** Creating, deleting or
+//!   moving the file is still one step.
+//! - **A JSON file is repaired in place.** `life.json` keeps its inode, so it still shows whether
+//!   the directory was copied.
 
 #[cfg(test)]
 mod tests;

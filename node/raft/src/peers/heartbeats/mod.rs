@@ -1,11 +1,15 @@
-//! Carries the heartbeats of all groups and the lease renewal to a peer in one message
-//! (docs/internals/design.md, "Heartbeats").
+//! Carries the heartbeats of all groups and the lease renewal to a peer in one message.
 //!
 //! - `call`: the sender's end of the stream.
 //! - `serve`: the receiver's end.
 //!
 //! While that stream is not open, each heartbeat and each renewal is a call of its own. That also
 //! works with earlier versions, which lack the stream.
+//!
+//! Every 150 ms by default, a node sends each peer one message with the heartbeats of all groups
+//! that it leads. Every third message also has its lease renewal. A group that replicates entries
+//! needs no heartbeat. The node's other periodic tasks run at the same instants, so that it rarely
+//! wakes up.
 
 mod call;
 mod serve;

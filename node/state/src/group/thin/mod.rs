@@ -6,6 +6,29 @@
 //! - `router`: a replica's recent updates for all gateways.
 //! - `page`: one message from a replica to a gateway.
 //! - `local`: the state on a node, which is either whole or thin.
+//!
+//! A thin gateway applies no entries. Every member keeps a routing table that says which gateways
+//! have connected sessions in each room. After each entry, the member splits the effects into one
+//! *update* per gateway that the entry concerns. The gateway uses its updates to keep a copy of
+//! each of its sessions, which its handlers read.
+//!
+//! - **Updates hold no payloads.** The member adds those from its log. Updates are retained for 10
+//!   seconds, or for the lease if that is longer. All groups share 1/32 of the memory limit for
+//!   them. Above that, the gateway that has the most updates loses its oldest ones.
+//! - **A gateway never skips an update.** If no member has its next update, the gateway starts
+//!   again without sessions. It closes its sockets in that group, and their clients resume. A
+//!   member that has restarted or installed a snapshot lacks the earlier updates.
+//! - **Marks replace the other entries.** A mark tells the gateway that no other entry up to a
+//!   position concerns it.
+//! - **A header carries the small parts of the state:** the settings, the feature level, the
+//!   gateways' addresses and the session counts. A new gateway receives only this header, and the
+//!   IDs of private rooms that version 0.1.0 created. Those IDs have no check value.
+//! - **Presence costs one query for all idle rooms.** A mark says when any session last changed.
+//!   The gateway then asks which rooms have changed, and reads only those. Members use the same
+//!   query. One waiting room runs it for its group, and wakes the rooms that have changed.
+//!
+//! Below feature level 8, every gateway holds the whole state. When the level reaches 8, a gateway
+//! without a Rust application discards the other nodes' sessions and keeps its clients.
 
 mod copies;
 mod journal;
