@@ -34,6 +34,7 @@ core:
   bootstrapExpect: null
   # With seeds: the nodes remove members whose pods were scaled away. They read their own StatefulSet
   # from the Kubernetes API for that. With false, an upgrade cannot lower `replicas`.
+  # While that API is unreachable, such nodes stay members, and a shutdown takes up to 5 s longer.
   leaveWhenScaledDown: true
   # all: the nodes serve clients. core: they do not. Empty: all without gateways, and core with them,
   # but a running release changes to core only when an upgrade finds the gateways ready.
@@ -97,6 +98,8 @@ gateway:
 
 # Server settings, named as in the configuration file but without a section
 # (docs/reference/configuration.md). Helm merges this map, and null removes a setting or a rule.
+# With --reuse-values, Helm can ignore null; use an empty string instead. These settings override
+# extraEnvFrom and a configuration file.
 #   strict: true              # recommended in production
 #   feature_level_max: 8      # keeps a rollback possible; see "Upgrading" in README.md
 #   retention_count: 2000000
@@ -107,6 +110,8 @@ settings: {}
 configCheck:
   # What a Job validates before each install, upgrade and rollback.
   # auto: the configuration, as far as its Secrets and files are available at that time.
+  # It checks only the policy if the image's tag is before 0.3.0. A digest, or a tag that is not a
+  # version, counts as such while `settings` is empty.
   # full: everything; all Secrets, ConfigMaps and volumes must already exist.
   # policy: only the policy file. none: nothing.
   scope: auto
@@ -176,7 +181,9 @@ api:
 tls:
   # Existing Secrets with tls.crt and tls.key, as cert-manager writes them. A port without a Secret
   # has no TLS. Nodes reload a changed Secret without a restart.
+  # With clientSecret, an Ingress must connect to the pods over HTTPS. `helm test` trusts its ca.crt.
   clientSecret: ""
+  # To run commands inside a pod, this Secret needs ca.crt, and its certificate the name localhost.
   apiSecret: ""
   # For connections between nodes; also needs ca.crt. Every certificate of that CA is accepted as a
   # cluster member, so use the CA for nothing else.
@@ -335,6 +342,7 @@ metrics:
     enabled: false
     labels: {}
   # A ConfigMap that Grafana's sidecar finds by its label. One dashboard shows all releases.
+  # It needs Grafana 10 or later.
   dashboard:
     enabled: false
     labels:
