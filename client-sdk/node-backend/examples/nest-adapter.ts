@@ -1,4 +1,4 @@
-// The WebSocket adapter for a NestJS application on Roomcast.
+// The WebSocket adapter for a NestJS application on Roomcast. It supports one Socket.IO server, with any namespaces.
 import { IoAdapter } from "@nestjs/platform-socket.io";
 import type { MessageMappingProperties } from "@nestjs/websockets";
 import { useRoomcast, type RoomcastHandle } from "@roomcast/backend";

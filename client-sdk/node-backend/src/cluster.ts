@@ -9,13 +9,28 @@ import { Emitter } from "./emitter.js";
 import type { NodesOptions } from "./nodes.js";
 
 export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOptions, ClusterAdapterOptions {
-  /** The Roomcast namespace through which the servers of one application communicate. */
+  /** The Roomcast namespace through which the servers of one application communicate. The default is `/socket.io-adapter`. */
   channel?: string | undefined;
 }
 
 /**
  * An adapter for servers that keep their own sockets: `io.adapter(createAdapter({ nodes }))`. All broadcasts go through
  * Roomcast's log, so all clients receive them in one order. With `connectionStateRecovery`, sessions outlive their server.
+ *
+ * - Emits, acknowledgements and disconnects wait for the earlier broadcasts to the same client. While the queue is full
+ *   (`queueBytesMax`), an emit or acknowledgement that would have to wait closes its client's connection. Retries under
+ *   overload can reorder events.
+ * - Events above `event_bytes_max` are sent in parts, if that setting is at least 256 KiB. A session above it goes to
+ *   `onError`, and so does an event that is circular or nested about 500 levels deep.
+ * - A session is saved when it starts, when its rooms change, and at least every 30 seconds. The sessions of a killed server
+ *   expire `maxDisconnectionDuration` after its first missing heartbeat.
+ * - A session that ended with `disconnect()` cannot be recovered. If its server has not reported a disconnect, recovery waits
+ *   one second for that report.
+ * - `fetchSockets` never rejects. It waits up to `heartbeatTimeout` for a killed server. After its `timeout` (30 seconds by
+ *   default), it returns the sockets found so far, and reports to `onError`.
+ * - `onAnyOutgoing` listeners can see an older offset than the client receives.
+ * - A starting server's clients wait until it has reached a node. In dynamic namespaces, this requires Socket.IO 4.8.
+ * - Early versions of Socket.IO 4.7 do not close adapters in `io.close()`. Call `adapter.close()` for each namespace.
  */
 export function createAdapter(options: AdapterOptions): typeof Adapter {
   const { channel = DEFAULT_CHANNEL, heartbeatInterval = 5000, heartbeatTimeout = 10_000 } = options;

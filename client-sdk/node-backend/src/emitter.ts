@@ -12,7 +12,10 @@ import { eventBytes, isEncodable } from "./sending.js";
 import { encode } from "./text.js";
 
 export interface EmitterOptions extends NodesOptions, BacklogOptions {
-  /** The `channel` of the application's adapter servers, or false if it has none. */
+  /**
+   * The `channel` of the application's adapter servers, or false if it has none. The emitter logs a copy of each operation
+   * there. If its token has the scope `read`, it makes no copies until an adapter server exists.
+   */
   channel?: string | false | undefined;
 }
 

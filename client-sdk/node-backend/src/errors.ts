@@ -18,7 +18,10 @@ export class RoomcastError extends Error {
 }
 
 export interface ErrorOptions {
-  /** Receives each operation that was not carried out. By default, each one is a process warning. */
+  /**
+   * Receives each operation that was not carried out. By default, each one is a process warning. With `useRoomcast`, the error
+   * of a socket's own operation is also that socket's `error` event, and the error of an engine middleware is the `cause`.
+   */
   onError?: ((error: RoomcastError) => void) | undefined;
 }
 

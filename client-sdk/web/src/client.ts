@@ -53,7 +53,10 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
   /** Keeps Vue from wrapping the client in a proxy, which would lack the private fields. */
   readonly [Symbol.toStringTag] = "Client";
 
-  /** Joins the rooms, and calls a handler for each of their events. */
+  /**
+   * Joins the rooms, and calls a handler for each of their events. An event for several of the rooms arrives once.
+   * Subscriptions can overlap, and each receives all of its events.
+   */
   subscribe(rooms: Rooms, options: SubscribeOptions<Events, Data>): Subscription<Events, Data> {
     const { onEvent, onGap, onError, last = 0 } = options;
     if (typeof onEvent !== "function" || typeof onGap !== "function") throw new RoomcastError("invalid", "subscribe needs onEvent and onGap");
@@ -85,8 +88,9 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
   }
 
   /**
-   * Publishes an event once, also across reconnects, and resolves after it is durable. The events for one room keep their order.
-   * After `unknown_outcome` or an abort, the event may exist. After any other error, it does not.
+   * Publishes an event once, also across reconnects, and resolves after it is durable. The events for one room keep their
+   * order. After `unknown_outcome` or an abort, the event may exist. After any other error, it does not. Data with binary
+   * values is not copied, so leave it unchanged until the call ends.
    */
   async publish<Name extends keyof Events & string>(
     rooms: Rooms,

@@ -57,7 +57,10 @@ export interface PositionStorage {
 }
 
 export interface ClientOptions<Events = AnyEvents, Data = unknown> {
-  /** Returns a JWT, or `null` if the user gets none. The client calls it again if it fails. */
+  /**
+   * Returns a JWT, or `null` if the user gets none. The client calls it again if it fails. A call also fails if it takes 15
+   * seconds, or returns a value that is not a JWT. After three expired or revoked tokens in a row, the client gives up.
+   */
   getToken?: (request: TokenRequest) => string | null | undefined | PromiseLike<string | null | undefined>;
   /** Selects rooms that always get a room token. Other rooms get one only if the policy forbids the join. */
   needsRoomToken?: (room: string) => boolean;
@@ -69,13 +72,22 @@ export interface ClientOptions<Events = AnyEvents, Data = unknown> {
   onEvent?: (event: RoomEvent<Events, Data>) => unknown;
   /** Receives the errors that have no other receiver. The default is `console.error`. */
   onError?: (error: RoomcastError) => unknown;
-  /** Holds the positions of `persist`. The default is `localStorage`. */
+  /**
+   * Holds the positions of `persist`. The default is `localStorage`, with which a new page continues after the tab that is
+   * furthest ahead. With `sessionStorage`, each tab has its own position.
+   */
   storage?: PositionStorage;
   /** The owner of the stored positions. The default is the token's `sub`, or `auth.identity`. */
   user?: string;
-  /** The time for `publish`, `call` and `loadOlder` with their retries, in milliseconds. The default is 30,000. */
+  /**
+   * The time for `publish`, `call` and `loadOlder` with their retries, in milliseconds. The default is 30,000. Keep it below
+   * the cluster's `key_window`.
+   */
   timeout?: number;
-  /** Options for `socket.io-client`, such as `path`, `query`, `transports` and `reconnectionDelay`. */
+  /**
+   * Options for `socket.io-client`, such as `path`, `query`, `transports` and `reconnectionDelay`. By default, the delay
+   * between reconnects is up to 0.5 seconds, and doubles to 5 seconds.
+   */
   socket?: Partial<Omit<ManagerOptions, "autoConnect" | "forceNew" | "multiplex" | "reconnection" | "reconnectionAttempts" | "randomizationFactor">>;
 }
 
@@ -99,7 +111,10 @@ export interface SubscribeOptions<Events = AnyEvents, Data = unknown> {
   onError?: (error: RoomcastError) => unknown;
   /** Starts with this many earlier events, counted over all rooms. A stored position takes precedence. */
   last?: number;
-  /** Stores the position under this name, so that a later page continues after the last handled event. */
+  /**
+   * Stores the position under this name, so that a later page continues after the last handled event. There is one position for
+   * each URL, user, name and set of rooms.
+   */
   persist?: string;
 }
 
@@ -113,17 +128,20 @@ export interface Page<Events = AnyEvents, Data = unknown> {
 }
 
 export interface Subscription<Events = AnyEvents, Data = unknown> {
-  /** Resolves after the rooms are joined and the earlier events are handled. */
+  /** Resolves after the rooms are joined and the earlier events are handled. Do not await it in a handler. */
   readonly ready: Promise<void>;
-  /** Returns the events before the oldest one that the subscription has provided so far. The default count is 50. */
+  /**
+   * Returns the events before the oldest one that the subscription has provided so far. The default count is 50. It waits for
+   * `ready`, so do not await it in a handler.
+   */
   readonly loadOlder: (count?: number) => Promise<Page<Events, Data>>;
   readonly unsubscribe: () => void;
 }
 
 export interface PublishOptions {
-  /** The idempotency key. The default is a random one. */
+  /** The idempotency key. The default is a random one. A key is valid for the cluster's `key_window`. */
   key?: string;
-  /** The members of these rooms do not receive the event. */
+  /** The members of these rooms do not receive the event. The publisher still gets it from the history. */
   except?: readonly string[];
   /** Stops the retries. An attempt that was already sent may still succeed. */
   signal?: AbortSignal;
@@ -147,7 +165,10 @@ export interface RoomOptions {
 export interface RoomState<Events = AnyEvents, Data = unknown> {
   /** Consecutive events, oldest first. After a gap, the list is loaded again. */
   readonly events: readonly RoomEvent<Events, Data>[];
-  /** Each sender's newest signal of each name, for three seconds or until that sender's next stored event. */
+  /**
+   * Each sender's newest signal of each name, for three seconds or until that sender's next stored event. The list has at most
+   * 100 signals. Telling senders apart needs the permission `sender`.
+   */
   readonly signals: readonly RoomEvent<Events, Data>[];
   /** Whether the list is loaded. */
   readonly ready: boolean;

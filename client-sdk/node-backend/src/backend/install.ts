@@ -31,11 +31,26 @@ export interface RoomcastBackend extends Roomcast {
 
 /** What `useRoomcast` returns. Unlike its base types, this type can gain members. */
 export interface RoomcastHandle extends RoomcastBackend {
-  /** Makes a closing server wait for work that is not an `async` listener. Returns the work's outcome. */
+  /**
+   * Makes a closing server wait for work that is not an `async` listener. Returns the work's outcome. Use it also for a
+   * listener's work that takes more than 30 seconds.
+   */
   waitUntil: <T>(work: PromiseLike<T>) => Promise<T>;
 }
 
-/** Lets the clients of a Socket.IO server connect to Roomcast, while its handlers run in this process. */
+/**
+ * Lets the clients of a Socket.IO server connect to Roomcast, while its handlers run in this process.
+ *
+ * Closing the last attached HTTP server stops the process gracefully, and that server's callback waits for the stop. Until
+ * `io.close()`, the process can still broadcast, and it gets clients again if the server listens again. Await `flush()` or
+ * `io.close()` before `process.exit`. After `io.close()`, only `io.attach` restarts a server.
+ *
+ * If a client's node dies, the old socket gets its `disconnect` before the new socket gets its `connection`. New clients wait
+ * for that, usually for two seconds. If the process's node fails, the other nodes keep its sockets for six seconds.
+ *
+ * Below feature level 5, a client has 50 seconds to acknowledge, and a process has 16 streams of 64 namespaces. Clients that
+ * were admitted before a late `listen()` are then disconnected, and do not reconnect.
+ */
 export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandle {
   checkServer(io, options);
   if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");

@@ -11,14 +11,27 @@ import type { Uplink } from "./uplink.js";
 export interface RoomcastOptions extends NodesOptions, BridgeOptions {
   /** With `bridge`: the `channel` of the adapter servers. */
   channel?: string | undefined;
-  /** The name that operators see in the nodes' status, logs and metrics. Keep it the same across restarts. */
+  /**
+   * The name that operators see in the nodes' status, logs and metrics. Keep it the same across restarts. The default is
+   * `socket.io`.
+   */
   name?: string | undefined;
   /**
-   * Whether sockets stay connected after their process has exited. Use it only if the application keeps all of a socket's
-   * state in `socket.data`. By default, the clients reconnect.
+   * Whether sockets stay connected after their process has exited. Use it only if the application keeps all of a socket's state
+   * in `socket.data`. By default, the clients reconnect.
+   *
+   * What the old `disconnect` handler and the new `connection` handler emit in their first second is dropped. Work that a
+   * `connection` handler starts without `await` can serve other clients too, so it loses only what it emits through that
+   * socket. Its `io.emit` is delivered, and so is every emit of a `setInterval` callback. Check `socket.recovered` to skip such
+   * an emit.
+   *
+   * `io.close()` does not wait for these `disconnect` handlers. New events wait on the nodes until the old process has closed.
    */
   adopt?: boolean | undefined;
-  /** The nodes' client address, such as `http://127.0.0.1:3000`. The application's HTTP server then proxies clients to it. */
+  /**
+   * The nodes' client address, such as `http://127.0.0.1:3000`. The application's HTTP server then proxies clients to it. The
+   * proxied connections close when the process exits.
+   */
   clients?: string | undefined;
   /** Namespace patterns to serve in addition to those of `io.of`, such as `/game-*`. */
   namespaces?: readonly string[] | undefined;
@@ -27,7 +40,10 @@ export interface RoomcastOptions extends NodesOptions, BridgeOptions {
    * clients at once. By default, it waits for a limited time (README.md, "Starting").
    */
   waitForListen?: boolean | undefined;
-  /** How long a closing server waits for its handlers after its last event. The default is 10,000. */
+  /**
+   * How long a closing server waits for its handlers after its last event. The default is 10,000. Unfinished work is then
+   * reported to `onError`. Busy handlers and slow clients can add up to 12 seconds to this time.
+   */
   gracePeriodMs?: number | undefined;
 }
 

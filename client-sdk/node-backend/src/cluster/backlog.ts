@@ -2,7 +2,10 @@ import { report, RoomcastError, type ErrorOptions } from "../errors.js";
 import type { Caller } from "./caller.js";
 
 export interface BacklogOptions extends ErrorOptions {
-  /** How much may wait for an unavailable cluster before further events are rejected. The default is 64 MiB. */
+  /**
+   * How much may wait for an unavailable cluster before further events are rejected. The default is 64 MiB. Joins, leaves and
+   * disconnects are always queued.
+   */
   queueBytesMax?: number | undefined;
 }
 

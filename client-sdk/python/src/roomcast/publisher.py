@@ -78,7 +78,16 @@ class _Base(Generic[_Channel]):
         timeout: float = 30,
         attempt_timeout: float = 5,
     ) -> None:
-        """Connects at the first publish. `timeout` must be shorter than the cluster's `key_window`."""
+        """Connects at the first publish. `timeout` must be shorter than the cluster's `key_window`.
+
+        - `token`: an API token, or a function that returns one. The default is the first token in the file
+          that `ROOMCAST_API_TOKEN_FILE` names.
+        - `timeout`: the seconds for all attempts. If the retry time of an overloaded node would exceed it,
+          `publish` raises the error, with `retry_after`.
+        - `attempt_timeout`: the seconds to wait for one node.
+
+        To publish to the whole namespace, pass `roomcast.ALL` as the rooms.
+        """
         self._endpoints = Endpoints(nodes, token, tls)
         self._namespace = _checks.namespace(namespace)
         self._timeout = _checks.positive("timeout", timeout)
@@ -123,7 +132,10 @@ class _Base(Generic[_Channel]):
 
 
 class Publisher(_Base[grpc.Channel]):
-    """A blocking publisher. Threads and greenlets can share it, and it can be created before a fork."""
+    """A blocking publisher. Threads and greenlets can share it, and it can be created before a fork.
+
+    Under gevent or eventlet, up to 20 publishes run at a time, and `Tls()` uses the system's CAs.
+    """
 
     def publish(
         self,

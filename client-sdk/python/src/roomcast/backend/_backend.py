@@ -29,6 +29,13 @@ class Backend:
     The method `on_NAME(call, socket, *args)` handles the event NAME, and returns its acknowledgement.
     Every method that the backend calls may be a plain function or a coroutine function.
     Clients see the text of `Refused`. Any other exception is only logged.
+
+    `@on("NAME")` marks any method as a handler. With `@on("*")`, a method `(call, socket, name, *args)`
+    handles all other events. An event with the wrong number of arguments fails with `invalid`. An
+    acknowledgement or an operation above 8 MiB fails with `too_large`.
+
+    After a change of node, a socket's next handler waits up to 20 seconds for its previous one, and
+    operations wait up to 30 seconds for the new stream.
     """
 
     namespace = "/"
@@ -49,16 +56,23 @@ class Backend:
     def admit(self, *args: Any, **kwargs: Any) -> str | Awaitable[str | None] | None:
         """Override it as `admit(self, auth)` or `admit(self, auth, handshake)`; see `Handshake`.
 
-        Returns the client's identity, or None to keep that of its token. Raises `Refused` to reject the
-        client. After any other exception, the client retries.
+        Returns the client's identity, or None to keep that of its token. Raises `Refused` or returns False
+        to reject the client. After any other exception, the client retries.
         """
         raise NotImplementedError("a backend must override admit()")
 
     async def connected(self, call: int, socket: api.RemoteSocket) -> None:
-        """Called whenever a socket is bound to this backend, so possibly several times per socket."""
+        """Called whenever a socket is bound to this backend, so possibly several times per socket.
+
+        Your own `Refused` disconnects the client permanently. After any other exception, it reconnects. The
+        socket stays connected if this raises after `backend_call_timeout`, so check access in `admit`.
+        """
 
     def disconnected(self, socket: str) -> Awaitable[None] | None:
-        """Called when a socket disconnects, and when its session expires."""
+        """Called when a socket disconnects, and when its session expires.
+
+        It is also called if `connected` has failed, and can repeat an ID.
+        """
 
     async def join(
         self, call: int, rooms: str | Iterable[str], *, after: str | _Default | None = _Default.ABSENT
@@ -120,7 +134,11 @@ class Backend:
             await self.operate(call, disconnect={})
 
     async def operate(self, call: int, **what: Any) -> str:
-        """Runs an `Operation` of backend.proto for the call's socket, and returns its offset."""
+        """Runs an `Operation` of backend.proto for the call's socket, and returns its offset.
+
+        If the call's stream ends, an emit that was in transit raises `unknown_outcome`, and `acknowledge`
+        or an emit with a key raises `unavailable`.
+        """
         return (await self.__operations.run(protocol.Operation(call=call, **adopt(what)))).offset
 
     async def run(

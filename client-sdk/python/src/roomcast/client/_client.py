@@ -28,7 +28,25 @@ _Handler = TypeVar("_Handler", bound=Callable[[Event], object])
 class Client:
     """A client of one namespace. `async with` connects it, and can be used once.
 
-    Every callback may be a plain function or a coroutine function. README.md describes the options.
+    Every callback may be a plain function or a coroutine function.
+
+    - `urls`: one URL, or a list of nodes. `namespace` and `path` are as in Socket.IO.
+    - `on_gap`: receives each `Gap`, in order with the handlers.
+    - `rooms`: the rooms that `async with` joins. It raises the errors of `join`.
+    - `token`: a JWT, or a function that is called for each connect and before the token expires.
+    - `room_token`: a function that returns a room's token or None. Call `join` again to renew the token.
+      After a lost session, such rooms are replayed one after the other.
+    - `auth`, `headers`, `ssl_context`: further fields of `auth`, HTTP headers, and the TLS settings.
+    - `store`: keeps the position across restarts. Its speed limits the rate of events.
+    - `subscriber`: the name of a durable subscriber.
+    - `timeout`: the seconds for the first connect, and for a request with its retries. Reconnects have no
+      limit.
+    - `queue_bytes_max`: the limit for unhandled events. The client discards further events, and resumes
+      when the handlers have caught up. Events that are not stored are then lost.
+
+    A reconnect with another identity starts a new session and reports a gap. Pending requests then fail
+    with `user_changed`, or with `unknown_outcome` if the server may have received them. After a restore
+    from a backup, the client repeats its joins and its latest leaves.
     """
 
     def __init__(
@@ -86,7 +104,10 @@ class Client:
         return frozenset(self._inbox.received.rooms)
 
     def on(self, event: str) -> Callable[[_Handler], _Handler]:
-        """Registers the event's handler. `*` handles all events that have no other handler."""
+        """Registers the event's handler. `*` handles all events that have no other handler.
+
+        Register it before the client starts. Its result is the acknowledgement, if the server requests one.
+        """
 
         def register(handler: _Handler) -> _Handler:
             if self._task:

@@ -47,6 +47,13 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         """Connects at the first use. The arguments from `channel` to `json` are those of `RedisManager`.
 
         After attempts have failed for `timeout` seconds, callers stop waiting for the cluster.
+
+        `nodes` has the `HOST:PORT` of API ports. A load balancer must forward TCP or HTTP/1.1, and proxy
+        variables are ignored. `token` and `tls` are those of `Publisher`. A rejected token or a closed
+        namespace counts as an outage, and the token is read again for each attempt.
+
+        Each server process holds one `follow` stream. A node allows 256 streams per channel, or 48 for a
+        token that is limited to the channel's namespace.
         """
         if not re.fullmatch(r"[\w.:/#@-]{1,100}", channel, re.ASCII):
             raise ValueError(f"channel is {channel!r}; expected 1 to 100 letters, digits or any of _.:/#@-")
