@@ -20,3 +20,29 @@ practice_history() {
 }
 # practice_status NODE CONDITION: waits until the node's status meets the jq condition.
 practice_status() { eventually practice_matches "$1" status "$2"; }
+
+### retain-events
+export ROOMCAST_RETENTION_MIN=30m # the assertions read old events, however slow the machine is
+
+### members
+practice_publish 1 before
+
+### adding-a-node
+practice_history 4 before
+practice_status 1 '[.nodes[] | [.id, .votes]] == [[1, true], [2, true], [3, true], [4, false]]'
+
+### removing-a-node
+wait "$(cat node4.pid)"
+for n in 1 2 3; do practice_status $n '[.nodes[] | [.id, .votes]] == [[1, true], [2, true], [3, true]]'; done
+
+### changing-an-address
+for n in 1 3; do practice_status $n '.nodes[] | select(.id == 2) | .up and .address == "127.0.0.1:5012"'; done
+practice_publish 1 after
+practice_history 2 "before after"
+
+### gateways
+practice_status 1 '(.gateways | length == 1) and (.nodes | length == 3)'
+roomcast check --url http://127.0.0.1:3005 --namespace /lobby
+stop 5
+wait "$(cat node5.pid)"
+practice_status 1 '.gateways == []'

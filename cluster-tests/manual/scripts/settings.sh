@@ -1,5 +1,12 @@
 # Hidden set-up and assertions for docs/guides/settings.md.
 
+### start
+for n in 1 2 3; do eventually jq -e '.proposed.retention == "30m"' data$n/settings.json; done
+
+### changing-settings
+for n in 1 2 3; do practice_status $n '.settings[] | select(.key == "retention") | .value == "1h"'; done
+eventually practice_matches 1 problems 'all(.problems[]; .name != "SettingsDiffer")'
+
 ### warnings-and-strict-mode
 fails roomcast config check --config node1.toml --retention-by-room '/#inbox:{sub}=7d' 2> rejected
 grep -q 'strict is on' rejected

@@ -1,4 +1,7 @@
-# Hidden set-up and assertions for docs/guides/tls.md.
+# Hidden set-up and assertions for docs/guides/networking.md.
+
+### tls
+practice_publish 1 plain
 
 ### client-port-and-api
 export CURL_CA_BUNDLE=$PWD/ca.crt PRACTICE_SCHEME=https
@@ -7,6 +10,10 @@ for n in 1 2 3; do
   fails curl -sf 127.0.0.1:400$n/v1/status
   practice_history $n plain
 done
+
+### optional-peer-tls
+peer_request() { curl -s -o /dev/null --http2-prior-knowledge "$@"; }
+for n in 1 2 3; do eventually peer_request http://127.0.0.1:500$n/; done
 
 ### peer-port
 for n in 1 2 3; do
