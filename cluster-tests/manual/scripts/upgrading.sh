@@ -1,9 +1,19 @@
 # Hidden set-up and assertions for docs/guides/upgrading.md.
 
+### set-up
+export ROOMCAST_RETENTION_MIN=30m # the assertions read old events, however slow the machine is
+
+### rolling-restart
+for n in 1 2 3; do practice_history $n before; done
+
 ### upgrading
 mkdir old new
 ln -s "${RELEASED_BIN:?must name the binary of the last release}" old/roomcast
 ln -s "$(command -v roomcast)" new/roomcast
+
+### old-cluster
+for n in 1 2 3; do practice_status $n '.version == "0.2.0"'; done
+practice_publish 1 old
 
 ### upgrading-2
 practice_publish 1 new
