@@ -29,12 +29,12 @@ const { values: options } = parseArgs({
 const WIDE = { width: 1060, height: 720 };
 const NARROW = { width: 380, height: 720 };
 const TALK = [
-  [0, "Morning! Which node did the balancer give you?"],
+  [0, "Morning! Which node are you on?"],
   [1, "Not yours. There is no sticky session."],
-  [0, "And if somebody kills it?"],
+  [0, "What if your node is killed?"],
   [1, "Try me. I will not miss a line."],
 ];
-const WHILE_AWAY = ["kill -9. Are you there?", "No? I go on talking.", "One more, to be sure."];
+const WHILE_AWAY = ["kill -9. Are you there?", "No? I will keep writing.", "One more, to be sure."];
 const AFTER = [1, "Back, with the same session. I got all three."];
 
 async function sees(window, line) {

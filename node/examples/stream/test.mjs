@@ -25,7 +25,7 @@ const { values: options } = parseArgs({
 
 const file = (name) => fileURLToPath(new URL(name, import.meta.url));
 const TEXT = readFileSync(file("answer.txt"), "utf8").trim().split(/\s+/).join(" ");
-const FAULTLESS = "0 missed · 0 doubled";
+const FAULTLESS = "0 missed · 0 duplicated";
 const START_MS = 60000;
 const ANSWER_MS = 90000;
 const SIZE = { width: 640, height: 620 };

@@ -61,7 +61,7 @@ function showSource(name) {
 
 function showCount() {
   at("word").textContent = last;
-  at("faults").textContent = `${missed} missed · ${doubled} doubled`;
+  at("faults").textContent = `${missed} missed · ${doubled} duplicated`;
 }
 
 socket.on("connect", async () => {
