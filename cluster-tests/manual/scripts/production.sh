@@ -1,6 +1,23 @@
 # Hidden set-up and assertions for docs/guides/production.md.
 
-### smoke-test
+### tutorial-files
+PYTHONPATH=$REPOSITORY/cluster-tests/manual python3 - <<'END'
+from pathlib import Path
+from page import ROOT, parts
+
+for step in parts(ROOT / "docs/start/tutorial.md")[0]:
+    if step.kind == "file":
+        Path(step.argument).parent.mkdir(exist_ok=True)
+        Path(step.argument).write_text(step.text)
+END
+cp ../node_modules/{socket.io-client/dist/socket.io,@roomcast/client/dist/roomcast}.min.js public/
+
+### call-the-api
+# Each customer sees only its own messages.
+shows ada "$acme, (server): Welcome"
+post publish '{"namespace":"/org-globex","rooms":["chat:general"],"event":"chat","args":[{"text":"last"}],"key":"last"}'
+shows grace "$globex, (server): last"
+
 api() { curl -s -o /dev/null -w '%{http_code}' --cacert ca/service.crt "https://127.0.0.11:4000$1" "${@:2}"; }
 test "$(api /metrics)" = 401
 test "$(api /metrics -H "authorization: Bearer $(cat secrets/prometheus-token)")" = 200
@@ -21,13 +38,14 @@ echo '"chat:${org}" = "join"' >> node3/policy.toml
 await_text 'strict is on' node3.log
 
 # A token without the audience is rejected.
-roomcast token --secret-file secrets/jwt-secret --sub u42 > no-audience
-SSL_CERT_FILE=ca/service.crt fails roomcast check --url https://localhost:3443 --client-token-file no-audience 2> rejected
+roomcast token --secret-file secrets/jwt-secret --sub u42 --claim org=acme > secrets/check-token
+fails check /org-acme 2> rejected
 grep -q audience rejected
 
-# The policy alone is enough for the check.
-roomcast token --secret-file secrets/jwt-secret --aud rooms.acme.example --sub u42 > plain
-SSL_CERT_FILE=ca/service.crt roomcast check --url https://localhost:3443 --client-token-file plain
+# A token without a customer is rejected.
+roomcast token --secret-file secrets/jwt-secret --aud rooms.acme.example --sub u42 > secrets/check-token
+fails check /org-acme 2> rejected
+grep -q 'does not admit this client' rejected
 
 # The nodes see the client's address, not that of HAProxy or the one that the client claims.
 polling="https://localhost:3443/socket.io/?EIO=4&transport=polling"
@@ -35,14 +53,3 @@ client() { curl -4 -sSf --cacert ca/service.crt --interface 127.0.0.99 -H 'x-for
 eventually client -D headers -H 'origin: https://app.acme.example' "$polling"
 grep -qi '^access-control-allow-origin: https://app.acme.example' headers
 eventually grep -q 'session opened.*remote=127.0.0.99:' node1.log node2.log node3.log
-
-### smoke-test-2
-cat > page.mjs <<END
-import { readFileSync } from "node:fs";
-import { io } from "socket.io-client";
-const getToken = async () => readFileSync("plain", "utf8").trim();
-$(sed 's|https://rooms.acme.example|https://localhost:3443|' client.mjs)
-const { events } = await socket.emitWithAck("history", "user:u42", { last: 1 });
-process.exit(events[0]?.args[0] === "Welcome" ? 0 : 1);
-END
-NODE_EXTRA_CA_CERTS=ca/service.crt eventually timeout 30 node page.mjs
