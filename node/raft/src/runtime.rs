@@ -2,6 +2,10 @@
 //!
 //! A group's core, replication and heartbeats thus share one task. On a follower, the task that
 //! reads an append stream shares that of its connection.
+//!
+//! - `watch`: a cheaper watch channel than tokio's.
+
+mod watch;
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -9,9 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft::{AsyncRuntime, OptionalSend};
-use openraft_rt_tokio::{
-    TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch,
-};
+use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 use roomcast_platform::strand::Strand;
 use tokio::sync::oneshot;
 
@@ -36,7 +38,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
     type Mpsc = TokioMpsc;
-    type Watch = TokioWatch;
+    type Watch = watch::Watch;
     type Oneshot = TokioOneshot;
     type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
 
