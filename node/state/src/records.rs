@@ -50,6 +50,27 @@ pub struct LifecycleRecord {
     pub data: Bytes,
 }
 
+/// The fields of the previous record. Most records repeat some, which saves lookups in a snapshot's
+/// tables.
+#[derive(Default)]
+struct Previous<'a> {
+    namespace: Numbered<&'a str>,
+    identity: Numbered<&'a str>,
+    name: Numbered<&'a str>,
+    data: Numbered<&'a [u8]>,
+}
+
+#[derive(Default)]
+struct Numbered<T>(Option<(T, usize)>);
+
+impl<T: Copy + PartialEq> Numbered<T> {
+    /// Returns the number of `value`. Calls `find` only if the previous value was different.
+    fn number(&mut self, value: T, find: impl FnOnce(T) -> usize) -> usize {
+        self.0.take_if(|(previous, _)| *previous != value);
+        self.0.get_or_insert_with(|| (value, find(value))).1
+    }
+}
+
 /// What happened to a session.
 ///
 /// Each session has one `Connected`, and one `Disconnected` or `Expired`. Each membership, except
@@ -283,11 +304,18 @@ impl Records {
     pub(super) fn write(&self, out: &mut Writer) {
         let mut texts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut data: BTreeMap<&[u8], usize> = BTreeMap::new();
+        let mut previous = Previous::default();
         for CompactRecord { kind, info, .. } in &self.retained {
-            texts.insert(&info.namespace, 0);
-            texts.extend(info.identity.as_deref().map(|identity| (identity, 0)));
-            texts.extend(kind.name().map(|name| (name, 0)));
-            data.insert(&info.data, 0);
+            let mut add = |text| *texts.entry(text).or_default();
+            previous.namespace.number(&*info.namespace, &mut add);
+            if let Some(identity) = &info.identity {
+                previous.identity.number(identity, &mut add);
+            }
+            if let Some(name) = kind.name() {
+                previous.name.number(name, &mut add);
+            }
+            let add = |bytes| *data.entry(bytes).or_default();
+            previous.data.number(&*info.data, add);
         }
         out.count(texts.len());
         for (number, (text, slot)) in texts.iter_mut().enumerate() {
@@ -302,6 +330,7 @@ impl Records {
         out.int(self.dropped);
         out.position(self.complete_after);
         out.count(self.retained.len());
+        let (mut previous, find) = (Previous::default(), |text: &str| texts[text]);
         for record in &self.retained {
             let CompactRecord {
                 position,
@@ -319,14 +348,14 @@ impl Records {
             out.position(*position);
             out.int(*at_us);
             out.raw(&socket.0);
-            out.count(texts[&**namespace]);
+            out.count(previous.namespace.number(namespace, find));
             out.option(identity.as_deref(), |out, identity| {
-                out.count(texts[identity]);
+                out.count(previous.identity.number(identity, find));
             });
-            out.count(data[&**bytes]);
+            out.count(previous.data.number(bytes, |bytes| data[bytes]));
             out.byte(kind.number());
             if let Some(name) = kind.name() {
-                out.count(texts[name]);
+                out.count(previous.name.number(name, find));
             }
         }
     }

@@ -248,9 +248,10 @@ impl GroupState {
             .iter()
             .for_each(|(name, record)| write_key(out, name, record));
         out.count(namespace.rooms.len());
-        let mut numbers: BTreeMap<&str, usize> = BTreeMap::new();
-        for (number, (name, room)) in namespace.rooms.iter().enumerate() {
-            numbers.insert(name, number);
+        // Collecting sorted names takes linear time.
+        let names = namespace.rooms.iter().map(|(name, _)| &**name);
+        let numbers: BTreeMap<&str, usize> = names.zip(0..).collect();
+        for (name, room) in namespace.rooms.iter() {
             out.text(name);
             out.position(room.track.last_dropped);
             out.flag(room.private);
