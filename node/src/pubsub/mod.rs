@@ -126,7 +126,8 @@ impl Pubsub {
         if self.ignores_declared_identity {
             return Ok(Admission::default());
         }
-        let identity = spelling::name(&request.auth["identity"]).unwrap_or_default();
+        let identity = request.auth.get("identity");
+        let identity = identity.and_then(|it| spelling::name(it).ok()?);
         let data = request.auth.get("data").cloned();
         let long_identity = identity
             .as_ref()

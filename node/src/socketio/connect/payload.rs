@@ -124,7 +124,7 @@ impl ConnectPayload {
         };
         Self {
             meta: read_switch("meta", &auth, handshake).contains(&Some(true)),
-            named_rooms: auth.remove("roomcast:join").filter(|it| !it.is_null()),
+            named_rooms: Some(optional(auth.remove("roomcast:join"))).filter(|it| !it.is_null()),
             auth: Value::Object(auth),
             previous,
             preference,
@@ -200,6 +200,13 @@ mod tests {
 
     fn previous(auth: &str) -> Option<PreviousSession> {
         read(auth, &[]).previous
+    }
+
+    #[test]
+    fn an_empty_string_or_null_names_no_rooms() {
+        let named = |value| read(&format!(r#"{{"roomcast:join":{value}}}"#), &[]).named_rooms;
+        assert_eq!([r#""""#, "null"].map(named), [None, None]);
+        assert_eq!(named(r#""lobby""#), Some(json!("lobby")));
     }
 
     #[test]
