@@ -208,7 +208,7 @@ clients:
   # ["https://acme.eu.auth0.com/"], and the audience that the tokens must have.
   issuers: []
   audience: ""
-  # Key set URLs that replace OpenID discovery: {"ISSUER": "URL"} (docs/guides/identity-providers.md).
+  # Key set URLs that replace OpenID discovery: {"ISSUER": "URL"} (docs/guides/permissions.md).
   jwksUrls: {}
   # The claim that identifies a user. Empty: sub.
   identityClaim: ""

@@ -18,6 +18,8 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 HOME = ROOT / "README.md"
 INDEX = ROOT / "docs/README.md"
+# A page with this title only forwards the links that a release prints.
+MOVED = "# This page has moved"
 
 IMAGES = {".png", ".svg"}
 # The front matter of a page that is in neither the navigation nor the search index.
@@ -100,11 +102,10 @@ def stage(folder: Path) -> list[str]:
     navigation = {"": {INDEX: "All pages"}, **sections()}
     listed = {HOME}.union(*navigation.values())
     manual = sorted(INDEX.parent.rglob("*.md"))
-    # The pages at the top of docs/ only forward old links.
     problems = [
         f"{page.relative_to(ROOT)} is missing from docs/README.md"
         for page in manual
-        if page not in listed and page.parent != INDEX.parent
+        if page not in listed and not page.read_text("utf-8").startswith(MOVED)
     ]
     pending = [HOME, *manual]
 

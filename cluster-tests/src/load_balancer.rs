@@ -1,5 +1,5 @@
 //! Runs HAProxy and nginx in front of the nodes, configured as in
-//! docs/guides/load-balancer.md, "Load balancer".
+//! docs/guides/networking.md, "Load balancer".
 
 use std::fs;
 use std::io;
@@ -48,7 +48,7 @@ impl Program {
 
     /// The program's configuration from the manual, completed to a whole file.
     fn configuration(self) -> io::Result<String> {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/load-balancer.md");
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/networking.md");
         let page = fs::read_to_string(page)?;
         let mark = match self {
             Self::Haproxy => "\nbackend roomcast\n",

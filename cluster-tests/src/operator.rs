@@ -1,5 +1,5 @@
 //! An operator who changes the members of a cluster as
-//! docs/guides/members.md, "Adding and removing nodes" says. Only
+//! docs/guides/cluster.md, "Members" says. Only
 //! `/readyz` and the exit code of a command tell the operator that a step is finished.
 //!
 //! Processes are named by their index in the [`Cluster`]. An index is a set of ports and a data

@@ -1,4 +1,4 @@
-//! A room's member list, built from pages and diffs (docs/guides/presence.md). Does no I/O.
+//! A room's member list, built from pages and diffs (docs/reference/events.md). Does no I/O.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-// The client's side of docs/guides/presence.md.
+// The client's side of docs/reference/events.md.
 
 import type { RoomcastError } from "./errors.js";
 import { Membership, type Memberships } from "./membership.js";

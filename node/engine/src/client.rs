@@ -3,7 +3,7 @@
 //! The library decides whether events may carry an offset. Only the JavaScript client and
 //! `roomcast-client` use the offset to recover. It is an unexpected argument for Python handlers,
 //! and it turns values into lists in Flutter. Detection runs once, during the handshake.
-//! `docs/reference/client-detection.md` lists the rules.
+//! `docs/guides/clients.md` lists the rules.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,5 +1,5 @@
 //! Tests how the namespace and the client determine whether a socket gets a `pid` and offsets
-//! (docs/reference/client-detection.md, "Offsets").
+//! (docs/guides/clients.md, "Offsets").
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Copies of all disks (docs/guides/backup.md, "Copies of disks").
+//! Copies of all disks (docs/guides/disks.md, "Copies of disks").
 
 use std::fs::File;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Lost disks, copies and replacements (docs/guides/lost-disks.md).
+//! Lost disks, copies and replacements (docs/guides/disks.md).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

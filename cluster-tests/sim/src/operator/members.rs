@@ -1,4 +1,4 @@
-//! Adding, removing and moving nodes (docs/guides/members.md).
+//! Adding, removing and moving nodes (docs/guides/cluster.md).
 
 use std::net::IpAddr;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Backup, restore and recovery (docs/guides/backup.md and lost-disks.md).
+//! Backup, restore and recovery (docs/guides/disks.md).
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A client that watches the room `r` as docs/guides/presence.md describes, and checks every rule.
+//! A client that watches the room `r` as docs/reference/events.md describes, and checks every rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

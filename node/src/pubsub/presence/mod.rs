@@ -6,7 +6,7 @@
 //! - `quota`: the limits on subscriptions.
 //! - `diff`: the net change between two log positions.
 //!
-//! `docs/guides/presence.md` describes the protocol. Diffs are not logged, so a client that does
+//! `docs/reference/events.md` describes the protocol. Diffs are not logged, so a client that does
 //! not read may lose some. It detects the gap from the offsets and subscribes again. A subscription
 //! ends with the socket's connection.
 //!

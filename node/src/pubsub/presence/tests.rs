@@ -31,7 +31,7 @@ async fn client(node: &Node, name: &str, room: Option<&str>) -> Wire {
     wire
 }
 
-/// A client's view of the room `r`, maintained as `docs/guides/presence.md` describes.
+/// A client's view of the room `r`, maintained as `docs/reference/events.md` describes.
 #[derive(Debug, Default)]
 struct Kept {
     offset: Value,

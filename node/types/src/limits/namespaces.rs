@@ -1,5 +1,5 @@
 //! The limits that the namespaces of a node have in common
-//! (docs/guides/rate-limits.md, "Limits that namespaces share").
+//! (docs/guides/overload.md, "Limits that namespaces share").
 //!
 //! Namespaces share a node's counted resources by the rule of P13 (`Pool::of_slots`). Such a pool
 //! is at least a quarter larger than one namespace's limit. A queue of unlogged events has a second

@@ -1,4 +1,4 @@
-//! `roomcast-bench`: a load test for a running cluster (docs/guides/load-test.md).
+//! `roomcast-bench`: a load test for a running cluster (docs/guides/sizing.md).
 //!
 //! - `client`: a connection that receives the events of one room.
 //! - `connection`: connects to the namespace, and retries.
