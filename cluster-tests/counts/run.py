@@ -1,4 +1,18 @@
-"""Prints what each operation costs a cluster of three nodes, in counts instead of time."""
+"""Prints what each operation costs a cluster of three nodes, in counts instead of time.
+
+The counts are sums over the nodes, which have two worker threads each. A log entry counts once.
+
+- The `callgrind` pass counts user-space instructions and calls of mimalloc. It excludes state
+  digests and the sampling of metrics.
+- The `native` pass counts system calls with `perf stat`, which usually needs root. Wake-ups are
+  futex, epoll_wait and writes to an eventfd. Peer messages are TCP segments with data.
+- Work arrives in rounds. A node can split a round into batches, so each pass reports its log entries.
+- The idle cost is measured after each operation, and subtracted. Timers need fewer wake-ups and
+  messages in a busy node, so these counts are too low on an overloaded machine.
+- An election, a rejection or a closed connection discards a measurement.
+
+`make counts` takes the arguments from TESTED, ONLY, PASS, PROFILES and PATIENT.
+"""
 
 import argparse
 import itertools
@@ -131,7 +145,7 @@ def labels_of(binaries: list[Path]) -> list[str]:
 
 def main() -> int:
     names = [operation.name for operation in OPERATIONS]
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("binaries", nargs="+", type=Path, metavar="BINARY", help="a node with its symbols")
     parser.add_argument("--only", default=",".join(names), help="operations (default: %(default)s)")
     parser.add_argument("--pass", dest="kind", choices=PASSES, help="run only this pass")

@@ -1,4 +1,7 @@
 //! Measures the cost of a delivery in one large room.
+//!
+//! Most of that cost is the kernel's, for one socket write per delivery. At saturation, a server
+//! combines events into one write, so it can cost less than `bare`, which never does that.
 
 use std::io;
 

@@ -1,4 +1,10 @@
 //! Measures the cost of a connect and of an idle connection.
+//!
+//! A connect with a join needs two commits. Few clients connect at a time, so the wait for those
+//! commits limits the rate. socketioxide ignores a join that immediately follows the connect, and
+//! the generator retries it after a second. Compare the CPU time, not the rates.
+//!
+//! Much of the idle cost is for heartbeats between the nodes. Fewer would delay failure detection.
 
 use std::io;
 use std::time::{Duration, Instant};

@@ -1,7 +1,8 @@
 //! `make bench`: measures release builds and prints Markdown tables of medians with their ranges.
 //!
 //! Server CPU is the user and system time of all server processes. The machine is shared, so each
-//! table notes interference from other processes.
+//! table notes interference from other processes. `make figures` reads the tables by their titles
+//! and column names.
 //!
 //! Environment:
 //! - `RUNS` (3), and `PERIOD_S` (10) per measurement.

@@ -1,5 +1,7 @@
 //! Measures whether the cost of a recovery depends on the missed events or on all published events.
 //! Also measures the memory that the log and the state use for retained events.
+//!
+//! A quiet room costs more per event, because a node verifies a whole batch to replay one event.
 
 use std::io;
 use std::time::{Duration, Instant};

@@ -1,4 +1,14 @@
 //! Measures the cost of a delivery in many small rooms, where each publish reaches few sockets.
+//!
+//! At the fixed rate, a log entry holds few events, so the cost of an entry dominates: six peer
+//! messages, three syncs and their thread wake-ups. The profile outside the kernel is flat. A
+//! longer group commit saves CPU time, but adds latency. These changes do not help:
+//! - sending a commit notice only with the next append,
+//! - reporting a finished sync through the runtime's I/O driver,
+//! - `O_DIRECT`.
+//!
+//! A virtual machine's CPU quota can cause the p99, if it also covers the disk emulation.
+//! `perf record -a` then shows regular pauses of all CPUs.
 
 use std::io;
 

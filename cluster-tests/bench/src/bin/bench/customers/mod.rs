@@ -1,5 +1,12 @@
-//! Measures cells with a namespace per customer. See docs/reference/performance.md,
-//! "Many customers" for the method and the options.
+//! Measures cells with a namespace per customer. Each benchmark fails if it misses its aim.
+//!
+//! All cells share the machine, so `cells` shows that a member's cost falls, but not that
+//! throughput rises. In `split`, the backup needs no transfer and the route changes instantly.
+//! `neighbours` needs 15,000 open files and several GB of disk space. It can miss its aim for
+//! handshakes: they precede the token, so a saturated node rejects those of all customers alike.
+//!
+//! Environment: `CUSTOMERS` (1,000, or 10,000 in `neighbours`), `RATE` (500 actions per second of
+//! all ordinary customers), `PERIOD_S` (7 per phase), `ROOMCAST_BIN`.
 //!
 //! - `api`: a customer's requests to the API port.
 //! - `cells`: the writes and the state of a member, by the number of cells.

@@ -1,4 +1,8 @@
 //! Creates a cgroup for each node below this program's own cgroup, and removes them again.
+//!
+//! With cgroup v2, this program must be the only process of a delegated cgroup, as with
+//! `systemd-run --scope -p Delegate=yes target/release/bench overload`. Without cgroups, the nodes
+//! have no CPU quota, and this program kills a node whose resident memory exceeds the cap.
 
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io, process};

@@ -1,11 +1,17 @@
 //! `make overload`: offers multiples of the capacity to nodes with limited memory and CPU time.
-//! docs/reference/performance.md, "Overload", has the method and the options.
+//! docs/reference/performance.md, "Overload", has the method. `make figures` draws the chart.
 //!
+//! Environment:
+//! - `ONLY` selects workloads, and `AT` selects `member` or `gateway`.
+//! - `MEMORY_MIB` (256) and `CPU_PERCENT` (20) limit each node. The quota makes the nodes slower
+//!   than the generator.
+//! - `PERIOD_S` (5) per load, of which the last two thirds count, and `TIMEOUT_S` (2) per request.
+//!
+//! Modules:
 //! - `bystanders`: the clients of quiet namespaces.
 //! - `cgroups`: the limits that the kernel enforces.
 //! - `generator`: the closed and the open loop.
 //! - `nodes`: the supervised cluster.
-//! - `plot`: the SVG.
 //! - `report`: the results, the aims and the table.
 //! - `workload`: the requests.
 
@@ -13,12 +19,10 @@ mod bystanders;
 mod cgroups;
 mod generator;
 mod nodes;
-mod plot;
 mod report;
 mod workload;
 
 use std::io;
-use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -52,7 +56,6 @@ struct Options {
     cpu_percent: u64,
     period: Duration,
     timeout: Duration,
-    svg: PathBuf,
 }
 
 impl Options {
@@ -64,7 +67,6 @@ impl Options {
             cpu_percent: option("CPU_PERCENT", 20)?,
             period: Duration::from_secs(option("PERIOD_S", 5_u64)?.max(1)),
             timeout: Duration::from_secs(option("TIMEOUT_S", 2_u64)?.max(1)),
-            svg: option("SVG", "overload.svg".into())?,
         })
     }
 }
@@ -114,8 +116,6 @@ pub(crate) async fn run() -> io::Result<()> {
         _ = terminate.recv() => Err(io::ErrorKind::Interrupted.into()),
     };
     report::print_aims(&curves);
-    std::fs::write(&options.svg, plot::svg(&curves))?;
-    println!("\nThe plot is in {}.", options.svg.display());
     ended
 }
 

@@ -40,7 +40,7 @@ pub(super) struct Step {
 
 impl Curve {
     /// The highest useful throughput, including that of the closed loop.
-    pub(super) fn peak(&self) -> f64 {
+    fn peak(&self) -> f64 {
         let useful = self.steps.iter().map(|step| step.load.useful);
         useful.fold(self.capacity, f64::max)
     }

@@ -1,4 +1,14 @@
 //! The requests of the workloads. Each costs a node much more than it costs the generator.
+//!
+//! - `publishes`: publishes a batch over HTTP.
+//! - `emits`: publishes the same events on a connected socket, and waits for the acknowledgements.
+//! - `connects`: connects, joins many rooms and disconnects.
+//! - `resumes`: recovers a session and receives its missed events.
+//! - `history`: reads a page of such events over HTTP.
+//! - `slow_readers`: joins a busy room, reads nothing for a while, and then catches up.
+//!
+//! The aim for throughput leaves a fifth of the CPU time for nine rejections per success. With a
+//! connection per request, the kernel alone needs more to accept, read, respond and close.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
 //! Measures the memory of the replicated state, and compares it with the sizing formula.
+//! The figure is the resident memory after a snapshot and a restart, less that of an empty node.
 //!
 //! - `inboxes`: the operations on millions of rule-retained events.
 //! - `node`: the measured node.
