@@ -58,6 +58,7 @@ BACKENDS := cluster-tests/backends
 SITE := .ci/site
 MUTANTS := .ci/mutants
 COUNTS := cluster-tests/counts
+FIGURES := cluster-tests/figures
 # This client needs OpenSSL, so it has its own workspace, lock file and target directory.
 INTEROP_RUST := $(INTEROP)/rust_socketio
 # Servers that `make bench PEERS=1` measures in the same runs.
@@ -80,7 +81,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 	guard counts page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
-	js-client packages releases soak-program page-kill page-chat backends \
+	js-client packages releases soak-program page-kill page-chat backends figures figures-render figures-check \
 	differential differential-life bench-node bench-python release-node python python-lint client-dependencies web web-search web-lint page-web example-react
 
 include .ci/release.mk
@@ -101,7 +102,7 @@ example: quick $(OFFICIAL) $(VENV)/example ## Start the same cluster with a chat
 	@PYTHONPATH=$(VENV)/stubs exec $(EXAMPLE)/run $(VENV)/bin/python $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --page-dir $(DEMO)
 
-example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when its node is killed (docs/guides/streaming.md)
+example-stream: quick $(OFFICIAL) ## Stream an AI response that continues when its node is killed (docs/guides/recipes.md)
 	@.ci/need "python3 --version" python3
 	@echo "The address of the page follows; open it in two tabs. Ctrl-C stops everything."
 	@exec python3 -B $(STREAM)/start.py $(PORT) \
@@ -152,7 +153,7 @@ test-all: ## Run all other tests and checks; STRICT=1 turns a skipped test into 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
 	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
 
-generate: build $(WEB_CLIENT)/dist/ready ## Rewrite the generated files: API listings, alert rules, the OpenAPI and chart schemas, the reference pages and the demo's bundle
+generate: figures-render build $(WEB_CLIENT)/dist/ready ## Rewrite the generated files: API listings, alert rules, the OpenAPI and chart schemas, the reference pages, the figures and the demo's bundle
 	ROOMCAST_REWRITE_PAGES=1 $(UNIT) --lib --test tidy -- generated_pages api::the_documented
 	python3 -B helm/tests/keys.py $(BIN)
 	cmp -s $(WEB_BUNDLE) $(DEMO)/roomcast.min.js || cp $(WEB_BUNDLE) $(DEMO)/
@@ -188,13 +189,14 @@ verify: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/nod
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) $(COUNTS) $(BACKENDS) helm helm/e2e
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) $(COUNTS) $(FIGURES) $(BACKENDS) helm helm/e2e
 	$(VENV)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 	$(VENV)/bin/mypy --strict --no-error-summary $(SITE)
 	$(VENV)/bin/mypy --strict --no-error-summary $(PACKAGING)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MUTANTS)
 	$(VENV)/bin/mypy --strict --no-error-summary $(COUNTS)
+	$(VENV)/bin/mypy --strict --no-error-summary $(FIGURES)
 	$(VENV)/bin/mypy --strict --no-error-summary --disable-error-code import-untyped helm/tests/chart.py
 	MYPYPATH=helm $(VENV)/bin/mypy --strict --no-error-summary helm/e2e
 
@@ -299,7 +301,7 @@ $(VENV)/installed: $(WHEELS)/ready
 	@$(PIP) --no-index --no-deps --force-reinstall $(WHEELS)/*.whl
 	@touch $@
 
-examples: test-programs releases interop ## Execute the manual's code blocks; PAGES=docs/guides/tls.md selects pages
+examples: test-programs releases interop ## Execute the manual's code blocks; PAGES=docs/guides/networking.md selects pages
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
 	$(VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
 	ROOMCAST_RELEASED_BIN=$$(.ci/released) RUST_EXAMPLES=$(TARGET)/debug/examples BENCH_BIN=$(TARGET)/debug/roomcast-bench \
@@ -423,12 +425,25 @@ counts: $(if $(TESTED),,release-node) ## Count instructions, allocations, system
 		exec python3 -B $(COUNTS)/run.py $(ONLY:%=--only %) $(PASS:%=--pass %) $(PROFILES:%=--profiles %) $(PATIENT:%=--patient) \
 		$(or $(TESTED),"$$older" "$$newer" "$(RELEASE_BIN)")
 
+figures: $(if $(TESTED),,release-node) bench-programs main-programs js-client peers $(VENV)/nats ## Measure for about 25 minutes, and rewrite the performance page and README's figures; TESTED names a binary, ONLY=failover repeats a part
+	@.ci/need "valgrind --version && perf --version && ss -V" valgrind linux-perf iproute2
+	python3 -B $(FIGURES)/measure.py "$(or $(TESTED),$(RELEASE_BIN))" $(if $(BUILD),--build "$(BUILD)") $(ONLY:%=--only %) \
+		--bench "$(TARGET)/release/bench" --nats $(VENV)/bin/nats-server \
+		--tests "$$(sed -n 's|.*"executable":"\([^"]*/cluster-[0-9a-f]*\)".*|\1|p' "$(PROGRAMS_FILE)")"
+	python3 -B $(FIGURES)/render.py
+
+figures-render:
+	python3 -B $(FIGURES)/render.py
+
+figures-check:
+	python3 -B -m unittest discover -q -s $(FIGURES)
+	python3 -B $(FIGURES)/render.py --check
+
 flood: release ## Measure how abusive clients affect the others; LIMITS=off disables rate limits
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/flood
 
 overload: $(if $(TESTED),bench-programs,release) ## Offer up to ten times the capacity under a memory cap; ONLY=resumes and AT=gateway select, TESTED names a binary
-	ulimit -n hard && ROOMCAST_BIN=$(abspath $(or $(TESTED),$(RELEASE_BIN))) SVG=$(or $(SVG),$(TARGET)/overload.svg) \
-		$(TARGET)/release/bench overload
+	ulimit -n hard && ROOMCAST_BIN=$(abspath $(or $(TESTED),$(RELEASE_BIN))) $(TARGET)/release/bench overload
 
 restarts: release $(INTEROP)/node_modules ## Measure how restarts and a killed node affect clients; ONLY=rolling or storm
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/restarts

@@ -65,6 +65,7 @@ export const SUITES = {
     [
       { target: "packages", about: "install from npm and PyPI", flags: ["-j3"], prepares: true },
       { target: "rust-client", about: "compile rust_socketio", prepares: true },
+      { target: "figures-check", about: "the published figures match their data" },
       { target: "chart", about: "the Helm chart", after: INSTALLED },
       { target: "docs", about: "the documentation site", after: INSTALLED, flags: ["DIST=$(TARGET)/checked"] },
       { target: "deny", about: "licences and sources of dependencies", after: INSTALLED },

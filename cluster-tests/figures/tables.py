@@ -1,0 +1,112 @@
+"""Writes the generated parts of the performance page."""
+
+import results as r
+from data import Data
+from markdown import paragraph, table
+from output import CGROUPS, numbers_in, rounded, rows_of
+from plan import JETSTREAM_DEFAULT, JETSTREAM_SYNCED, ROOMCAST, SOCKET_IO
+
+
+def setup(data: Data) -> str:
+    text = (
+        f"The figures are for {r.provenance(data)}. "
+        f"The machine had {data.setup.cores} cores ({data.setup.machine}). "
+        f"The other servers were {data.setup.peers}."
+    )
+    for name, result in data.results.items():
+        if result.repeated_after_error:
+            text += f" `{name}` repeated {result.repeated_after_error} of its runs after an error."
+    return paragraph(text)
+
+
+def peers(data: Data) -> str:
+    def row(label: str, workload: r.Workload, column: str) -> list[str]:
+        # The socket.io server does not implement a join in the connect.
+        servers = [server for server in r.SERVERS if (workload, server) != (r.NAMED, SOCKET_IO)]
+        cells = {server: workload.figure(data, server, column).with_range() for server in servers}
+        return [label, *(cells.get(server, "not measured") for server in r.SERVERS)]
+
+    def faults(server: str) -> str:
+        return rounded(max(max(load.figure(data, server, r.FAULTS).values) for load in r.DELIVERIES))
+
+    def runs(server: str) -> str:
+        figures = [r.PACED[0].figure(data, server, r.CPU), r.IDLE.figure(data, server, r.MEMORY)]
+        return ", ".join(str(len(figure.values)) for figure in figures)
+
+    rows = [
+        *(row(f"CPU µs/delivery: {load.label}", load, r.CPU) for load in r.DELIVERIES),
+        *(row(f"Deliveries/ms: {load.label}", load, r.RATE) for load in r.DELIVERIES),
+        *(row(f"Latency {p}: {load.label}", load, p) for load in r.PACED for p in (r.P50, r.P99)),
+        ["Delivery faults, worst run", *map(faults, r.SERVERS)],
+        *(row(f"CPU µs: {load.label}", load, r.CONNECT_CPU) for load in (r.CONNECT, r.NAMED)),
+        row("CPU µs/s per idle connection", r.IDLE, r.IDLE_CPU),
+        row("CPU ms/s before they connect", r.IDLE, r.EMPTY_CPU),
+        row("KiB per idle connection", r.IDLE, r.MEMORY),
+        ["Runs: deliveries, connections", *map(runs, r.SERVERS)],
+    ]
+    return table(["Measurement", *r.SERVERS.values()], rows)
+
+
+def publishers(data: Data) -> str:
+    def cell(load: r.Workload, server: str) -> str:
+        rate, p50, p99 = (load.figure(data, server, column) for column in (r.ACKS, r.P50, r.P99))
+        return f"{rate.with_range()}; {p50}/{p99} ms"
+
+    servers = [ROOMCAST, JETSTREAM_SYNCED, JETSTREAM_DEFAULT]
+    rows = [[load.label, *(cell(load, server) for server in servers)] for load in r.PUBLISHERS]
+    runs = len(r.PUBLISHERS[0].figure(data, ROOMCAST, r.ACKS).values)
+    legend = f"Each cell has the acknowledgements per second and the p50/p99 latency, from {runs} runs."
+    columns = ["Publishers", "Roomcast", "JetStream, syncing every write", "JetStream, default"]
+    return f"{legend}\n\n{table(columns, rows)}"
+
+
+def overload(data: Data) -> str:
+    curves = r.curves(data)
+    steps = [step for curve in curves.values() for step in curve.steps]
+
+    def total(column: str) -> str:
+        cells = [step[column] for step in steps]
+        return "an unknown number of" if "?" in cells else str(sum(map(int, cells)))
+
+    rows = [
+        [
+            f"`{name}`{curve.marks}",
+            curve.summary["capacity/s"],
+            f"{curve.points[-1][1]:.0f}%",
+            rounded(numbers_in(curve.steps[-1]["quiet p99 ms (failed)"])[0]),
+            curve.summary["aims missed at the highest load"],
+        ]
+        for name, curve in curves.items()
+    ]
+    limits = " ".join(dict.fromkeys(filter(CGROUPS.fullmatch, data.output("overload"))))
+    damage = (
+        f"{limits} All loads together caused {total('elections')} elections, {total('kills')} node deaths "
+        f"and {total('bystander disconnects')} disconnects in quiet namespaces. "
+        f"The largest node used {max(int(step['peak MiB']) for step in steps)} MiB."
+    )
+    columns = ["Workload", "Capacity, requests/s", "Useful throughput", "Quiet p99, ms", "Missed aims"]
+    return f"{table(columns, rows)}\n\n{paragraph(damage)}"
+
+
+def failover(data: Data) -> str:
+    seconds = r.failover_seconds(data)
+    return paragraph(
+        f"After `kill -9` of a leader, the next publish was acknowledged in {seconds.with_range()} seconds, "
+        f"over {len(seconds.values)} kills."
+    )
+
+
+def counts(data: Data) -> str:
+    columns = ["Instructions", "Allocations", "System calls", "Peer messages"]
+    mark = r.disturbance(data, "counts")
+
+    def cell(text: str) -> str:
+        # Subtracting the idle cost can leave a small negative count.
+        return text if text == "-" else rounded(max(0, float(text.replace(",", ""))))
+
+    rows = rows_of(data.output("counts"))
+    cells = [[row["Operation"] + mark, *(cell(row[column]) for column in columns)] for row in rows]
+    return table(["Operation", *columns], cells)
+
+
+PARTS = {part.__name__: part for part in (setup, peers, publishers, overload, failover, counts)}
