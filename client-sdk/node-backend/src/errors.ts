@@ -1,4 +1,7 @@
-/** An operation that was not carried out, usually because it exceeds a limit of the cluster. */
+/**
+ * An operation that the cluster has not confirmed, usually because it exceeds a limit. The error describes the last attempt.
+ * If the response to an attempt was lost, the operation may still have been applied.
+ */
 export class RoomcastError extends Error {
   override readonly name = "RoomcastError";
   /** How long to wait before a retry, if the node has named a time. */
@@ -8,18 +11,18 @@ export class RoomcastError extends Error {
     /** A machine-readable reason, such as `too_large`. */
     readonly code: string,
     message: string,
-    /** The name of the event that was not sent, if the operation was an emit. */
+    /** The name of the event, if the operation was an emit. */
     readonly event?: string,
     retryAfterMs?: number | null,
   ) {
-    super(event === undefined ? `roomcast: ${message}` : `roomcast: the event ${JSON.stringify(event)} was not sent: ${message}`);
+    super(event === undefined ? `roomcast: ${message}` : `roomcast: the event ${JSON.stringify(event)} was not confirmed: ${message}`);
     this.retryAfterMs = retryAfterMs ?? undefined;
   }
 }
 
 export interface ErrorOptions {
   /**
-   * Receives each operation that was not carried out. By default, each one is a process warning. With `useRoomcast`, the error
+   * Receives each operation that was not confirmed. By default, each one is a process warning. With `useRoomcast`, the error
    * of a socket's own operation is also that socket's `error` event, and the error of an engine middleware is the `cause`.
    */
   onError?: ((error: RoomcastError) => void) | undefined;

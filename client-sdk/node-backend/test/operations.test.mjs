@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { Metadata, status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { Operations } from "../dist/esm/backend/operations.js";
+import { Emitter } from "../dist/esm/emitter.js";
 import { Outbox } from "../dist/esm/outbox.js";
 
 const target = { rooms: ["socket"] };
@@ -123,3 +124,19 @@ test("an operation in a closed namespace fails without delaying later ones", asy
   await outbox.flush();
   assert.deepEqual(outcomes, [error.code, error.code, "1"]);
 });
+
+for (const code of ["rejected", "namespace_closed", "closed"]) {
+  test(`after a lost response, ${code} does not claim that the event was not sent`, async (t) => {
+    const error = await new Promise((onError) => {
+      const emitter = new Emitter({ nodes: ["127.0.0.1:1"], channel: false, onError }), { caller } = emitter.outbox;
+      const failure = (code) => [{ code, details: "", metadata: new Metadata() }];
+      const last = code === "rejected" ? failure(status.PERMISSION_DENIED) : [null, { outcomes: [{ error: { code, message: "" } }] }];
+      const responses = [failure(status.UNAVAILABLE), last];
+      t.mock.method(caller.nodes, "dial", () => ({ close() {}, api: { PublishBatch: (...args) => args.at(-1)(...responses.shift()) } }));
+      t.mock.method(caller, "wait", () => code === "closed" && caller.stop());
+      emitter.emit("paid");
+    });
+    assert.deepEqual([error.code, error.event], [code, "paid"]);
+    assert.match(error.message, /^roomcast: the event "paid" was not confirmed: /);
+  });
+}

@@ -255,7 +255,7 @@ export class Connection extends EventEmitter {
     this.application.uplink.operations.submit({ namespace: this.namespace, setData: { socket: this.sid, data } }, mode, ({ error }) => {
       if (!error || (error.code !== "memory_full" && !FENCED.has(error.code))) return;
       if (this.storedData === data) this.storedData = "";
-      this.fail(new RoomcastError(error.code, `socket.data was not stored: ${error.message}`));
+      this.fail(new RoomcastError(error.code, `storing socket.data was not confirmed: ${error.message}`));
     });
   }
 
@@ -264,7 +264,7 @@ export class Connection extends EventEmitter {
     this.channel?.logUnconfirmed();
     this.kick = { target: this.target, close };
     this.application.uplink.operations.submit({ namespace: this.namespace, disconnectSockets: this.kick }, "ordered", ({ error }) => {
-      if (error && FENCED.has(error.code)) this.fail(new RoomcastError(error.code, `the session was not ended: ${error.message}`));
+      if (error && FENCED.has(error.code)) this.fail(new RoomcastError(error.code, `ending the session was not confirmed: ${error.message}`));
     });
   }
 

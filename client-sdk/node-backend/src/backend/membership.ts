@@ -68,7 +68,7 @@ export function changeRooms(
         if (!error) return;
         for (const membership of own) membership.undo(change, isJoin);
         const rooms = JSON.stringify(request.rooms).slice(0, 80);
-        fail(new RoomcastError(error.code, `the rooms ${rooms} were not ${isJoin ? "joined" : "left"}: ${error.message}`));
+        fail(new RoomcastError(error.code, `${isJoin ? "joining" : "leaving"} the rooms ${rooms} was not confirmed: ${error.message}`));
       });
     }
     for (const membership of own) membership.apply(some, isJoin, change);
