@@ -3,7 +3,7 @@
 import enum
 import inspect
 from collections.abc import Awaitable, Iterable
-from typing import Any
+from typing import Any, Literal
 
 from .. import _checks
 from .._grpc import ApiToken, Endpoints, Tls
@@ -53,7 +53,9 @@ class Backend:
         self.__link = Link(self)
         self.__operations = Operations(self.__link)
 
-    def admit(self, *args: Any, **kwargs: Any) -> str | Awaitable[str | None] | None:
+    def admit(
+        self, *args: Any, **kwargs: Any
+    ) -> str | Literal[False] | Awaitable[str | Literal[False] | None] | None:
         """Override it as `admit(self, auth)` or `admit(self, auth, handshake)`; see `Handshake`.
 
         Returns the client's identity, or None to keep that of its token. Raises `Refused` or returns False
