@@ -1,9 +1,10 @@
-"""Retry times, against mock servers."""
+"""Retry times and outcomes, against mock servers."""
 
 import asyncio
 import pickle
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import grpc
 import pytest
@@ -11,7 +12,10 @@ import socketio
 from aiohttp import web
 
 from cluster import DEADLINE_S
-from roomcast import AsyncPublisher, Client, PublishError, RoomcastError, _retry
+from roomcast import AsyncPublisher, Client, Publisher, PublishError, RoomcastError, _retry
+from roomcast._proto import backend_pb2 as protocol
+from roomcast.backend._operations import Operations
+from roomcast.backend._values import Failed
 from test_session import serving
 
 TIMEOUT_S = 5000
@@ -86,3 +90,36 @@ async def test_a_client_waits_for_the_retry_times_of_handshakes_and_requests(
         with pytest.raises(RoomcastError, match=r"^overloaded") as raised:
             await client.publish("room", "n")
     assert (pauses, raised.value.retry_after) == ([pytest.approx(2500, abs=DEADLINE_S), 1250], 6000)
+
+
+@pytest.mark.parametrize("kind", [Publisher, AsyncPublisher])
+@pytest.mark.parametrize("code", ["unknown_outcome", "unavailable"])
+async def test_a_failing_token_function_does_not_hide_an_unknown_outcome(
+    monkeypatch: pytest.MonkeyPatch, kind: Any, code: str
+) -> None:
+    first: Any = grpc.RpcError()
+    first.trailing_metadata, first.details = lambda: [("roomcast-code", code)], lambda: "no leader"
+    channel = Mock(unary_unary=Mock(return_value=Mock(side_effect=first)))
+    monkeypatch.setattr("grpc.insecure_channel", lambda *_: channel)
+    monkeypatch.setattr("grpc.aio.insecure_channel", lambda *_: channel)
+    cause = OSError("no token")
+    publisher = kind("127.0.0.1:1", token=Mock(side_effect=["token", cause]), timeout=TIMEOUT_S)
+    with pytest.raises((PublishError, OSError)) as raised:
+        await publisher.publish("room", "n", key="key")
+    if code == "unavailable":
+        assert raised.value is cause
+    else:
+        assert isinstance(raised.value, PublishError)
+        assert (raised.value.code, raised.value.key, raised.value.__cause__) == (code, "key", cause)
+
+
+@pytest.mark.parametrize(("first", "last"), [("unknown_outcome",) * 2, ("invalid", "unavailable")])
+async def test_an_operation_that_needs_its_call_keeps_an_unknown_outcome(
+    monkeypatch: pytest.MonkeyPatch, first: str, last: str
+) -> None:
+    link = Mock()
+    link.calls.running = {1: Mock(stream=link.stream, namespace="")}
+    monkeypatch.setattr(Operations, "_attempt", AsyncMock(side_effect=Failed(first, "the call is not open")))
+    with pytest.raises(Failed) as raised:
+        await Operations(link).run(protocol.Operation(call=1, disconnect={}))
+    assert raised.value.code == last

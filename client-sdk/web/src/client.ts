@@ -89,8 +89,8 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
 
   /**
    * Publishes an event once, also across reconnects, and resolves after it is durable. The events for one room keep their
-   * order. After `unknown_outcome` or an abort, the event may exist. After any other error, it does not. Data with binary
-   * values is not copied, so leave it unchanged until the call ends.
+   * order. After `unknown_outcome`, `internal` or an abort, the event may exist. After any other error, it does not. Data
+   * with binary values is not copied, so leave it unchanged until the call ends.
    */
   async publish<Name extends keyof Events & string>(
     rooms: Rooms,

@@ -28,7 +28,7 @@ class RoomcastError(Exception):
 
 
 class PublishError(RoomcastError):
-    """A publish failed. With the code `unknown_outcome`, the event may exist; retry with the same `key`."""
+    """A publish failed. After `unknown_outcome` or `internal`, the event may exist; retry with its `key`."""
 
     def __init__(self, code: str, message: str, key: str, *, retry_after: float | None = None) -> None:
         super().__init__(code, message, retry_after=retry_after)

@@ -60,6 +60,12 @@ class _Attempts:
         last = RoomcastError(error.code, f"{node}: {error.message}", retry_after=error.retry_after)
         raise _retry.publish_error(last, self._key, may_be_applied=self.may_be_applied) from None
 
+    def raise_if_uncertain(self, cause: Exception) -> None:
+        """A local failure, as of the token function, must not hide that the event may exist."""
+        if self.may_be_applied:
+            message = f"the last attempt failed with {type(cause).__name__}: {cause}"
+            raise PublishError("unknown_outcome", message, self._key) from cause
+
 
 def _from_grpc(error: Any) -> RoomcastError:
     metadata = dict(tuple(error.trailing_metadata() or ()))
@@ -161,6 +167,9 @@ class Publisher(_Base[grpc.Channel]):
             except RoomcastError as error:
                 self._rotate(node)
                 time.sleep(attempts.delay_after(node, error))
+            except Exception as error:
+                attempts.raise_if_uncertain(error)
+                raise
 
     def __pool(self) -> _green.Pool | None:
         pid, pools = os.getpid(), self._pools_by_process
@@ -212,6 +221,9 @@ class AsyncPublisher(_Base[grpc.aio.Channel]):
             except grpc.RpcError as error:
                 self._rotate(node)
                 await asyncio.sleep(attempts.delay_after(node, _from_grpc(error)))
+            except Exception as error:
+                attempts.raise_if_uncertain(error)
+                raise
 
     async def close(self) -> None:
         """Closes the connections. A later publish opens them again."""

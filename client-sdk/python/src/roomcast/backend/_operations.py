@@ -50,7 +50,12 @@ class Operations:
                 can_repeat = may_be_applied and operation.WhichOneof("what") in _IDEMPOTENT
                 if not can_repeat and str(error) != _CALL_ENDED:
                     raise
-        return await self.run_for_server(detach(operation, call), may_be_applied=may_be_applied)
+        try:
+            detached = detach(operation, call)
+        except Failed as error:
+            error.code = "unknown_outcome" if may_be_applied else error.code
+            raise
+        return await self.run_for_server(detached, may_be_applied=may_be_applied)
 
     async def run_for_server(
         self, operation: protocol.Operation, *, may_be_applied: bool = False
