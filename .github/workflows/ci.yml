@@ -1,4 +1,4 @@
-# Runs the test suite. docs/internals/releasing.md describes all workflows.
+# Runs the test suite. docs/internals/releasing.md describes the release workflow.
 name: CI
 
 on:

@@ -1,4 +1,7 @@
 //! Damages stored data, and checks that the nodes repair it. One copy of each entry stays intact.
+//!
+//! After the last fault, the nodes have a minute plus one verification pass to repair all files and
+//! to fetch all events. A node with an intact disk must report no damage.
 
 use std::cmp::Ordering;
 use std::rc::Rc;

@@ -1,4 +1,7 @@
 //! Waits for the moments at which steps are aimed.
+//!
+//! A fault at a random time rarely hits a window of a few milliseconds. Some seeds therefore
+//! provoke a vote, a detach or a snapshot install, and let crashes or delays follow it closely.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Flips bits in the files of one member at a time, so that the other members have intact copies.
+//!
+//! The next flip waits for the repair. A run can count fewer repairs than flips, because a node may
+//! replace a file before it reads the damage.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! The phases of a run, and the faults that each phase allows.
+//!
+//! Flips begin in the last sixth of a short run, and after the first sixth of a long one. The last
+//! two thirds of a long run are steady.
 
 use std::time::Duration;
 

@@ -41,8 +41,9 @@
 //!   until the backend retries. They would otherwise overtake the retry. Joins, leaves and changes
 //!   of `socket.data` have no idempotency key. The process therefore completes them in order, and a
 //!   retry repeats the later ones too.
-//! - **An ordered operation fails permanently with `namespace_moving`** if its namespace is not
-//!   `here`. A temporary error would hold back the backend's other namespaces, possibly forever.
+//! - **An ordered operation fails permanently with `namespace_moving`** if its namespace is moving
+//!   or has moved to another cell. A temporary error would hold back the backend's other
+//!   namespaces, possibly forever.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -13,9 +13,9 @@
 //! - No offset: the session is not recovered. A durable subscriber continues at its cursor in the
 //!   backup, with at-least-once delivery.
 //!
-//! A stream that starts at any other offset begins with a gap, and a history page that starts there
-//! is not `complete`. Both continue with the first event after the restore, because the reader has
-//! probably seen the backup's events.
+//! A stream that starts at an offset from neither the backup nor the new log begins with a gap, and
+//! a history page that starts there is not `complete`. Both continue with the first event after the
+//! restore, because the reader has probably seen the backup's events.
 //!
 //! After `recover`, the entries at the end of the disk that a later leader may have replaced do not
 //! count as shared. A node stores its commit index within a second. This therefore affects at most

@@ -24,10 +24,12 @@ pub(crate) const LEVEL_OF_SAFE_RESUMES: u32 = 5;
 /// The feature level for backends' channels, and for the server's long lists of target rooms.
 pub const LEVEL_OF_CHANNELS: u32 = 5;
 
-/// The feature level that protects the users of one cluster from each other.
+/// The feature level that protects the users of one cluster from each other: shares of the
+/// replicated limits, deleting events, and lifting revocations.
 pub const LEVEL_OF_UNTRUSTED_USERS: u32 = 6;
 
-/// The feature level at which a join can replay earlier events.
+/// The feature level at which a join can replay earlier events, and at which a durable
+/// subscriber's loss is reported repeatedly.
 pub const LEVEL_OF_JOIN_REPLAYS: u32 = 7;
 
 /// The feature level at which detaches, timers and reports spread their work over several entries.

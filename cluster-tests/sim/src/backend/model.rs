@@ -1,4 +1,8 @@
 //! What the retention settings promise for the backend's events, as the manual states it.
+//!
+//! A read has every event that `retention_min` or a room rule covers, and no deleted event. A read
+//! that lacks any other event reports a gap. A read reports a gap only if an event of its room can
+//! have expired.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

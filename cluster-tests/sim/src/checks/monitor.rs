@@ -1,5 +1,7 @@
 //! Queries every node throughout the run. Replicas must be equal at equal positions, and `status`
 //! must report a problem while a node is down or not ready.
+//!
+//! Any reported problem satisfies the check. A member that has never been ready is exempt.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

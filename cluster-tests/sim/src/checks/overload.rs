@@ -1,4 +1,11 @@
 //! Checks P13. The memory limit always holds. The rest holds until the first fault or operation.
+//!
+//! Leaders change only by intended transfers, every node is ready, and no bystander is
+//! disconnected. Excess work succeeds or gets `overloaded`.
+//!
+//! A member with a slow disk and a gateway with a saturated link can lose their clients. After such
+//! a node has lagged, the checks cover only the memory, the leaders, and the readiness and the
+//! quiet namespace of every other node.
 
 use std::rc::Rc;
 use std::time::Duration;

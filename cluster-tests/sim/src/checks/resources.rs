@@ -1,4 +1,7 @@
 //! Checks P11: after the clients have left, connections, tasks and memory return to a baseline.
+//!
+//! The baseline has a slack of one to three megabytes and of tens of tasks. After a load, the slack
+//! is half of the memory limit.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Checks a cluster at rest: events have expired, and the disks hold only the retained ones.
+//!
+//! Within the time of one erasure, each member's files must contain every payload that a room rule
+//! covers, and no deleted or expired one. The log may take twice the retained events plus two
+//! segments, and each group may have one snapshot.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,6 +2,11 @@
 //!
 //! - `ledger`: the outcome of each publish, and what each session has received.
 //! - `user`: a client that keeps connecting, joining and publishing.
+//!
+//! From the acknowledgement of a fence until the request to remove it, no publish, join, connect or
+//! resume may succeed. A new cell accepts nothing before the old cell's release. A rejected publish
+//! is never stored. Without a purge or a short retention, every client is recovered exactly. A
+//! purged namespace is empty and reports a gap.
 
 mod ledger;
 mod user;

@@ -1,4 +1,7 @@
 //! Clients miss batches of events for many users, and then all resume at one node.
+//!
+//! A gateway may receive three times the bytes that it replays, plus an allowance for other
+//! traffic.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;

@@ -2,6 +2,8 @@
 //!
 //! A request without a successful response can take effect after later requests. Each step
 //! therefore has a new namespace, and no split follows a failed request to begin or abandon one.
+//!
+//! A new cell has one member, and its only fault is a power loss.
 
 use std::cell::Cell;
 use std::net::IpAddr;

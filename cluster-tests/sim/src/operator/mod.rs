@@ -9,6 +9,21 @@
 //! - `members`: adding, removing and moving nodes.
 //! - `restore`: backup, restore and recovery.
 //! - `routine`: restarts, gateways, settings and upgrades.
+//!
+//! Operators keep these rules, so the simulation does not cover what happens without them:
+//!
+//! - They lose one disk at a time, and put back one disk or all disks. They do neither during a
+//!   removal.
+//! - A restore, a recovery, copies of all disks and a second bootstrap exclude all other
+//!   operations.
+//! - No fault overlaps with a volume rollback, the return of a sole voter's copy, the replacement
+//!   of a sole founder or a second bootstrap.
+//! - They discard a disk's copy after a move or a restore, and a backup of the younger of two
+//!   clusters.
+//!
+//! Two actions exceed what the manual guarantees: the loss of a majority, and the start of a sole
+//! founder on an empty disk while all other nodes are down. The cluster must then stop serving, or
+//! the younger cluster must yield, and `status` must report the problem.
 
 mod copies;
 mod disks;

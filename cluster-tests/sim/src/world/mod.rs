@@ -14,6 +14,15 @@
 //! - `process`: one run of a node.
 //! - `system`: the clocks and the randomness of libc.
 //! - `threads`: blocking code as coroutines.
+//!
+//! The *trace* of a run is a hash of every byte that was sent or written, with its time. `make
+//! sim-check` verifies that one build gives the same trace for a seed in every process. Any change
+//! of the code can change what a seed does. So can a kernel that lists directories in another
+//! order.
+//!
+//! Log segments, the log cache and snapshot chunks are smaller than real ones, so that short runs
+//! fill them. While a task is blocked on a thread, as in a cancelled start, all syncs of its node
+//! end at once. A real node would wait for the disk.
 
 pub(crate) mod bandwidth;
 pub(crate) mod clock;

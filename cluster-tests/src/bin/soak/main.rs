@@ -9,6 +9,9 @@
 //!
 //! - `rules`: rooms with room rules.
 //! - `usage`: memory and disk use over time.
+//!
+//! The soak also reads the lifecycle stream from changing nodes. Every connect, join, leave and
+//! disconnect must be reported once, exactly as the clients performed it.
 
 mod rules;
 mod usage;

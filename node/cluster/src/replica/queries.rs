@@ -6,7 +6,8 @@
 //! session counts as the client's arrival.
 //!
 //! Queries cannot starve each other. Each kind has 32 slots per gateway and group. A member runs
-//! the queries whose work is not bounded by a page on a separate thread, one at a time.
+//! the queries whose work is not bounded by a page on a separate thread, one at a time per group.
+//! That includes a list that may visit over 8,192 rooms or sockets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -20,8 +20,6 @@
 //! - **A rejected handshake gets 429.** After a 503, nginx would try each node, mark them all as
 //!   failed, and so end the polling sessions. In a flood, a WebSocket handshake without TLS is
 //!   rejected before the node sets up HTTP for its connection.
-//! - **A list that may visit over 8,192 rooms or sockets runs on a separate thread**, one at a time
-//!   per group.
 //!
 //! A node keeps accepting connections that it will reject. Leaving them in the kernel's backlog
 //! would cost less, but probes and the requests of polling clients would wait behind them.

@@ -20,8 +20,9 @@
 //! - **A learner becomes a voter after it has everything**: each group's entries on its disk, all
 //!   retained events, and its leases. Otherwise replacing two disks in a row could lose events that
 //!   a majority still had.
-//! - A majority of the new voters must report a healthy disk, and must then store a new entry.
-//!   Heartbeats do not count, because a node with a full disk still responds to them.
+//! - **Before a change of voters**, a majority of the new voters must report a healthy disk, and
+//!   must then store a new entry. Heartbeats do not count, because a node with a full disk still
+//!   responds to them.
 //! - **Only one change runs at a time.** If the leader changes, the next leader finishes it.
 //! - **The leader records a member's new address** after the member has advertised it as its first
 //!   choice and has responded there. If a node is added at the old address first, the same entry

@@ -11,9 +11,9 @@
 //! With every `Identify` and vote request, nodes exchange their own generation and the one that
 //! they remember of the peer.
 //!
-//! Peers learn the generation about once a minute, so they can miss a snapshot that was taken in
-//! the last minute before the node was killed. The leader then sends the lost entries again, as it
-//! does to a slow node.
+//! Peers learn the generation about once a minute, so they can miss a rollback to a volume snapshot
+//! that was taken in the last minute before the node was killed. The leader then sends the lost
+//! entries again, as it does to a slow node.
 //!
 //! One case is detected too late: a volume was rolled back, and no running node has been up since
 //! then. If the node with that disk votes twice in one term, a node that followed the first leader

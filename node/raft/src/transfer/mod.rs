@@ -11,8 +11,8 @@
 //! snapshot until the receiver has caught up, unless its disk has no space. Otherwise a transfer
 //! over a slow link would restart repeatedly.
 //!
-//! If the log already contains a snapshot's last entry, the node commits that entry instead of
-//! installing the snapshot. Its clients then miss no events.
+//! If the receiver's log already contains a snapshot's last entry, the receiver commits that entry
+//! instead of installing the snapshot. Its clients then miss no events.
 
 mod outgoing;
 

@@ -3,8 +3,8 @@
 //! The frames after the damage show where the group's log ended. The entries in between become
 //! holes. An entry is kept only if it is certainly the one that the intact log had.
 //!
-//! The bytes may also have held a truncation. Earlier uncommitted entries therefore become holes
-//! too, unless the next known entry has their term, or the damage is a single entry.
+//! The damaged bytes may also have held a truncation. Earlier uncommitted entries therefore become
+//! holes too, unless the next known entry has their term, or the damage is a single entry.
 
 use super::frame::{Frame, Kind};
 use super::index::{EntryId, Index};

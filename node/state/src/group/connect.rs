@@ -29,7 +29,8 @@
 //!
 //! `sessions_per_identity_max` limits the number of sessions that one identity has in a namespace.
 //! The limit applies across the whole cluster, because each namespace has one log. A new session
-//! above the limit evicts the oldest session.
+//! above the limit evicts the oldest session. Away sessions are evicted first, and durable
+//! subscribers last.
 //!
 //! With the `refuse` policy, only away sessions are evicted, because a page reload leaves such a
 //! session behind. If no session can be evicted, the new session is rejected. A resume is never

@@ -2,9 +2,9 @@
 //!
 //! A join with a room token stores a *grant* in the session: the permissions, the expiry, and the
 //! token's time and ID. The grant ends with the membership, so `rooms_per_socket_max` bounds their
-//! number. A resume keeps a room that has an unexpired grant. It carries its node's clock for that
-//! comparison, because log time stands still while the cluster is down. While the client is
-//! connected, a timer on its node makes it leave.
+//! number. A resume keeps a room that has an unexpired grant. The resume carries its node's clock
+//! to decide the expiry, because log time stands still while the cluster is down. While the client
+//! is connected, a timer on its node makes it leave.
 
 use std::sync::Arc;
 
