@@ -38,7 +38,7 @@ pub(super) enum DeliveryError {
     Refused(StatusCode, Bytes),
     /// No attempt succeeded before the deadline. The application may have acted on one.
     Failed,
-    /// Too many requests are in flight, so the attempt was not made.
+    /// Too many requests are in flight, so no attempt was made.
     Overloaded,
 }
 
@@ -113,11 +113,14 @@ impl Client {
     ) -> Result<Bytes, DeliveryError> {
         let id = format!("msg_{:032x}", rand::rng().random::<u128>());
         let mut pause = PAUSE_MIN;
+        let mut without_permit = DeliveryError::Overloaded;
         loop {
             // Hold the permit for one attempt only, so that a failing application cannot starve the
             // others.
             let permit = timeout_at(deadline, self.running.reserve(namespace, 1)).await;
-            let permit = permit.map_err(|_| DeliveryError::Overloaded)?;
+            let permit = permit.or(Err(without_permit))?;
+            // From here on, the application may have acted on the message.
+            without_permit = DeliveryError::Failed;
             let attempt = timeout_at(deadline, self.attempt(url, &id, body)).await;
             drop(permit);
             let (why, delay) = match attempt {
@@ -234,6 +237,26 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_overloaded_only_if_it_was_never_sent() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = Uri::try_from(format!("http://{}/", silent.local_addr().unwrap())).unwrap();
+        let client = Client {
+            http: https::Client::new(false, None, Proxies::none(), PAUSE_MAX).unwrap(),
+            secrets: watch::channel(Vec::new()).1,
+            timeout: PAUSE_MAX,
+            running: Pool::of_slots(1, 0),
+            bodies: Pool::new("requests", 100_000),
+        };
+        let body = Bytes::new();
+        let send = || client.attempts(&url, "/", &body, Instant::now() + PAUSE_MAX * 10);
+        // Another request takes the only slot after the first attempt.
+        let other = sleep(PAUSE_MAX / 2).then(|()| client.running.reserve("/", 1));
+        let (retried, _slot) = tokio::join!(send(), other);
+        assert_eq!(retried, Err(DeliveryError::Failed));
+        assert_eq!(send().await, Err(DeliveryError::Overloaded));
+    }
 
     #[tokio::test]
     async fn only_large_webhook_responses_wait_for_memory() {
