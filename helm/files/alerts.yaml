@@ -9,7 +9,7 @@ groups:
           severity: critical
         annotations:
           summary: "a replica's state differs from that of the other nodes: acknowledged events were lost elsewhere"
-          description: "stop the node that reports this and keep its disk, then replace the node; see docs/guides/lost-disks.md"
+          description: "stop the node that reports this and keep its disk, then replace the node; see docs/guides/disks.md#lost-and-old-disks"
       - alert: RoomcastEventsLost
         expr: "increase(roomcast_events_lost_total[5m]) > 0"
         for: 1m
@@ -49,7 +49,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk is stalled: this node accepts no Raft log entries and leads no group"
-          description: "check the disk's health, and whether other processes are saturating it; see docs/guides/disks.md"
+          description: "check the disk's health, and whether other processes are saturating it; see docs/guides/disks.md#slow-disks"
       - alert: RoomcastDiskFull
         expr: "roomcast_log_space_low > 0"
         for: 1m
@@ -65,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: "node {{ $labels.node }} does not respond"
-          description: "check the node's server log and restart it; if its address has changed, give the other nodes the new address; if its disk is lost, replace it with a new node; see docs/guides/members.md#changing-a-nodes-address"
+          description: "check the node's server log and restart it; if its disk is lost, replace it with a new node; see docs/guides/cluster.md#members"
       - alert: RoomcastDiskInDoubt
         expr: "roomcast_disk_in_doubt > 0"
         for: 5m
@@ -73,7 +73,7 @@ groups:
           severity: critical
         annotations:
           summary: "the disk may hold outdated data: this node does not vote until it has caught up"
-          description: "wait for the node to catch up, and start any other node that does not respond; see docs/guides/lost-disks.md"
+          description: "wait for the node to catch up, and start any other node that does not respond; see docs/guides/disks.md#lost-and-old-disks"
       - alert: RoomcastDiskDamaged
         expr: "roomcast_damaged_files > 0"
         for: 5m
@@ -113,7 +113,7 @@ groups:
           severity: critical
         annotations:
           summary: "no quorum: at most half of the voters respond, so nothing can be published"
-          description: "start the voters that do not respond; see docs/guides/lost-disks.md#when-a-majority-is-lost"
+          description: "start the voters that do not respond; see docs/guides/disks.md#when-a-majority-is-lost"
       - alert: RoomcastMembershipChangePending
         expr: "roomcast_membership_change_pending > 0"
         for: 5m
@@ -121,7 +121,7 @@ groups:
           severity: warning
         annotations:
           summary: "a membership change has not finished: the cluster may tolerate fewer failures"
-          description: "a change normally finishes within seconds; until it does, keep all members running and do not remove any; see docs/guides/members.md"
+          description: "a change normally finishes within seconds; until it does, keep all members running and do not remove any; see docs/guides/cluster.md#members"
       - alert: RoomcastNoLeader
         expr: "roomcast_lease_held < 1"
         for: 1m
@@ -129,7 +129,7 @@ groups:
           severity: critical
         annotations:
           summary: "this node has no lease in a group: it disconnects that group's clients"
-          description: "make sure that a majority of the voters is running and can reach each other, and that the node's disk is neither stalled nor full; see docs/guides/members.md"
+          description: "make sure that a majority of the voters is running and can reach each other, and that the node's disk is neither stalled nor full; see docs/guides/cluster.md#members"
       - alert: RoomcastNotReady
         expr: "roomcast_ready < 1"
         for: 5m
@@ -137,7 +137,7 @@ groups:
           severity: critical
         annotations:
           summary: "this node is not ready and accepts no new clients"
-          description: "run `roomcast status`, or request `/readyz` on the node's client port, to see the reason; see docs/guides/load-balancer.md"
+          description: "run `roomcast status`, or request `/readyz` on the node's client port, to see the reason; see docs/guides/networking.md#load-balancer"
       - alert: RoomcastTwoVoters
         expr: "roomcast_voters == 2"
         for: 15m
@@ -145,7 +145,7 @@ groups:
           severity: warning
         annotations:
           summary: "the cluster has two voters: it stops if either one fails"
-          description: "add a third node; see docs/guides/members.md"
+          description: "add a third node; see docs/guides/cluster.md#members"
       - alert: RoomcastGatewayDown
         expr: "roomcast_gateways_lost > 0"
         for: 1m
@@ -161,7 +161,7 @@ groups:
           severity: critical
         annotations:
           summary: "memory use is above 90% of the limit"
-          description: "give the node more memory, or lower retention-bytes or retention-count; see docs/guides/overload.md"
+          description: "give the node more memory, or lower retention-bytes or retention-count; see docs/guides/overload.md#finding-the-cause"
       - alert: RoomcastOverloaded
         expr: "increase(roomcast_overloads_total[5m]) > 0 or (roomcast_overloads_total unless roomcast_overloads_total offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 1m
@@ -169,7 +169,7 @@ groups:
           severity: warning
         annotations:
           summary: "the resource `{{ $labels.resource }}` is scarce: work waits or is rejected as overloaded"
-          description: "slow down the namespace that `roomcast status` names, or give the nodes more memory, more CPU time or faster disks; see docs/guides/overload.md"
+          description: "slow down the namespace that `roomcast status` names, or give the nodes more memory, more CPU time or faster disks; see docs/guides/overload.md#finding-the-cause"
       - alert: RoomcastSessionsNearLimit
         expr: "roomcast_sessions / roomcast_sessions_max > 0.9"
         for: 5m
@@ -177,7 +177,7 @@ groups:
           severity: critical
         annotations:
           summary: "this node is above 90% of its connection limit: at the limit, new clients must use other nodes"
-          description: "add nodes or gateways, or raise sessions-max and the open file limit; see docs/guides/gateways.md"
+          description: "add nodes or gateways, or raise sessions-max and the open file limit; see docs/guides/cluster.md#gateways"
       - alert: RoomcastBackendAway
         expr: "increase(roomcast_backend_waits_total[5m]) > 0"
         for: 1m
@@ -209,7 +209,7 @@ groups:
           severity: critical
         annotations:
           summary: "the certificate of the {{ $labels.port }} port expires within a week, or has expired"
-          description: "write a new certificate to the certificate file; the node reloads it automatically; see docs/guides/tls.md#replacing-a-certificate"
+          description: "write a new certificate to the certificate file; the node reloads it automatically; see docs/guides/networking.md#replacing-a-certificate"
       - alert: RoomcastPeerTlsFailing
         expr: "increase(roomcast_tls_handshakes_failed_total{port=\"peer\"}[5m]) > 10 or (roomcast_tls_handshakes_failed_total{port=\"peer\"} unless roomcast_tls_handshakes_failed_total{port=\"peer\"} offset 5m) > 10 and on (instance) roomcast_build_info offset 5m"
         for: 1m
@@ -217,7 +217,7 @@ groups:
           severity: critical
         annotations:
           summary: "TLS handshakes on the peer port are failing, from another node or an unknown host: {{ $labels.reason }}"
-          description: "compare the peer certificates of the nodes; see docs/guides/tls.md#peer-port"
+          description: "compare the peer certificates of the nodes; see docs/guides/networking.md#peer-port"
       - alert: RoomcastSplitUnfinished
         expr: "roomcast_split_unfinished > 0"
         for: 15m
@@ -249,7 +249,7 @@ groups:
           severity: warning
         annotations:
           summary: "the changed file for {{ $labels.key }} is invalid: its previous contents stay in effect only until the node restarts"
-          description: "look up the error in the node's server log, and correct the file before the node restarts; for the key `config`, then send SIGHUP again; see docs/guides/settings.md"
+          description: "look up the error in the node's server log, and correct the file before the node restarts; for the key `config`, then send SIGHUP again; see docs/guides/settings.md#rejected-files"
       - alert: RoomcastTokenKeysMissing
         expr: "roomcast_provider_keys < 1"
         for: 1m
@@ -257,7 +257,7 @@ groups:
           severity: critical
         annotations:
           summary: "this node has no keys of the token provider {{ $labels.issuer }}: clients with its tokens cannot connect"
-          description: "look up the reason in the node's server log; check jwt-issuers, jwt-jwks-urls, outgoing-ca-file and HTTPS_PROXY; see docs/guides/identity-providers.md#outages"
+          description: "look up the reason in the node's server log; check jwt-issuers, jwt-jwks-urls, outgoing-ca-file and HTTPS_PROXY; see docs/guides/permissions.md#outages"
       - alert: RoomcastTokenProviderAway
         expr: "increase(roomcast_token_checks_total{outcome=\"later\"}[5m]) > 0 or (roomcast_token_checks_total{outcome=\"later\"} unless roomcast_token_checks_total{outcome=\"later\"} offset 5m) > 0 and on (instance) roomcast_build_info offset 5m"
         for: 5m
@@ -265,7 +265,7 @@ groups:
           severity: critical
         annotations:
           summary: "a provider of client tokens is unreachable: new clients with its tokens must wait"
-          description: "check that the nodes can reach the URLs in jwt-issuers; see docs/guides/identity-providers.md#outages"
+          description: "check that the nodes can reach the URLs in jwt-issuers; see docs/guides/permissions.md#outages"
       - alert: RoomcastTokenKeysStale
         expr: "roomcast_provider_unreachable > 0"
         for: 5m
@@ -273,7 +273,7 @@ groups:
           severity: warning
         annotations:
           summary: "this node cannot fetch the keys of the token provider {{ $labels.issuer }}"
-          description: "look up the reason in the node's server log; keys expire one hour after a node last fetched them; see docs/guides/identity-providers.md#outages"
+          description: "look up the reason in the node's server log; keys expire one hour after a node last fetched them; see docs/guides/permissions.md#outages"
       - alert: RoomcastDiskFilling
         expr: "roomcast_disk_reserve_bytes / roomcast_disk_free_bytes > 0.5"
         for: 15m
@@ -337,7 +337,7 @@ groups:
           severity: warning
         annotations:
           summary: "clients are hitting a limit: {{ $labels.limit }}"
-          description: "check whether a client is misbehaving; if none is, raise the limit; see docs/guides/rate-limits.md"
+          description: "check whether a client is misbehaving; if none is, raise the limit; see docs/guides/overload.md#rate-limits"
       - alert: RoomcastClientsFallBehind
         expr: "increase(roomcast_sockets_fell_behind_total[5m]) > 0"
         for: 15m

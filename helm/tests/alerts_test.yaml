@@ -24,9 +24,8 @@ tests:
               summary: >-
                 node 3 does not respond
               description: >-
-                check the node's server log and restart it; if its address has changed, give the
-                other nodes the new address; if its disk is lost, replace it with a new node; see
-                docs/guides/members.md#changing-a-nodes-address
+                check the node's server log and restart it; if its disk is lost, replace it with a
+                new node; see docs/guides/cluster.md#members
 
   - name: a group without a leader
     interval: 30s
@@ -46,7 +45,7 @@ tests:
                 this node has no lease in a group: it disconnects that group's clients
               description: >-
                 make sure that a majority of the voters is running and can reach each other, and
-                that the node's disk is neither stalled nor full; see docs/guides/members.md
+                that the node's disk is neither stalled nor full; see docs/guides/cluster.md#members
       - {alertname: RoomcastNoLeader, eval_time: 4m}
 
   - name: a disk without room
@@ -92,7 +91,7 @@ tests:
                 memory use is above 90% of the limit
               description: >-
                 give the node more memory, or lower retention-bytes or retention-count; see
-                docs/guides/overload.md
+                docs/guides/overload.md#finding-the-cause
 
   - name: clients that wait for a backend, until five minutes after the last one did
     interval: 30s
@@ -164,7 +163,7 @@ tests:
               summary: the certificate of the client port expires within a week, or has expired
               description: >-
                 write a new certificate to the certificate file; the node reloads it automatically;
-                see docs/guides/tls.md#replacing-a-certificate
+                see docs/guides/networking.md#replacing-a-certificate
 
   - name: two clusters, with one alert for the older and one for the younger
     interval: 1m
@@ -218,7 +217,7 @@ tests:
                 a membership change has not finished: the cluster may tolerate fewer failures
               description: >-
                 a change normally finishes within seconds; until it does, keep all members running
-                and do not remove any; see docs/guides/members.md
+                and do not remove any; see docs/guides/cluster.md#members
 
   - name: two voters, but not one or three
     interval: 1m
@@ -239,7 +238,7 @@ tests:
               summary: >-
                 the cluster has two voters: it stops if either one fails
               description: >-
-                add a third node; see docs/guides/members.md
+                add a third node; see docs/guides/cluster.md#members
 
   - name: a lost gateway
     interval: 1m

@@ -52,7 +52,7 @@ impl SubscriptionBuilder {
     }
 
     /// Adds rooms that need a room token. The client calls `provider` with the name of a room in
-    /// every new session, and after half of each token's time.
+    /// every new session, and after half of each token's time. At most 64 calls run at once.
     ///
     /// `Ok(None)` denies the room, and ends the stream with [`SubscriptionError::Join`]. A call
     /// that fails or takes longer than `connect_timeout` is logged, and repeated with `backoff`.
@@ -128,6 +128,8 @@ impl SubscriptionBuilder {
     }
 
     /// Loads the checkpoint and starts to connect. [`Subscription::ready`] waits for the result.
+    /// If you call that or `recv` directly afterwards, the first connect names the rooms, which
+    /// saves a commit and a round trip.
     ///
     /// # Errors
     /// [`SubscriptionError::Store`], [`SubscriptionError::Client`].

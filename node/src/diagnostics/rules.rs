@@ -92,7 +92,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "a replica's state differs from that of the other nodes: acknowledged events were \
              lost elsewhere",
         help: "stop the node that reports this and keep its disk, then replace the node",
-        see: "guides/lost-disks.md",
+        see: "guides/disks.md#lost-and-old-disks",
         local_effects: STOPS_NODE,
         ..rule(
             "ReplicasDiffer",
@@ -144,7 +144,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "the disk is stalled: this node accepts no Raft log entries and leads no group",
         help: "check the disk's health, and whether other processes are saturating it",
-        see: "guides/disks.md",
+        see: "guides/disks.md#slow-disks",
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
         ..rule("DiskStalled", "roomcast_log_stalled", Condition::Above(0.0))
@@ -161,9 +161,9 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         what: "node {node} does not respond",
-        help: "check the node's server log and restart it; if its address has changed, give the \
-             other nodes the new address; if its disk is lost, replace it with a new node",
-        see: "guides/members.md#changing-a-nodes-address",
+        help: "check the node's server log and restart it; if its disk is lost, replace it with a \
+             new node",
+        see: "guides/cluster.md#members",
         minutes: 5,
         effects: &["NoQuorum", "MembershipChangePending", "NoLeader"],
         ..rule("PeerDown", "roomcast_peer_up", Condition::Below(1.0))
@@ -171,7 +171,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "the disk may hold outdated data: this node does not vote until it has caught up",
         help: "wait for the node to catch up, and start any other node that does not respond",
-        see: "guides/lost-disks.md",
+        see: "guides/disks.md#lost-and-old-disks",
         minutes: 5,
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
@@ -234,7 +234,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "no quorum: at most half of the voters respond, so nothing can be published",
         help: "start the voters that do not respond",
-        see: "guides/lost-disks.md#when-a-majority-is-lost",
+        see: "guides/disks.md#when-a-majority-is-lost",
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
         ..rule(
@@ -248,7 +248,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "a membership change has not finished: the cluster may tolerate fewer failures",
         help: "a change normally finishes within seconds; until it does, keep all members running \
              and do not remove any",
-        see: "guides/members.md",
+        see: "guides/cluster.md#members",
         minutes: 5,
         effects: &["NoLeader", "TwoVoters"],
         local_effects: &["NotReady"],
@@ -262,7 +262,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node has no lease in a group: it disconnects that group's clients",
         help: "make sure that a majority of the voters is running and can reach each other, and \
              that the node's disk is neither stalled nor full",
-        see: "guides/members.md",
+        see: "guides/cluster.md#members",
         local_effects: &["NotReady"],
         ..rule("NoLeader", "roomcast_lease_held", Condition::Below(1.0))
     },
@@ -270,7 +270,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node is not ready and accepts no new clients",
         help: "run `roomcast status`, or request `/readyz` on the node's client port, to see the \
              reason",
-        see: "guides/load-balancer.md",
+        see: "guides/networking.md#load-balancer",
         minutes: 5,
         ..rule("NotReady", "roomcast_ready", Condition::Below(1.0))
     },
@@ -278,7 +278,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "the cluster has two voters: it stops if either one fails",
         help: "add a third node",
-        see: "guides/members.md",
+        see: "guides/cluster.md#members",
         minutes: 15,
         ..rule("TwoVoters", "roomcast_voters", Condition::Equal(2.0))
     },
@@ -296,7 +296,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "memory use is above 90% of the limit",
         help: "give the node more memory, or lower retention-bytes or retention-count",
-        see: "guides/overload.md",
+        see: "guides/overload.md#finding-the-cause",
         minutes: 5,
         ..rule(
             "MemoryHigh",
@@ -309,7 +309,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "the resource `{resource}` is scarce: work waits or is rejected as overloaded",
         help: "slow down the namespace that `roomcast status` names, or give the nodes more \
             memory, more CPU time or faster disks",
-        see: "guides/overload.md",
+        see: "guides/overload.md#finding-the-cause",
         ..rule(
             "Overloaded",
             "roomcast_overloads_total",
@@ -320,7 +320,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node is above 90% of its connection limit: at the limit, new clients must use \
              other nodes",
         help: "add nodes or gateways, or raise sessions-max and the open file limit",
-        see: "guides/gateways.md",
+        see: "guides/cluster.md#gateways",
         minutes: 5,
         ..rule(
             "SessionsNearLimit",
@@ -364,7 +364,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         what: "the certificate of the {port} port expires within a week, or has expired",
         help: "write a new certificate to the certificate file; the node reloads it automatically",
-        see: "guides/tls.md#replacing-a-certificate",
+        see: "guides/networking.md#replacing-a-certificate",
         ..rule(
             "CertificateExpires",
             "roomcast_certificate_remaining_seconds",
@@ -376,7 +376,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "TLS handshakes on the peer port are failing, from another node or an unknown host: \
              {reason}",
         help: "compare the peer certificates of the nodes",
-        see: "guides/tls.md#peer-port",
+        see: "guides/networking.md#peer-port",
         ..rule(
             "PeerTlsFailing",
             "roomcast_tls_handshakes_failed_total",
@@ -429,7 +429,7 @@ pub(crate) const RULES: &[Rule] = &[
              until the node restarts",
         help: "look up the error in the node's server log, and correct the file before the node \
              restarts; for the key `config`, then send SIGHUP again",
-        see: "guides/settings.md",
+        see: "guides/settings.md#rejected-files",
         ..rule(
             "FileRefused",
             "roomcast_file_refused",
@@ -441,7 +441,7 @@ pub(crate) const RULES: &[Rule] = &[
              cannot connect",
         help: "look up the reason in the node's server log; check jwt-issuers, jwt-jwks-urls, \
              outgoing-ca-file and HTTPS_PROXY",
-        see: "guides/identity-providers.md#outages",
+        see: "guides/permissions.md#outages",
         local_effects: &["TokenProviderAway", "TokenKeysStale"],
         ..rule(
             "TokenKeysMissing",
@@ -453,7 +453,7 @@ pub(crate) const RULES: &[Rule] = &[
         label: Some(("outcome", "later")),
         what: "a provider of client tokens is unreachable: new clients with its tokens must wait",
         help: "check that the nodes can reach the URLs in jwt-issuers",
-        see: "guides/identity-providers.md#outages",
+        see: "guides/permissions.md#outages",
         minutes: 5,
         ..rule(
             "TokenProviderAway",
@@ -466,7 +466,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "this node cannot fetch the keys of the token provider {issuer}",
         help: "look up the reason in the node's server log; keys expire one hour after a node \
              last fetched them",
-        see: "guides/identity-providers.md#outages",
+        see: "guides/permissions.md#outages",
         minutes: 5,
         ..rule(
             "TokenKeysStale",
@@ -562,7 +562,7 @@ pub(crate) const RULES: &[Rule] = &[
         level: Level::Warning,
         what: "clients are hitting a limit: {limit}",
         help: "check whether a client is misbehaving; if none is, raise the limit",
-        see: "guides/rate-limits.md",
+        see: "guides/overload.md#rate-limits",
         minutes: 60,
         ..rule(
             "LimitReached",

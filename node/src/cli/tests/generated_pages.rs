@@ -33,8 +33,14 @@ fn the_configuration_reference_has_every_setting() {
 fn the_command_line_reference_has_every_command() {
     let mut command = command();
     command.build();
-    let mut page = String::new();
-    add_commands(&mut page, &command);
+    // `drain` has only the options that all commands need to call a node.
+    let api_rows = option_rows(command.find_subcommand("drain").unwrap());
+    let mut page = String::from(
+        "\n## API options\n\nThe commands that [call a node](#calling-a-node) share these options. \
+         Their usage lines show them as `[API OPTIONS]`.\n",
+    );
+    add_table(&mut page, &api_rows);
+    add_commands(&mut page, &command, &api_rows);
     check_generated("docs/reference/cli.md", MARKER, "\0", &page);
 }
 
@@ -70,12 +76,9 @@ fn describe(section: Section) -> (&'static str, &'static str) {
 }
 
 fn setting_row(key: &Key, command: &Command) -> String {
-    let has = |command: &Command, flag: &str| {
-        let mut args = command.get_arguments();
-        args.any(|arg| arg.get_id() == flag)
-    };
     let readers = command.get_subcommands();
-    let readers = readers.filter(|command| has(command, FILE_KEY.flag) && has(command, key.flag));
+    let readers =
+        readers.filter(|command| has_flag(command, FILE_KEY.flag) && has_flag(command, key.flag));
     let readers: Vec<_> = readers.map(Command::get_name).collect();
     let (help, default) = take_note(key.help, "default");
     let default = key.default.map(code).or(default.as_deref().map(markdown));
@@ -91,46 +94,40 @@ fn setting_row(key: &Key, command: &Command) -> String {
 }
 
 /// Adds a section for each command below `parent` that can be run.
-fn add_commands(page: &mut String, parent: &Command) {
+fn add_commands(page: &mut String, parent: &Command, api_rows: &[String]) {
     for command in parent.get_subcommands() {
         match command.get_name() {
             "help" => {}
-            _ if command.has_subcommands() => add_commands(page, command),
-            _ => add_command(page, command),
+            _ if command.has_subcommands() => add_commands(page, command, api_rows),
+            _ => add_command(page, command, api_rows),
         }
     }
 }
 
-fn add_command(page: &mut String, command: &Command) {
+fn add_command(page: &mut String, command: &Command, api_rows: &[String]) {
     let name = command.get_bin_name().unwrap();
     let about = markdown(&command.get_about().unwrap().to_string());
-    let usage = command.clone().render_usage().to_string();
+    let mut usage = command.clone().render_usage().to_string();
+    let mut rows = option_rows(command);
+    if api_rows.iter().all(|row| rows.contains(row)) {
+        rows.retain(|row| !api_rows.contains(row));
+        let options = match rows.iter().any(|row| row.starts_with("| `--")) {
+            true => "[API OPTIONS] [OPTIONS]",
+            false => "[API OPTIONS]",
+        };
+        usage = usage.replace("[OPTIONS]", options);
+    }
     let usage = usage.trim_start_matches("Usage: ");
     push(
         page,
         format_args!("\n## {name}\n\n{about}.\n\n```text\n{usage}\n```\n"),
     );
-    // These commands accept about a hundred settings, which have their own page.
-    let reader = match name {
-        "roomcast config check" => "serve",
-        _ => command.get_name(),
-    };
-    let runs_nodes = ["serve", "dev"].contains(&reader);
-    let is_elsewhere = |arg: &Arg| {
-        let is_own = arg.get_help_heading() == Some(Section::Dev.heading());
-        runs_nodes && !is_own && Key::find(arg.get_id().as_str()).is_some()
-    };
-    let args = command.get_arguments();
-    let args = args.filter(|arg| arg.get_id() != "help" && !arg.is_hide_set());
-    let rows: String = args
-        .filter(|arg| !is_elsewhere(arg))
-        .map(option_row)
-        .collect();
-    if !rows.is_empty() {
-        page.push_str("\n| option | default | description |\n|---|---|---|\n");
-        page.push_str(&rows);
-    }
-    if runs_nodes {
+    add_table(page, &rows);
+    if has_flag(command, FILE_KEY.flag) {
+        let reader = match name {
+            "roomcast config check" => "serve",
+            _ => command.get_name(),
+        };
         push(
             page,
             format_args!(
@@ -139,6 +136,30 @@ fn add_command(page: &mut String, command: &Command) {
             ),
         );
     }
+}
+
+fn add_table(page: &mut String, rows: &[String]) {
+    if !rows.is_empty() {
+        page.push_str("\n| option | default | description |\n|---|---|---|\n");
+        page.push_str(&rows.concat());
+    }
+}
+
+fn has_flag(command: &Command, flag: &str) -> bool {
+    command.get_arguments().any(|arg| arg.get_id() == flag)
+}
+
+/// Lists a command's options, except for the settings that the configuration page describes.
+fn option_rows(command: &Command) -> Vec<String> {
+    let reads_settings = has_flag(command, FILE_KEY.flag);
+    let is_elsewhere = |arg: &Arg| {
+        let is_own = arg.get_help_heading() == Some(Section::Dev.heading());
+        reads_settings && !is_own && Key::find(arg.get_id().as_str()).is_some()
+    };
+    let args = command.get_arguments();
+    let args = args.filter(|arg| arg.get_id() != "help" && !arg.is_hide_set());
+    let args = args.filter(|arg| !is_elsewhere(arg));
+    args.map(option_row).collect()
 }
 
 fn option_row(arg: &Arg) -> String {

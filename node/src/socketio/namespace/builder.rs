@@ -82,7 +82,8 @@ impl Namespace {
     }
 
     /// Sets the handler that runs when a socket connects or recovers its session, before its first
-    /// event. If the handler fails, the socket is disconnected.
+    /// event. If the handler fails, the socket is disconnected. After a temporary error, its
+    /// client reconnects.
     pub fn on_connect(self, handler: impl ConnectHandler) -> Self {
         let handler = Arc::new(handler);
         self.once("on_connect", |handlers| {
