@@ -1,15 +1,6 @@
 """Counts what the nodes do while a `with` block runs.
 
-Each meter adds its readings at the block's end.
-The counts of the three nodes are summed, but a log entry counts once.
-
-- The `callgrind` pass counts user-space instructions and calls of mimalloc.
-- The `native` pass counts system calls with `perf stat`, which usually needs root. Wake-ups are
-  `futex`, `epoll_wait` and writes to an eventfd. Peer messages are TCP segments with data.
-
-Each measurement follows a warm-up. The idle cost is measured afterwards, and subtracted for the
-elapsed time. Timers need fewer wake-ups and messages in a busy node, so these counts are too low on
-an overloaded machine. An election, a rejection or a closed connection discards the measurement.
+Each meter adds its readings at the block's end. run.py describes the method.
 """
 
 import re

@@ -6,7 +6,8 @@ The counts are sums over the nodes, which have two worker threads each. A log en
   digests and the sampling of metrics.
 - The `native` pass counts system calls with `perf stat`, which usually needs root. Wake-ups are
   futex, epoll_wait and writes to an eventfd. Peer messages are TCP segments with data.
-- Work arrives in rounds. A node can split a round into batches, so each pass reports its log entries.
+- After a warm-up, work arrives in rounds. A node can split a round into batches, so each pass reports
+  its log entries.
 - The idle cost is measured after each operation, and subtracted. Timers need fewer wake-ups and
   messages in a busy node, so these counts are too low on an overloaded machine.
 - An election, a rejection or a closed connection discards a measurement.
