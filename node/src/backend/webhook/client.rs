@@ -113,14 +113,17 @@ impl Client {
     ) -> Result<Bytes, DeliveryError> {
         let id = format!("msg_{:032x}", rand::rng().random::<u128>());
         let mut pause = PAUSE_MIN;
-        let mut without_permit = DeliveryError::Overloaded;
+        let mut was_sent = false;
         loop {
             // Hold the permit for one attempt only, so that a failing application cannot starve the
             // others.
             let permit = timeout_at(deadline, self.running.reserve(namespace, 1)).await;
-            let permit = permit.or(Err(without_permit))?;
-            // From here on, the application may have acted on the message.
-            without_permit = DeliveryError::Failed;
+            let permit = match permit {
+                Ok(permit) => permit,
+                Err(_) if was_sent => return Err(DeliveryError::Failed),
+                Err(_) => return Err(DeliveryError::Overloaded),
+            };
+            was_sent = true;
             let attempt = timeout_at(deadline, self.attempt(url, &id, body)).await;
             drop(permit);
             let (why, delay) = match attempt {
