@@ -7,3 +7,7 @@ printf 'api_token_file = "tokens"\npolicy_file = "missing.toml"\n' > conf/node.t
 fails roomcast serve --config conf/node.toml 2> errors
 grep -F 'tried the working directory and `conf/missing.toml`' errors
 fails grep api_token_file errors
+openssl rand -hex 32 > tokens
+fails roomcast serve --config conf/node.toml --strict on 2> errors
+grep -F 'uses `tokens` in the working directory, and ignores `conf/tokens`' errors
+rm tokens

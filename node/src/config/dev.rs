@@ -57,7 +57,7 @@ pub(crate) struct DevSettings {
     pub(crate) restart: Option<Duration>,
     /// Flags for every node, as (flag without dashes, text).
     pub(crate) passed: Vec<(&'static str, String)>,
-    /// One warning for each setting that is given but ignored.
+    /// One warning for each setting that is given but ignored, and for each ambiguous path.
     pub(crate) warnings: Vec<Warning>,
 }
 
@@ -87,7 +87,7 @@ impl DevSettings {
         EngineSection::read(reader, cluster.event_bytes_max);
         ApiOpen::read(reader);
         ObservingSection::read(reader);
-        let warnings = ignored(reader);
+        let warnings = [ignored(reader), reader.ambiguous_paths()].concat();
         if reader.value("strict", switch) {
             for warning in &warnings {
                 warning.reject(reader);

@@ -23,6 +23,7 @@ use super::reader::{Reader, bytes};
 use super::role::{self, Role};
 use super::sources::Sources;
 use super::tls::TlsSection;
+use super::warnings::Warning;
 use super::webhooks::WebhooksSection;
 use crate::auth::policy::Permissions;
 use crate::auth::tokens::JwtSettings;
@@ -57,6 +58,8 @@ pub(crate) struct NodeConfig {
     pub(crate) backends: BackendsSection,
     pub(crate) webhooks: WebhooksSection,
     pub(crate) observing: ObservingSection,
+    /// The warnings that only the sources show, because the paths above are already resolved.
+    pub(crate) ambiguous_paths: Vec<Warning>,
 }
 
 impl NodeConfig {
@@ -80,6 +83,7 @@ impl NodeConfig {
         let mut present = Self {
             cluster: new.cluster.clone(),
             cluster_given: new.cluster_given.clone(),
+            ambiguous_paths: new.ambiguous_paths.clone(),
             ..self.clone()
         };
         if self.messages_follow_events() && new.messages_follow_events() {
@@ -134,6 +138,7 @@ impl NodeConfig {
             backends: BackendsSection::read(reader),
             webhooks: WebhooksSection::read(reader, mode),
             observing: ObservingSection::read(reader),
+            ambiguous_paths: reader.ambiguous_paths(),
         };
         config.extend_default_lease();
         config.listen.reject_equal_ports(reader);

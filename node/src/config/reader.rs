@@ -11,6 +11,7 @@ use super::error::{ConfigError, ConfigErrors, Invalid, Origin};
 use super::keys::{KEYS, Key, Section};
 use super::parse;
 use super::sources::{RawValue, Sources};
+use super::warnings::Warning;
 
 /// Reads keys one by one and records errors. An invalid value is replaced by a placeholder so that
 /// the remaining keys are validated too. Placeholders never leave [`Reader::check`].
@@ -41,6 +42,11 @@ impl Reader {
         // Errors about unknown keys come first.
         errors.sort_by_cached_key(|error| KEYS.iter().position(|key| key.path() == error.key));
         Err(ConfigErrors(errors))
+    }
+
+    /// A warning for each relative path in the file that could mean two files.
+    pub(super) fn ambiguous_paths(&self) -> Vec<Warning> {
+        self.sources.ambiguous_paths.clone()
     }
 
     /// The keys of a section that were set explicitly.

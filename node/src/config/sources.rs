@@ -11,6 +11,7 @@ use toml::{Table, Value};
 use super::error::{ConfigError, Invalid, Origin};
 use super::keys::{FILE_KEY, KEYS, Key, Section};
 use super::paths::{self, Found};
+use super::warnings::Warning;
 
 /// Looks up an environment variable. Outside tests this is `std::env::var_os`.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
@@ -31,6 +32,8 @@ pub struct Sources {
     given: BTreeMap<&'static str, RawValue>,
     /// Errors found while collecting.
     pub(crate) errors: Vec<ConfigError>,
+    /// A warning for each relative path in the file that could mean two files.
+    pub(super) ambiguous_paths: Vec<Warning>,
     /// The file could not be read or parsed, so its keys are unknown.
     pub(crate) is_file_unread: bool,
 }
@@ -79,6 +82,10 @@ impl Sources {
         };
         match paths::find(Path::new(&value.text), file) {
             Found::AsWritten => {}
+            Found::Shadowing(path) => {
+                let warning = Warning::of_shadowed_file(key.flag, &value.text, &path);
+                self.ambiguous_paths.push(warning);
+            }
             Found::BesideFile(path) => value.text = path.to_string_lossy().into_owned(),
             Found::Nowhere(path) => value.also_missing = Some(path),
         }
@@ -92,7 +99,7 @@ impl Sources {
             return None;
         };
         match paths::find(Path::new(&value.text), file) {
-            Found::AsWritten => None,
+            Found::AsWritten | Found::Shadowing(_) => None,
             Found::BesideFile(_) | Found::Nowhere(_) => std::path::absolute(&value.text).ok(),
         }
     }

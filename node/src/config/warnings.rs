@@ -3,6 +3,7 @@
 //! The search reads the typed configuration, so it also covers values that an application has set.
 
 use std::fmt;
+use std::path::Path;
 
 use super::error::{ConfigError, ConfigErrors};
 use super::reader::{Reader, known};
@@ -48,6 +49,15 @@ impl Warning {
         })
     }
 
+    /// Warns that the node reads `name` in the working directory instead of `shadowed`.
+    pub(super) fn of_shadowed_file(flag: &'static str, name: &str, shadowed: &Path) -> Self {
+        let problem = format!(
+            "uses `{name}` in the working directory, and ignores `{}`",
+            shadowed.display()
+        );
+        Self::new(flag, problem, "an absolute path, or only one of the two")
+    }
+
     /// Writes the warning to the server log.
     pub(crate) fn log(&self) {
         let warning = self.to_string();
@@ -85,7 +95,7 @@ impl fmt::Display for Warning {
 impl NodeConfig {
     /// Returns the warnings about this configuration and its policy.
     pub(crate) fn warnings(&self, policy: &Permissions) -> Vec<Warning> {
-        let mut all = Vec::new();
+        let mut all = self.ambiguous_paths.clone();
         if self.jwt.is_given() && self.jwt.audience.is_empty() {
             let problem = "is not set, so tokens that the same key has signed for another \
                 application or purpose are accepted";

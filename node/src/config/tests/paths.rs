@@ -46,6 +46,30 @@ fn paths_are_relative_to_the_config_file_unless_they_exist_in_the_working_direct
 }
 
 #[test]
+fn a_shadowed_path_is_a_warning_and_strict_rejects_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let text = "data_dir = \"new\"\nmode = \"development\"\npage_dir = \"demo\"\n";
+    let warnings = |config: &NodeConfig| config.warnings(&Permissions::default());
+    let beside = dir.path().join("demo");
+
+    std::os::unix::fs::symlink(std::path::absolute("demo").unwrap(), &beside).unwrap();
+    let linked = serve(dir.path(), text).unwrap();
+    assert_eq!(warnings(&linked), []);
+
+    std::fs::remove_file(&beside).unwrap();
+    std::fs::create_dir(&beside).unwrap();
+    let shadowed = serve(dir.path(), text).unwrap();
+    let ignored = format!("and ignores `{}`", beside.display());
+    assert!(warnings(&shadowed)[0].to_string().contains(&ignored));
+    assert!(!linked.needs_restart_for(&shadowed));
+    let dev = DevSettings::check(collect(dir.path(), text, &[])).unwrap();
+    assert_eq!(dev.warnings, warnings(&shadowed));
+
+    let error = serve(dir.path(), &format!("{text}strict = true")).unwrap_err();
+    assert!(error.contains(&ignored), "{error}");
+}
+
+#[test]
 fn the_node_watches_the_files_that_were_found() {
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
