@@ -9,6 +9,7 @@
 //! file system's metadata too. Under light load, every byte of the log is therefore written twice.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -16,7 +17,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::RECOVERY_ADVICE;
 use super::damage::is_damage;
 use super::disk::{Disk, DiskFile};
-use super::frame::{Frame, HEADER_BYTES, Kind, Position, UnverifiedHeader};
+use super::frame::{Frame, HEADER_BYTES, Header, Kind, Position, UnverifiedHeader};
 use super::segment_id::SegmentId;
 
 /// The first bytes of every segment.
@@ -29,6 +30,8 @@ pub(super) const SEGMENT_HEADER_BYTES: u32 = 32;
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
 /// The unit in which a disk fails to read.
 const SECTOR_BYTES: u64 = 4096;
+/// Comparing slices is much faster than testing each byte of a preallocated segment.
+const ZEROS: &[u8] = &[0; SECTOR_BYTES as usize];
 /// The durable offset of a sealed file.
 pub(super) const SEALED: u32 = u32::MAX;
 /// File name suffix of a segment that has no header yet. Recovery deletes such files.
@@ -272,15 +275,34 @@ impl SegmentReader {
     /// Returns the first valid frame that can follow a damaged one.
     fn next_valid(&mut self, bad: Position) -> Result<Option<Position>, SegmentError> {
         let first = bad.offset.saturating_add(HEADER_BYTES as u32);
-        for offset in first..u32::try_from(self.len).unwrap_or(u32::MAX) {
-            let position = Position { offset, ..bad };
+        self.find_frame(first, 1..=u8::MAX, |_| true)
+    }
+
+    /// Returns the first wanted frame of these kinds that starts at `offset` or later.
+    fn find_frame(
+        &mut self,
+        mut offset: u32,
+        kinds: RangeInclusive<u8>,
+        is_wanted: impl Fn(&Header) -> bool,
+    ) -> Result<Option<Position>, SegmentError> {
+        let segment = self.id;
+        while offset < u32::try_from(self.len).unwrap_or(u32::MAX) {
+            // No kind is zero, so the preallocated end can be skipped in whole sectors.
+            let kind_at = u64::from(offset) + 8;
+            if kind_at.is_multiple_of(SECTOR_BYTES) && self.bytes(kind_at, ZEROS.len())? == ZEROS {
+                offset = offset.saturating_add(SECTOR_BYTES as u32);
+                continue;
+            }
+            let position = Position { segment, offset };
             // A cheap filter: a kind, a detail and two zeros.
             let header = self.bytes(offset.into(), HEADER_BYTES)?;
-            if matches!(header.get(8..12), Some([1..=u8::MAX, _, 0, 0]))
-                && self.frame_at(position)?.is_some()
+            if matches!(header.get(8..12), Some([kind, _, 0, 0]) if kinds.contains(kind))
+                && let Some((frame, _)) = self.frame_at(position)?
+                && is_wanted(&frame.head)
             {
                 return Ok(Some(position));
             }
+            offset += 1;
         }
         Ok(None)
     }
@@ -314,13 +336,11 @@ impl SegmentReader {
 
     /// Classifies the bytes after the last valid frame.
     fn end(&mut self) -> Result<End, SegmentError> {
-        // Comparing slices is much faster than testing each byte of a preallocated segment.
-        let zeros = [0; 4096];
         let mut at = self.offset;
         while at < self.len {
             let some = self.bytes(at, READ_BUFFER_BYTES)?;
-            let mut pages = some.chunks(zeros.len());
-            if !pages.all(|page| zeros.starts_with(page)) {
+            let mut pages = some.chunks(ZEROS.len());
+            if !pages.all(|page| ZEROS.starts_with(page)) {
                 return Ok(End::Torn);
             }
             at += some.len() as u64;
@@ -331,20 +351,10 @@ impl SegmentReader {
     /// Whether a later [`Kind::Mark`] shows that `bad` was durable. If so, the invalid data there
     /// is corruption and not a torn write.
     fn was_durable(&mut self, bad: Position) -> Result<bool, SegmentError> {
-        for offset in bad.offset + 1..u32::try_from(self.len).unwrap_or(u32::MAX) {
-            let position = Position { offset, ..bad };
-            // A cheap filter: few arbitrary bytes equal this kind.
-            if self.bytes(u64::from(offset) + 8, 1)? != [Kind::Mark as u8] {
-                continue;
-            }
-            if let Some((frame, _)) = self.frame_at(position)?
-                && frame.head.kind == Kind::Mark
-                && frame.head.index > u64::from(bad.offset)
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let mark = Kind::Mark as u8;
+        let covers = |head: &Header| head.index > u64::from(bad.offset);
+        let found = self.find_frame(bad.offset + 1, mark..=mark, covers)?;
+        Ok(found.is_some())
     }
 
     /// Returns `len` bytes at `offset`, or fewer at the end of the file.

@@ -102,3 +102,14 @@ fn an_unreadable_sector_costs_only_the_frames_that_overlap_it() {
         assert_eq!(scan(&disk, SEALED), expected, "byte {byte}");
     }
 }
+
+#[test]
+fn a_frame_is_found_at_every_offset_around_the_end_of_zeroed_sectors() {
+    for offset in 3 * 4096 - 40..3 * 4096 + 8 {
+        let disk = written(&[ENTRY], &[]);
+        write(&disk, offset, (Kind::Mark, offset.into(), 0));
+        for durable in [0, SEALED] {
+            assert_eq!(scan(&disk, durable), "fDf.", "offset {offset}");
+        }
+    }
+}
