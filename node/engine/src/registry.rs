@@ -2,6 +2,7 @@
 //! order that a simulation can reproduce.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -165,14 +166,30 @@ impl Registry {
 }
 
 /// Closes draining sessions that are past their deadline, so that a stuck handler cannot keep its
-/// session open.
+/// session open. Their unread packets are lost.
 fn close_overdue(draining: &mut VecDeque<(Instant, SessionHandle)>, reason: CloseReason) {
     while let Some((since, session)) = draining.front()
         && since.elapsed() > OVERDUE
     {
-        session.close(reason);
+        if !session.is_closed() {
+            report_unread_packets();
+            session.close(reason);
+        }
         draining.pop_front();
     }
+}
+
+/// Reports that a drain has stopped reading from a client. The first case is logged immediately,
+/// because the process may exit before the next scrape of its metrics.
+pub(crate) fn report_unread_packets() {
+    static WARNING: Once = Once::new();
+    roomcast_platform::metrics::limits_reached("drain_read").increment(1);
+    WARNING.call_once(|| {
+        tracing::warn!(
+            "the drain is closing connections that still have a backlog: their unread events are \
+             lost; check whether the handlers keep up with the clients"
+        );
+    });
 }
 
 impl Default for Registry {

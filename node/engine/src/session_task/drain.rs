@@ -15,7 +15,6 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::debug;
@@ -23,6 +22,7 @@ use tracing::debug;
 use super::Reader;
 use crate::close::CloseReason;
 use crate::handler::Handler;
+use crate::registry::report_unread_packets;
 use crate::session::SessionHandle;
 use crate::transport::PacketSource;
 
@@ -103,7 +103,7 @@ impl<S: PacketSource> Reader<'_, S> {
         };
         let read = timeout(limits::DRAIN_READ_DEADLINE, reading).await;
         read.unwrap_or_else(|_| {
-            metrics::limits_reached("drain_read").increment(1);
+            report_unread_packets();
             // A packet may have been dropped, so no later one must be handled.
             Err(self.handle.begin_close(CloseReason::Draining))
         })

@@ -111,3 +111,25 @@ async fn a_drain_lets_a_client_close_first_that_a_deploy_has_already_asked_to() 
     sleep(ROUND_TRIP).await;
     assert!(!rig.session.is_closed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_counts_a_session_that_it_closes_with_unread_packets() {
+    for is_stuck in [false, true] {
+        let (recorder, recorded) = roomcast_platform::metrics::recorder();
+        let _guard = ::metrics::set_default_local_recorder(&recorder);
+        let mut rig = stock_rig().await;
+        rig.session.mark_in_namespace();
+        if is_stuck {
+            rig.send_text("4block").await;
+            rig.send_text("4dropped").await;
+            assert_eq!(rig.seen.recv().await, Some(Seen::Text("block".into())));
+        }
+        let pace = crate::DrainPace {
+            sessions_per_second: 1,
+        };
+        let registry = rig.engine.registry();
+        registry.drain(pace, CloseReason::Draining).await;
+        let is_counted = recorded.render().contains("{limit=\"drain_read\"} 1\n");
+        assert_eq!(is_counted, is_stuck);
+    }
+}
