@@ -9,5 +9,5 @@ grep -F 'tried the working directory and `conf/missing.toml`' errors
 fails grep api_token_file errors
 openssl rand -hex 32 > tokens
 fails roomcast serve --config conf/node.toml --strict on 2> errors
-grep -F 'uses `tokens` in the working directory, and ignores `conf/tokens`' errors
+grep -F '`tokens` in the working directory takes precedence over `conf/tokens`' errors
 rm tokens

@@ -49,10 +49,10 @@ impl Warning {
         })
     }
 
-    /// Warns that the node reads `name` in the working directory instead of `shadowed`.
+    /// Warns that a starting node reads `name` in the working directory instead of `shadowed`.
     pub(super) fn of_shadowed_file(flag: &'static str, name: &str, shadowed: &Path) -> Self {
         let problem = format!(
-            "uses `{name}` in the working directory, and ignores `{}`",
+            "is ambiguous: `{name}` in the working directory takes precedence over `{}`",
             shadowed.display()
         );
         Self::new(flag, problem, "an absolute path, or only one of the two")

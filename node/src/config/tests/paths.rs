@@ -59,7 +59,7 @@ fn a_shadowed_path_is_a_warning_and_strict_rejects_it() {
     std::fs::remove_file(&beside).unwrap();
     std::fs::create_dir(&beside).unwrap();
     let shadowed = serve(dir.path(), text).unwrap();
-    let ignored = format!("and ignores `{}`", beside.display());
+    let ignored = format!("takes precedence over `{}`", beside.display());
     assert!(warnings(&shadowed)[0].to_string().contains(&ignored));
     assert!(!linked.needs_restart_for(&shadowed));
     let dev = DevSettings::check(collect(dir.path(), text, &[])).unwrap();
