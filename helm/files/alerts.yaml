@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "events are lost, because no member has an intact copy: their readers are told of a gap"
           description: "check the disks of all members; `roomcast status` and the server log name the namespaces, rooms and offsets; see docs/guides/disks.md#damaged-files"
+      - alert: RoomcastWritesMayBeLost
+        expr: "roomcast_writes_may_be_lost > 0"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "damaged disks may have lost the last writes before the nodes stopped: readers see no gap"
+          description: "check the disks, and repeat the last writes that are missing; restart the node to clear this alert; see docs/guides/disks.md#damaged-files"
       - alert: RoomcastOtherClusterIsOlder
         expr: "roomcast_other_cluster > 1"
         for: 1m

@@ -170,6 +170,7 @@ async fn is_repaired(run: &Run) -> Result<(), String> {
             "damaged_files",
             "disk_in_doubt",
             "events_lost",
+            "writes_may_be_lost",
         ];
         let is_problem = |line: &&str| {
             let series = line.strip_prefix("roomcast_").unwrap_or_default();

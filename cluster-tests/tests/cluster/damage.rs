@@ -1,5 +1,7 @@
 //! Nodes repair damaged files from each other, and report the damage.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -112,4 +114,56 @@ async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reporte
         assert_eq!(metric(&metrics, "roomcast_events_lost_total", &[]), 0.0);
     }
     assert_whole_history(&cluster).await;
+}
+
+/// Publishes two events, kills these nodes, and erases their logs from the first event on.
+async fn erase_log_ends(cluster: &mut Cluster, nodes: &[usize], first: usize) {
+    // A node writes the second event after it has synced the first one.
+    for number in [first, first + 1] {
+        publish(cluster, number).await;
+        for node in 0..3 {
+            wait_stored(cluster, node, number).await;
+        }
+    }
+    for &node in nodes {
+        cluster.nodes[node].kill9().unwrap();
+    }
+    for &node in nodes {
+        let (path, at) = wait_stored(cluster, node, first).await;
+        let zeros = vec![0; data_files::written(&path).len() - at as usize];
+        let file = File::options().write(true).open(path).unwrap();
+        file.write_all_at(&zeros, at).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_log_end_raises_an_alert_unless_trusted_disks_repair_it() {
+    let spec = ClusterSpec::new(3).flag("--groups", "1");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    erase_log_ends(&mut cluster, &[2], 0).await;
+    cluster.restart(2).await.unwrap();
+    wait_stored(&cluster, 2, 0).await;
+    let is_zero = |sums: &[f64]| sums.iter().all(|sum| *sum == 0.0);
+    for name in ["roomcast_disk_in_doubt", "roomcast_writes_may_be_lost"] {
+        cluster.wait_metric((name, &[]), is_zero).await.unwrap();
+    }
+
+    erase_log_ends(&mut cluster, &[0, 1, 2], 2).await;
+    cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
+    eventually(LIMIT, POLL, || async {
+        let status = command(&cluster, 0, &["status"]).await.unwrap().text;
+        ensure(status.contains("may have lost the last writes"), status)
+    })
+    .await;
+
+    // The alert's advice restores the event and clears the alert.
+    publish(&cluster, 2).await;
+    for node in 0..3 {
+        wait_stored(&cluster, node, 2).await;
+    }
+    let doubt = ("roomcast_disk_in_doubt", &[][..]);
+    cluster.wait_metric(doubt, is_zero).await.unwrap();
+    cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
+    let alert = ("roomcast_writes_may_be_lost", &[][..]);
+    cluster.wait_metric(alert, is_zero).await.unwrap();
 }

@@ -113,6 +113,19 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        what: "damaged disks may have lost the last writes before the nodes stopped: readers see \
+             no gap",
+        help: "check the disks, and repeat the last writes that are missing; restart the node to \
+             clear this alert",
+        see: "guides/disks.md#damaged-files",
+        minutes: 0,
+        ..rule(
+            "WritesMayBeLost",
+            "roomcast_writes_may_be_lost",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
         what: "there are two clusters, and the nodes of the younger one have stopped serving",
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",

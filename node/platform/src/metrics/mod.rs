@@ -353,6 +353,9 @@ metrics_table! {
         "Bytes of missing entries fetched from other nodes and stored";
     Counter events_lost() "roomcast_events_lost_total"
         "Retained events that were dropped because no member had an intact copy";
+    Gauge writes_may_be_lost() "roomcast_writes_may_be_lost"
+        "1 if this node started with damage in its recent data, and too few voters had a \
+         trusted disk to rule out a loss";
     Counter entries_applied() "roomcast_entries_applied_total"
         "Raft log entries applied";
     Gauge apply_longest_seconds(group) "roomcast_apply_longest_seconds"

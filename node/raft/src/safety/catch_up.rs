@@ -169,7 +169,7 @@ async fn catch_up(local: &Arc<LocalNode>, wal: &Wal) {
     heartbeat(groups, false);
     // Make the new generation durable before the peers learn of it.
     store(local).await;
-    let furthest = query_furthest(local).await;
+    let furthest = query_furthest(local, wal).await;
     // A rollback must be durable before this node votes.
     store(local).await;
     heartbeat(groups, true);
@@ -203,7 +203,7 @@ fn heartbeat(groups: &[Arc<Group>], is_allowed: bool) {
 }
 
 /// Asks until the responses show what this node needs of each group.
-async fn query_furthest(local: &LocalNode) -> Vec<Furthest> {
+async fn query_furthest(local: &LocalNode, wal: &Wal) -> Vec<Furthest> {
     if is_planted("old-copy-trusts-itself") && local.other_voters().is_empty() {
         return vec![Furthest::default(); local.started().len()];
     }
@@ -217,7 +217,7 @@ async fn query_furthest(local: &LocalNode) -> Vec<Furthest> {
         let logs = local.log_ends();
         match rejoin::needs(local.disk(&logs), &responses, &local.called_by(), listened) {
             Ok(mut needs) => {
-                record_rollbacks(local, local.disk(&logs), &responses, &mut needs);
+                record_rollbacks(local, wal, local.disk(&logs), &responses, &mut needs);
                 return needs.into_iter().map(Furthest::from).collect();
             }
             Err(what) => {
@@ -233,6 +233,7 @@ async fn query_furthest(local: &LocalNode) -> Vec<Furthest> {
 /// the record to the leader.
 fn record_rollbacks(
     local: &LocalNode,
+    wal: &Wal,
     disk: Disk<'_>,
     responses: &PeerResponses,
     needs: &mut [Needs],
@@ -244,8 +245,24 @@ fn record_rollbacks(
         {
             generations.record_rollback(group.id, new);
             needs.term = needs.term.max(group.term()) + 1;
+            if wal.has_loss() {
+                report_possible_loss(group, new.shared_through);
+            }
         }
     }
+}
+
+/// Reports a rollback that damage has caused. No node knows what the missing entries contained, so
+/// readers cannot be told of a gap. The metric is a gauge, because a counter would increase before
+/// its first scrape.
+fn report_possible_loss(group: &Group, shared_through: u64) {
+    tracing::error!(
+        group = group.id,
+        shared_through,
+        "the last acknowledged writes may be lost: this node's recent data is damaged, and \
+         too few voters have a trusted disk"
+    );
+    roomcast_platform::metrics::writes_may_be_lost().set(1.0);
 }
 
 /// Enables elections in each group whose log has caught up, and returns whether all have.
