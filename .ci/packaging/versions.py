@@ -16,6 +16,7 @@ UNTAGGED = {
     "fcde98fbb3f9a9a3a57050447ecda2278238bd05": "0.1.0",
     "b9a3b6e2fd4ae02bcb871fe7894d2af546a0348c": "0.1.0",
     "4845316d7cebcfde0d914c05b619f9f36f64760f": "0.2.0",
+    "6f87ef004f370b0354497921edd962078c44235f": "0.3.0",
 }
 # Each pattern finds the places in a file that state the version.
 VERSIONS = {

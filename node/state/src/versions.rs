@@ -5,7 +5,7 @@
 pub const COMMAND_VERSION: u32 = 1;
 
 /// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// The feature level that enables removing rooms on resume, token revocation and the limit on
 /// sessions per identity. Below it, apply ignores those fields, as older builds do.
