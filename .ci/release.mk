@@ -15,7 +15,7 @@ export STRICT
 VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 HOST = $(shell rustc -vV | sed -n 's/^host: //p')
 ARCH = $(shell uname -m)
-STATIC_BIN = $(TARGET)/$(HOST)/dist/roomcast
+STATIC_BIN = $(TARGET)/$(HOST)/release/roomcast
 PACKAGED_BIN = $(or $(PREBUILT),$(STATIC_BIN))
 PACKAGED = $(PACKAGED_BIN) $(dir $(PACKAGED_BIN))roomcast-bench
 GUIDE := $(TARGET)/guide/roomcast.profdata
@@ -45,7 +45,7 @@ PACKAGING_TESTS = ROOMCAST_BIN=$(abspath $(1)) python3 -B $(PACKAGING)/run.py
 # One binary for every Linux: it needs no system C library and contains no path of the build machine.
 build-static = RUSTFLAGS="$(1) -C target-feature=+crt-static --remap-path-prefix=$(or $(CARGO_HOME),$(HOME)/.cargo)=cargo \
 	--remap-path-prefix=$(CURDIR)=. --remap-path-prefix=$(TARGET)=target" \
-	$(CARGO) build --locked --profile dist --target $(HOST) -p roomcast -p roomcast-load
+	$(CARGO) build --locked --release --target $(HOST) -p roomcast -p roomcast-load
 
 static: $(if $(GUIDED),$(GUIDE))
 	$(call build-static,$(if $(GUIDED),-C profile-use=$(GUIDE)))
