@@ -1,49 +1,10 @@
 //! The channels between one backend and this node's sockets.
 //!
-//! A Socket.IO application expects that a client sees emits, acknowledgements and broadcasts in the
-//! order of the code. Only broadcasts and recoverable events need the log. At level 2 of the
-//! backend protocol, everything else uses a *channel*: a numbered sequence of packets between one
-//! backend process and one connection of a socket. The socket's node accepts only the next number,
-//! and reports the last accepted number. The process keeps each packet until that report, and
-//! repeats it after a failure.
+//! A *channel* is a numbered sequence of packets from one backend process to one connection of a
+//! socket. Its packets can bypass the Raft log. This module opens channels, delivers their packets,
+//! reports the last accepted numbers, and keeps the route to the backend open.
 //!
-//! The process keeps packets and logged events in order with two rules:
-//!
-//! 1. **A packet waits until the operations before it are committed.** It carries their last
-//!    offset, and the socket's node delivers it after its fan-out has passed that offset. An
-//!    acknowledgement therefore also means that the broadcasts before it are durable.
-//! 2. **Before an event enters the log, the unconfirmed packets of its recipients enter the log
-//!    too.** The first copy to arrive counts. Waiting for the reports instead would allow only one
-//!    broadcast per round trip, and a dead node would block all broadcasts. A logged packet is
-//!    neither retained nor replayed.
-//!
-//! Packets cannot be read from the log again, so they wait in memory for a slow client: up to 64
-//! MiB per socket, within `deliveries`. The connection that exceeds a limit is closed. A join,
-//! leave, disconnect or recoverable emit selects its socket by a room with a reserved name, which
-//! the session gets in its connect entry. Replay and retention thus need no second kind of address.
-//!
-//! - **A process outlives its stream.** Its sockets wait two seconds for a new stream with the same
-//!   instance name, or six seconds if its node is unreachable. Calls with client events are
-//!   numbered too, so the node repeats them to the same process. A socket has one such call open,
-//!   which carries up to 64 waiting events. A crash leaves only that call in doubt.
-//! - **A client receives CONNECT after its `connection` handler has run.** Otherwise it could act
-//!   before the application knows it.
-//! - **Each node keeps a tunnel, its *route*, open to each such backend.** A dead node cannot
-//!   report its clients' disconnects, and a new socket without recovery has no link to its
-//!   predecessor. If a route breaks, all processes therefore delay new clients. They end the node's
-//!   sockets after 1.5 seconds, and continue after all of them have confirmed that, or five seconds
-//!   later. A recovered socket waits up to two seconds for its own predecessor.
-//! - **In a deploy, the client closes the connection**, as in a node's drain. The old process
-//!   handles events until then, because it has the socket's state. If a connection has several
-//!   namespaces, the node first waits up to three seconds for their acknowledgements, because they
-//!   can belong to different processes.
-//! - **After a temporary failure of a logged operation, the node rejects the backend's later ones**
-//!   until the backend retries. They would otherwise overtake the retry. Joins, leaves and changes
-//!   of `socket.data` have no idempotency key. The process therefore completes them in order, and a
-//!   retry repeats the later ones too.
-//! - **An ordered operation fails permanently with `namespace_moving`** if its namespace is moving
-//!   or has moved to another cell. A temporary error would hold back the backend's other
-//!   namespaces, possibly forever.
+//! The manual has the whole protocol (docs/internals/design.md, "Channels").
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,25 +1,9 @@
 //! Decides which batches a group's leader appends, and when.
 //!
-//! Work that the disks cannot take waits in the queue of the node that received it. Only there can
-//! it still be overtaken, or be rejected as not applied.
-//!
-//! - **A leader has a window of uncommitted bytes** for all its groups. The window holds what a
-//!   majority commits in 200 ms, or in a longer time for distant nodes. Each commit measures that
-//!   speed.
-//! - **A node requests a grant before it builds a large batch.** A grant reserves a part of the
-//!   window, and nodes take turns. A batch needs none if it has at most 64 KiB, or if the log has
-//!   just committed as much within 50 ms. Each group admits one further window of such batches, so
-//!   they never wait for grants.
+//! - **A batch needs room in the leader's window.** A grant reserves that room before a large batch
+//!   is built (docs/internals/overload-control.md, "The leader's window").
 //! - **A leader appends each batch once**, unless apply has suspended it or its predecessor. It
 //!   drops duplicates, and rejects a batch that would leave a gap.
-//! - **A follower stops reading entries while its disk's queue is full.** Its backlog stays in the
-//!   leader's log, and it loses its leases if it falls too far behind. A leader whose own queue
-//!   stays full for 3 seconds transfers its groups, if a majority keeps up: their queues are not
-//!   full, and their disks lag by less than 250 ms. Meanwhile its grants wait for the disk. Other
-//!   batches pass slowly, until the queue has twice its size.
-//! - **Heartbeats do not wait for the disk**, unless the log is stalled. Each response reports
-//!   whether the follower's disk lags, and the leader transfers no group to such a follower. Votes
-//!   and entries are acknowledged only after `fdatasync`.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,5 +1,5 @@
-//! Limits a leader's uncommitted bytes to what a majority writes in a short time (see
-//! `node/cluster/src/propose/admission.rs`).
+//! Limits a leader's uncommitted bytes to what a majority writes in a short time
+//! (docs/internals/overload-control.md, "The leader's window").
 //!
 //! The limit follows the measured commit time, like the congestion window of FAST TCP. Leaders on
 //! different nodes therefore share the disks without knowing of each other.

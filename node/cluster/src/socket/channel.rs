@@ -1,4 +1,4 @@
-//! The state of a backend's channel to a socket (see `node/src/backend/channels.rs`).
+//! The state of a backend's channel to a socket (docs/internals/design.md, "Channels").
 
 use std::sync::Arc;
 

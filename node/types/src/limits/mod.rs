@@ -1,4 +1,4 @@
-//! Every limit of the server, with its unit, its reason and what happens when it is reached.
+//! The server's main limits, each with its unit, its reason and what happens when it is reached.
 //!
 //! A limit that an operator can change is a `Config` field, and the constant here is its default.
 //! "Node.js" refers to the Node.js Socket.IO server.

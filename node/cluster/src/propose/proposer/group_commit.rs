@@ -1,4 +1,5 @@
-//! Decides when the next batch waits for more operations (docs/internals/design.md, "Producers").
+//! Decides when the next batch waits for more operations
+//! (docs/internals/overload-control.md, "Batching delays").
 //!
 //! A log entry costs far more than an operation, so operations that overlap in time should share
 //! one. Like PostgreSQL's `commit_delay`, the wait applies only while operations do overlap. A

@@ -1,4 +1,5 @@
-//! The operations that wait for a batch (see `node/cluster/src/propose/admission.rs`).
+//! The operations that wait for a batch
+//! (docs/internals/overload-control.md, "The proposer's queue").
 //!
 //! Each namespace has a lane that keeps its order. The lanes share the log by bytes, using
 //! start-time fair queuing. A node-wide operation never overtakes an earlier operation, and

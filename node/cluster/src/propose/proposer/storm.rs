@@ -1,5 +1,5 @@
 //! Decides how long connects, joins and disconnects wait for more of their kind
-//! (docs/internals/design.md, "Producers").
+//! (docs/internals/overload-control.md, "Batching delays").
 //!
 //! In a reconnect storm, entries with a few such operations each would cost more than the
 //! operations themselves.
