@@ -7,7 +7,7 @@ responds() { test "$(curl -s -o /dev/null -w '%{http_code}' "${@:2}")" = $1; }
 # direct STATUS PORT TOKEN CUSTOMER TEXT: publishes once, without HAProxy.
 direct() {
   responds $1 127.0.0.1:$2/v1/publish -H "authorization: Bearer $(cat $3-token)" -H 'content-type: application/json' \
-    -d '{"namespace":"/org-'$4'","rooms":["user:ada"],"event":"note","args":["'$5'"],"key":"'$5'"}'
+    -d '{"namespace":"/org-'$4'","rooms":["user:ada@'$4'"],"event":"note","args":["'$5'"],"key":"'$5'"}'
 }
 eventually direct 200 4001 acme acme before
 direct 403 4001 acme globex foreign
@@ -23,7 +23,7 @@ publish initech old
 test "$(node client.mjs initech "$(token initech)")" = "rejected: namespace_closed"
 roomcast namespace open /org-initech $A
 retains() {
-  curl -sf '127.0.0.1:4001/v1/history?namespace=/org-initech&room=user:ada&last=9' -H "authorization: Bearer $(cat ops-token)" |
+  curl -sf '127.0.0.1:4001/v1/history?namespace=/org-initech&room=user:ada@initech&last=9' -H "authorization: Bearer $(cat ops-token)" |
     jq -e ".events | length == $1"
 }
 publish initech reopened
