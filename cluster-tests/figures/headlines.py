@@ -44,7 +44,8 @@ def section(data: Data) -> str:
           {ratios(r.PUBLISHERS, r.ACKS, JETSTREAM_SYNCED)} times NATS JetStream's rate when it also syncs
           every write, and {ratios(r.PUBLISHERS, r.ACKS, JETSTREAM_DEFAULT)} times its default rate.
 
-        - **Under tenfold overload,** a leader keeps {useful} percent of its throughput.
+        - **Under tenfold overload,** a leader keeps {useful} percent of its throughput, in one run per
+          workload. {r.overload_limits(data)}
 
         - **Failover** takes {span([r.failover_seconds(data)])} s after `kill -9` of a leader.
     """

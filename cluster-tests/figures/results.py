@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from data import Data
-from output import DISTURBED, KILL, Figure, Row, figure_of, marks_of, numbers_in, rows_of
+from output import CGROUPS, DISTURBED, KILL, Figure, Row, figure_of, marks_of, numbers_in, rows_of
 from plan import ROOMCAST, SOCKET_IO, SOCKETIOXIDE
 
 SERVERS = {ROOMCAST: "Roomcast", SOCKETIOXIDE: "socketioxide + Redis", SOCKET_IO: "socket.io + Redis Streams"}
@@ -70,6 +70,11 @@ def curves(data: Data) -> dict[str, Curve]:
         for row in rows
         if "capacity/s" in row
     }
+
+
+def overload_limits(data: Data) -> str:
+    """Returns the sentences in which the overload benchmark states each node's memory and CPU time."""
+    return " ".join(dict.fromkeys(filter(CGROUPS.fullmatch, data.output("overload"))))
 
 
 def disturbance(data: Data, benchmark: str) -> str:

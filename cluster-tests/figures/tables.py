@@ -3,7 +3,7 @@
 import results as r
 from data import Data
 from markdown import paragraph, table
-from output import CGROUPS, numbers_in, rounded, rows_of
+from output import rounded, rows_of
 from plan import JETSTREAM_DEFAULT, JETSTREAM_SYNCED, ROOMCAST, SOCKET_IO
 
 
@@ -26,8 +26,11 @@ def peers(data: Data) -> str:
         cells = {server: workload.figure(data, server, column).with_range() for server in servers}
         return [label, *(cells.get(server, "not measured") for server in r.SERVERS)]
 
-    def faults(server: str) -> str:
-        return rounded(max(max(load.figure(data, server, r.FAULTS).values) for load in r.DELIVERIES))
+    def irregular(label: str, loads: list[r.Workload]) -> list[str]:
+        def worst(server: str) -> str:
+            return rounded(max(max(load.figure(data, server, r.FAULTS).values) for load in loads))
+
+        return [f"Reordered or missing, worst run: {label}", *map(worst, r.SERVERS)]
 
     def runs(server: str) -> str:
         figures = [r.PACED[0].figure(data, server, r.CPU), r.IDLE.figure(data, server, r.MEMORY)]
@@ -37,7 +40,8 @@ def peers(data: Data) -> str:
         *(row(f"CPU µs/delivery: {load.label}", load, r.CPU) for load in r.DELIVERIES),
         *(row(f"Deliveries/ms: {load.label}", load, r.RATE) for load in r.DELIVERIES),
         *(row(f"Latency {p}: {load.label}", load, p) for load in r.PACED for p in (r.P50, r.P99)),
-        ["Delivery faults, worst run", *map(faults, r.SERVERS)],
+        irregular("paced", r.PACED),
+        irregular("saturated", r.SATURATED),
         *(row(f"CPU µs: {load.label}", load, r.CONNECT_CPU) for load in (r.CONNECT, r.NAMED)),
         row("CPU µs/s per idle connection", r.IDLE, r.IDLE_CPU),
         row("CPU ms/s before they connect", r.IDLE, r.EMPTY_CPU),
@@ -73,18 +77,18 @@ def overload(data: Data) -> str:
             f"`{name}`{curve.marks}",
             curve.summary["capacity/s"],
             f"{curve.points[-1][1]:.0f}%",
-            rounded(numbers_in(curve.steps[-1]["quiet p99 ms (failed)"])[0]),
-            curve.summary["aims missed at the highest load"],
+            curve.steps[-1]["quiet p99 ms (failed)"],
+            curve.steps[-1]["normal after s"],
         ]
         for name, curve in curves.items()
     ]
-    limits = " ".join(dict.fromkeys(filter(CGROUPS.fullmatch, data.output("overload"))))
+    limits = r.overload_limits(data)
     damage = (
         f"{limits} All loads together caused {total('elections')} elections, {total('kills')} node deaths "
         f"and {total('bystander disconnects')} disconnects in quiet namespaces. "
         f"The largest node used {max(int(step['peak MiB']) for step in steps)} MiB."
     )
-    columns = ["Workload", "Capacity, requests/s", "Useful throughput", "Quiet p99, ms", "Missed aims"]
+    columns = ["Workload", "Capacity, requests/s", "Useful throughput", "Quiet p99, ms (failed)", "Settling, s"]
     return f"{table(columns, rows)}\n\n{paragraph(damage)}"
 
 
