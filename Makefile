@@ -80,6 +80,7 @@ SOCKETIO_4 := .tools/python-socketio-4
 .PHONY: help run example quick build test check generate lint verify fix deny cluster interop rust-client balancers chart e2e-k8s \
 	guard counts page page-backend page-console page-polling page-stream picture bench peers flood overload restarts soak fuzz fuzz-inputs api-fuzz autobahn npm \
 	sim sim-planted sim-check sim-program mutants example-stream examples docs bench-programs release \
+	test-ci search-tests cluster-extras \
 	test-all main-programs test-programs main-tests local-tests cluster-suite upgrade-tests portable-tests doc-tests script-tests \
 	js-client packages releases soak-program page-kill page-chat backends figures figures-render figures-check \
 	differential differential-life bench-node bench-python release-node python python-lint client-dependencies web web-search web-lint page-web example-react
@@ -142,13 +143,17 @@ quick:
 build: ## Build the binary and the load test
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests -p roomcast-load --bin roomcast --bin roomcast-bench
 
-# .ci/test/stages.mjs lists the stages of both targets.
+# .ci/test/stages.mjs lists the stages of these three targets.
 test: npm ## Run the unit tests, and real clusters with unmodified clients and kill -9; needs only Rust and Node.js
 	@node .ci/test/run.mjs test
 
 test-all: ## Run all other tests and checks; STRICT=1 turns a skipped test into a failure
 	@.ci/prerequisites
 	@node .ci/test/run.mjs test-all
+
+test-ci: ## Run the part of test-all that every change must pass
+	@.ci/prerequisites
+	@node .ci/test/run.mjs test-ci
 
 check: lint ## The fast check before a commit: Rust formatting, clippy, unit tests and the repository checks
 	$(UNIT) --lib --test tidy --test state -- --test-threads=$(UNIT_THREADS)
@@ -176,7 +181,7 @@ main-programs test-programs:
 
 # A release that is not in the Git history is no error here. The tests that need it report that they were skipped.
 releases: build
-	@for release in "" b9a3b6e; do .ci/released $$release || [ $$? = 3 ] || exit 1; done
+	@for release in newest 4845316 b9a3b6e; do .ci/released $$release || [ $$? = 3 ] || exit 1; done
 
 # Only a build of the client alone compiles roomcast-proto without its feature `protobuf`.
 verify: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/node_modules $(NODE_BACKEND)/dist/ready ## Check formatting, lints and types in every language
@@ -228,8 +233,14 @@ main-tests: main-programs js-client
 local-tests: test-programs
 	@$(RUST_TESTS) local
 
-cluster-suite: test-programs interop
+search-tests: test-programs
+	@$(RUST_TESTS) searches
+
+cluster-suite: test-programs packages balancers
 	@$(RUST_TESTS) clusters
+
+cluster-extras: test-programs interop
+	@$(RUST_TESTS) extras
 
 upgrade-tests: test-programs releases packages
 	@$(RUST_TESTS) upgrades
@@ -421,7 +432,7 @@ counts: $(if $(TESTED),,release-node) ## Count instructions, allocations, system
 	@[ "$(PASS)" = native ] || .ci/need "valgrind --version" valgrind
 	@[ "$(PASS)" = callgrind ] || .ci/need "perf --version && ss -V" linux-perf iproute2
 	@.ci/need "python3 --version" python3
-	@$(if $(TESTED),,export RELEASED_PROFILE=release ROOMCAST_RELEASED_BIN= && older=$$(.ci/released b9a3b6e) && newer=$$(.ci/released 4845316) &&) \
+	@$(if $(TESTED),,export RELEASED_PROFILE=release ROOMCAST_RELEASED_BIN= && older=$$(.ci/released 4845316) && newer=$$(.ci/released) &&) \
 		exec python3 -B $(COUNTS)/run.py $(ONLY:%=--only %) $(PASS:%=--pass %) $(PROFILES:%=--profiles %) $(PATIENT:%=--patient) \
 		$(or $(TESTED),"$$older" "$$newer" "$(RELEASE_BIN)")
 

@@ -1,4 +1,4 @@
-// node run.mjs SUITE: runs the stages of `make test` or `make test-all`, and prints their times, counts and skips.
+// node run.mjs SUITE: runs the stages of a suite in stages.mjs, and prints their times, counts and skips.
 // A failure does not stop the stages that do not depend on it.
 
 import console from "node:console";
@@ -84,9 +84,10 @@ for (const { target, about } of stages) {
 const output = [...results.values()].map((result) => result.output).join("\n");
 const skips = skipsIn(output);
 if (skips.length) console.log(`Tests that did not run:\n  ${skips.join("\n  ")}`);
-for (const [other, lanes] of Object.entries(SUITES).filter(([name]) => name !== suite)) {
-  console.log(`Omitted here, and run by \`make ${other}\`:`);
-  for (const { about } of lanes.flat().filter((stage) => !stage.prepares)) console.log(`  - ${about}`);
+for (const other of ["test", "test-all"]) {
+  const omitted = SUITES[other].flat().filter((stage) => !stage.prepares && !stages.includes(stage));
+  if (omitted.length) console.log(`Omitted here, and run by \`make ${other}\`:`);
+  for (const { about } of omitted) console.log(`  - ${about}`);
 }
 const counts = [...output.matchAll(/^test result: \w+\. (\d+) passed; (\d+) failed; \d+ skipped/gm)];
 const sum = (/** @type {number} */ group) => counts.reduce((total, count) => total + Number(count[group]), 0);

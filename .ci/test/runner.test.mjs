@@ -8,7 +8,8 @@ import { fileURLToPath } from "node:url";
 
 import { run } from "./child.mjs";
 import { rustResults, skipsIn } from "./results.mjs";
-import { MAIN_PROGRAMS } from "./selection.mjs";
+import { MAIN_PROGRAMS, PROMISE_TESTS, SETS } from "./selection.mjs";
+import { SUITES } from "./stages.mjs";
 
 const summary = (passed, failed) => `test result: ok. ${passed} passed; ${failed} failed; 0 ignored\n`;
 const panic = (name, message) => `---- ${name} stdout ----\n\nthread '${name}' panicked at a.rs:1:1:\n${message}\n\n`;
@@ -56,4 +57,18 @@ test("a failed stage fails the suite, and its dependants do not run", async (t) 
 test("`make test` builds every program from which it selects tests", () => {
   const built = /^main-programs: SELECTION := (.*)/m.exec(readFileSync(new URL("../../Makefile", import.meta.url), "utf8"))[1];
   assert.deepEqual(built.match(/(?<=--test )\w+/g), [...MAIN_PROGRAMS, "cluster"]);
+});
+
+test("a stage waits only for stages of its own suite", () => {
+  for (const stages of Object.values(SUITES).map((lanes) => lanes.flat())) {
+    const targets = stages.map((stage) => stage.target);
+    assert.deepEqual(stages.flatMap((stage) => stage.after ?? []).filter((target) => !targets.includes(target)), []);
+  }
+});
+
+test("`make test-ci` runs the tests of every promise, also in a module that it omits", () => {
+  assert.ok(PROMISE_TESTS.length >= 26, "each of the 13 promises names two tests");
+  const inLongModule = (name) => ({ program: "cluster", isUnit: false, name: `any::fuzz_all::${name}` });
+  assert.ok(SETS.extras(inLongModule("another_test")));
+  for (const name of PROMISE_TESTS) assert.ok(SETS.clusters(inLongModule(name)), name);
 });

@@ -1,4 +1,7 @@
-// The sets of Rust tests. Each test is in exactly one of `main`, `local`, `clusters` and `upgrades`.
+// The sets of Rust tests. Each test is in exactly one of `main`, `local`, `searches`, `clusters`, `extras` and `upgrades`.
+
+import { readFileSync } from "node:fs";
+import { URL } from "node:url";
 
 /**
  * @typedef {object} Test
@@ -28,6 +31,13 @@ export const MAIN_CLUSTER_TESTS = [
   "resume::a_session_outlives_its_leader",
   "resume::missed_binary_events_are_replayed_intact",
 ];
+/** The tests that `make test-ci` omits because of their CPU time. A new test runs there unless it matches. */
+const LONG = [
+  /::fuzz_/,
+];
+const PROMISES_PAGE = readFileSync(new URL("../../docs/internals/design.md", import.meta.url), "utf8");
+/** The tests that the design page names for its promises. `make test-ci` runs them however long they take. */
+export const PROMISE_TESTS = [...PROMISES_PAGE.matchAll(/^Tests: [^.]+/gm)].flatMap(([list]) => list.match(/\w+(?=`)/g) ?? []);
 /** The tests that reach the module `os` of roomcast-platform. */
 const PLATFORM_SUBJECTS = /^(os|process|wal::disk|storage|dev)::|^restart::sessions_/;
 
@@ -43,12 +53,28 @@ function isMain({ program, isUnit, name }) {
   return (isUnit || MAIN_PROGRAMS.includes(program)) && !SLOW.some((pattern) => pattern.test(`${program} ${name}`));
 }
 
+/** @param {Test} test */
+function isNightly({ program, name, reason = "" }) {
+  if (PROMISE_TESTS.some((promised) => name.endsWith(promised))) return false;
+  return reason.includes("rust_socketio") || LONG.some((pattern) => pattern.test(`${program} ${name}`));
+}
+
+/** @param {Test} test */
+function setOf(test) {
+  if (isMain(test)) return "main";
+  if (!startsCluster(test)) return isNightly(test) ? "searches" : "local";
+  if (isUpgrade(test)) return "upgrades";
+  return isNightly(test) ? "extras" : "clusters";
+}
+
 /** @type {Record<string, (test: Test) => boolean>} */
 export const SETS = {
-  main: isMain,
-  local: (test) => !isMain(test) && !startsCluster(test),
-  clusters: (test) => !isMain(test) && startsCluster(test) && !isUpgrade(test),
-  upgrades: (test) => startsCluster(test) && isUpgrade(test),
+  main: (test) => setOf(test) === "main",
+  local: (test) => setOf(test) === "local",
+  searches: (test) => setOf(test) === "searches",
+  clusters: (test) => setOf(test) === "clusters",
+  extras: (test) => setOf(test) === "extras",
+  upgrades: (test) => setOf(test) === "upgrades",
   portable: (test) => PLATFORM_SUBJECTS.test(test.name),
   anyCluster: startsCluster,
 };

@@ -1,4 +1,4 @@
-// The stages of `make test` and `make test-all`. Each stage is a target of the Makefile.
+// The stages of `make test`, `make test-all` and its part `make test-ci`. Each stage is a target of the Makefile.
 //
 // The lanes of a suite run at the same time, and the stages of a lane run in order. The first lane prints its output as it
 // runs. It has all tests that depend on real time. They often wait, and the other lanes use that time at a low priority.
@@ -11,6 +11,7 @@
  * @property {string[]} [flags] Further arguments for make.
  * @property {number} [niceness] Its priority outside the first lane. The default is 10.
  * @property {boolean} [prepares] Whether it only builds or installs.
+ * @property {boolean} [nightly] Whether `make test-ci` omits it.
  */
 
 const BUILT = ["test-programs"];
@@ -30,6 +31,48 @@ const optimised = ({ after = [], flags = [], ...stage }) => ({
 /** Targets that a stage makes unnecessary. They would wait for Cargo's lock while another lane compiles. */
 export const COVERED = ["build", "soak-program"];
 
+/** @type {Stage[][]} */
+const ALL = [
+  [
+    { target: "test-programs", about: "compile the remaining tests and the examples", prepares: true },
+    { target: "local-tests", about: "integration tests and reference models", after: BUILT },
+    { target: "search-tests", about: "fuzzers and long random searches", after: BUILT, nightly: true },
+    { target: "portable-tests", about: "storage and crash tests with the fallbacks for macOS", after: INSTALLED, nightly: true },
+    { target: "script-tests", about: "unit tests in JavaScript and Python", after: INSTALLED },
+    { target: "page-kill", about: "the demo page in Chromium", after: INSTALLED },
+    { target: "packaging", about: "workflows, archive and containers", after: INSTALLED, nightly: true },
+    // Only unoptimised nodes check openraft's invariants.
+    { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"], nightly: true },
+    optimised({ target: "python", about: "the Python package" }),
+    optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
+    optimised({ target: "web", about: "the package for browsers" }),
+    optimised({ target: "page-web", about: "the React example in Chromium", nightly: true }),
+    optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),
+    optimised({ target: "cluster-suite", about: "cluster tests, including those of every promise and the released data" }),
+    optimised({ target: "cluster-extras", about: "long cluster tests and rarer clients", after: ["rust-client"], nightly: true }),
+    optimised({ target: "examples", about: "the manual's examples", after: ["rust-client", "releases"], nightly: true }),
+    optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["releases"], nightly: true }),
+  ],
+  [
+    { target: "sim-program", about: "compile the simulation and an optimised node", after: BUILT, prepares: true },
+    { target: "releases", about: "compile the earlier releases", after: BUILT, prepares: true, nightly: true },
+  ],
+  [
+    { target: "packages", about: "install from npm and PyPI", flags: ["-j3"], prepares: true },
+    { target: "rust-client", about: "compile rust_socketio", prepares: true, nightly: true },
+    { target: "figures-check", about: "the published figures match their data" },
+    { target: "versions", about: "released formats are unchanged" },
+    { target: "chart", about: "the Helm chart", after: INSTALLED },
+    { target: "docs", about: "the documentation site", after: INSTALLED, flags: ["DIST=$(TARGET)/checked"] },
+    { target: "deny", about: "licences and sources of dependencies", after: INSTALLED },
+    { target: "guard", about: "instruction counts of hot paths", after: BUILT },
+    { target: "doc-tests", about: "the examples of the Rust documentation", after: BUILT },
+    // The lints yield to the builds for which the first lane waits.
+    { target: "verify", about: "formatting, lints and types", after: INSTALLED, niceness: 19 },
+    { target: "sim-check", about: "the deterministic simulation", after: ["sim-program"] },
+  ],
+];
+
 /** @type {Record<string, Stage[][]>} */
 export const SUITES = {
   test: [
@@ -39,41 +82,6 @@ export const SUITES = {
       { target: "main-tests", about: "unit, state, repository and main cluster tests", after: ["js-client", "main-programs"] },
     ],
   ],
-  "test-all": [
-    [
-      { target: "test-programs", about: "compile the remaining tests and the examples", prepares: true },
-      { target: "local-tests", about: "random searches and integration tests", after: BUILT },
-      { target: "portable-tests", about: "storage and crash tests with the fallbacks for macOS", after: INSTALLED },
-      { target: "script-tests", about: "unit tests in JavaScript and Python", after: INSTALLED },
-      { target: "page-kill", about: "the demo page in Chromium", after: INSTALLED },
-      { target: "packaging", about: "workflows, archive and containers", after: INSTALLED },
-      // Only unoptimised nodes check openraft's invariants.
-      { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"] },
-      optimised({ target: "python", about: "the Python package" }),
-      optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
-      optimised({ target: "web", about: "the package for browsers" }),
-      optimised({ target: "page-web", about: "the React example in Chromium" }),
-      optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),
-      optimised({ target: "cluster-suite", about: "the other cluster tests", after: ["rust-client"] }),
-      optimised({ target: "examples", about: "the manual's examples", after: ["rust-client", "releases"] }),
-      optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["releases"] }),
-    ],
-    [
-      { target: "sim-program", about: "compile the simulation and an optimised node", after: BUILT, prepares: true },
-      { target: "releases", about: "compile two earlier releases", after: BUILT, prepares: true },
-    ],
-    [
-      { target: "packages", about: "install from npm and PyPI", flags: ["-j3"], prepares: true },
-      { target: "rust-client", about: "compile rust_socketio", prepares: true },
-      { target: "figures-check", about: "the published figures match their data" },
-      { target: "chart", about: "the Helm chart", after: INSTALLED },
-      { target: "docs", about: "the documentation site", after: INSTALLED, flags: ["DIST=$(TARGET)/checked"] },
-      { target: "deny", about: "licences and sources of dependencies", after: INSTALLED },
-      { target: "guard", about: "instruction counts of hot paths", after: BUILT },
-      { target: "doc-tests", about: "the examples of the Rust documentation", after: BUILT },
-      // The lints yield to the builds for which the first lane waits.
-      { target: "verify", about: "formatting, lints and types", after: INSTALLED, niceness: 19 },
-      { target: "sim-check", about: "the deterministic simulation", after: ["sim-program"] },
-    ],
-  ],
+  "test-all": ALL,
+  "test-ci": ALL.map((lane) => lane.filter((stage) => !stage.nightly)),
 };
