@@ -137,7 +137,7 @@ def settings_after_backup(cluster: Cluster) -> None:
     with api_of(cluster) as api:
         api.publish("inbox:a")
     with tempfile.TemporaryDirectory() as folder:
-        cluster.shell(cluster.printed("Make a backup")[0], folder)
+        cluster.back_up(folder)
         cluster.clear()
         cluster.apply("install", *QUICK, "restore.enabled=true", "cluster.retention=2h", f"{INBOX}=7d",
                       waits=False)

@@ -261,12 +261,17 @@ class Cluster:
         """The commands in the release's notes, from a heading on."""
         notes = self.helm("get", "notes", RELEASE)
         lines = notes[notes.index(heading):].splitlines()
-        return [line.strip() for line in lines if line.startswith(("  kubectl ", "  helm "))]
+        return [line.strip() for line in lines if line.startswith(("  kubectl ", "  helm ", "  roomcast "))]
 
     def shell(self, line: str, folder: str) -> str:
         line = re.sub("^helm", shlex.quote(self.helm_program), line)
         line = line.replace(" CHART ", f" {shlex.quote(str(Path(self.chart).resolve()))} ")
         return self.run(["bash", "-c", f"cd {shlex.quote(folder)} && {line}"], READY)
+
+    def back_up(self, folder: str) -> None:
+        """Runs the printed commands. The port-forward prints a line when it listens."""
+        forward, backup, *_ = self.printed("Make a backup")
+        self.shell(f"exec 3< <(exec {forward}) && trap 'kill $!' EXIT && read -r <&3 && {backup}", folder)
 
     def wait_held(self, ordinal: int) -> None:
         """Until the pod runs the init container of `restore` or `recover`."""

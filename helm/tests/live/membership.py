@@ -253,7 +253,7 @@ def expect_successor(cluster: Cluster, old: str, applied: int) -> str:
 def restored(cluster: Cluster) -> None:
     old, applied = with_history(cluster)
     with tempfile.TemporaryDirectory() as folder:
-        cluster.shell(cluster.printed("Make a backup")[0], folder)
+        cluster.back_up(folder)
         cluster.kubectl("delete", "statefulset,deployment,pvc", PODS, "--cascade=foreground",
                         within=READY)
         cluster.apply("upgrade", "restore.enabled=true", waits=False)

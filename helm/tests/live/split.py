@@ -20,7 +20,11 @@ def run_blocks(cluster: Cluster, folder: str, *blocks: str) -> None:
     flags = shlex.join([*cluster.flags(), *(f"--set={pair}" for pair in values)])
     prelude = f"""
         cd {shlex.quote(folder)}
-        kubectl() {{ command kubectl -n {cluster.namespace} "$@"; }}
+        kubectl() {{
+          # `kill $!` must reach the program, not a shell around it.
+          if [ "$1" = port-forward ]; then exec kubectl -n {cluster.namespace} "$@"; fi
+          command kubectl -n {cluster.namespace} "$@"
+        }}
         helm() {{
           if [ "$1" = install ]; then set -- "$@" {flags}; fi
           command {shlex.quote(cluster.helm_program)} -n {cluster.namespace} "$@"
