@@ -1,8 +1,8 @@
-// Uses every type of the released versions b9a3b6e and 4845316. `npm run lint` checks that this program still compiles.
+// Uses every type of the released versions b9a3b6e, 4845316 and 6f87ef0. `npm run lint` checks that this program still compiles.
 import { Server } from "socket.io";
 import {
   createAdapter, Emitter, useRoomcast, type AdapterOptions, type NodesOptions, type Roomcast, type RoomcastOptions,
-  RoomcastError, type EmitterOptions, type RoomcastBackend,
+  RoomcastError, type EmitterOptions, type RoomcastBackend, type RoomcastHandle,
 } from "../../dist/esm/index.js";
 
 const nodes: NodesOptions = { nodes: ["127.0.0.1:4001"], token: undefined, ca: Buffer.alloc(0) };
@@ -30,3 +30,10 @@ new Server().adapter(createAdapter({ ...adapter, onError, bridge: true, queueByt
 
 const fullMock: RoomcastBackend = { ...mock, flush: () => Promise.resolve(), joinAfter: () => Promise.resolve({ complete: true }) };
 for (const roomcast of [fullMock, useRoomcast(new Server(), { ...backend, onError, bridge: true, channel: "/chat" })]) await roomcast.flush();
+
+// Since 6f87ef0.
+const handleMock: RoomcastHandle = { ...fullMock, waitUntil: (work) => Promise.resolve(work) };
+for (const roomcast of [handleMock, useRoomcast(new Server(), { ...backend, waitForListen: true, gracePeriodMs: 1000 })]) {
+  (await roomcast.waitUntil(Promise.resolve(1))).toFixed();
+}
+new RoomcastError("rate_limited", "too many events", "line", 100).retryAfterMs?.toFixed();
