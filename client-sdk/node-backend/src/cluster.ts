@@ -4,7 +4,7 @@ import { bridged, type BridgeOptions } from "./bridge.js";
 import { NamespaceAdapter } from "./cluster/adapter.js";
 import type { BacklogOptions } from "./cluster/backlog.js";
 import { Hub } from "./cluster/hub.js";
-import { DEFAULT_CHANNEL } from "./cluster/records.js";
+import { defaultChannel } from "./cluster/records.js";
 import { Emitter } from "./emitter.js";
 import type { NodesOptions } from "./nodes.js";
 
@@ -33,7 +33,7 @@ export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOpti
  * - Early versions of Socket.IO 4.7 do not close adapters in `io.close()`. Call `adapter.close()` for each namespace.
  */
 export function createAdapter(options: AdapterOptions): typeof Adapter {
-  const { channel = DEFAULT_CHANNEL, heartbeatInterval = 5000, heartbeatTimeout = 10_000 } = options;
+  const { channel = defaultChannel(options), heartbeatInterval = 5000, heartbeatTimeout = 10_000 } = options;
   const settings = { ...options, channel, heartbeatInterval, heartbeatTimeout };
   const hubs = new WeakMap<Server, Hub>();
   const hubOf = (server: Server) => {

@@ -44,3 +44,17 @@ for (const hasServer of [true, false]) {
     }
   });
 }
+
+for (const option of ["key", "channelPrefix", "streamName"]) {
+  test(`the Redis option \`${option}\` still keeps applications apart`, async (t) => {
+    const names = [newChannel(), newChannel()], clients = [];
+    for (const name of names) clients.push(await visitor(t, await server(t, { [option]: name })));
+    for (const [index, name] of names.entries()) {
+      const emitter = new AdapterEmitter({ nodes, [option]: name });
+      emitter.emit("news", index);
+      await emitter.close();
+      await until(() => clients[index].values.includes(index));
+    }
+    assert.deepEqual(clients.map(({ values }) => values), [[0], [1]]);
+  });
+}

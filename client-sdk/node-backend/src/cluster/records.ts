@@ -3,7 +3,16 @@
 import { MessageType, type BroadcastFlags, type BroadcastOptions, type Room } from "socket.io-adapter";
 import { privateRoom } from "../rooms.js";
 
-export const DEFAULT_CHANNEL = "/socket.io-adapter";
+const DEFAULT_CHANNEL = "/socket.io-adapter";
+const REDIS_DEFAULT_NAME = "socket.io";
+
+/** Returns the channel for options without one. Ignoring a name that is left from a Redis adapter would join separate applications. */
+export function defaultChannel(options: object): string {
+  const { key, channelPrefix, streamName } = options as Record<string, string | undefined>;
+  const name = [key, channelPrefix, streamName].find((value) => value && value !== REDIS_DEFAULT_NAME);
+  return name ? `${DEFAULT_CHANNEL}/${encodeURIComponent(name)}` : DEFAULT_CHANNEL;
+}
+
 /** Records are published to rooms that no socket can join. Otherwise a client of the channel's namespace would get them. */
 export const RECORDS_ROOM = privateRoom("adapter-records"), PULSES_ROOM = privateRoom("adapter-pulses");
 /** The `uid` of a sender that Socket.IO's cluster adapter does not count as a server. */

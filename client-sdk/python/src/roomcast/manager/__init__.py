@@ -5,6 +5,7 @@
 - `_outbox`: publishes the messages of one process, in order.
 - `_follower`: reads the messages of the other processes.
 - `_chunks`: the format of the channel's events.
+- `_flask`: finds the channel that Flask-SocketIO was given.
 - `_exit`: stores the queued messages before the process ends.
 - `_connection`: a connection to the API port that fails over between nodes.
 """

@@ -5,8 +5,10 @@ import contextlib
 import logging
 import os
 import re
+import warnings
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
+from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
 from socketio.base_manager import BaseManager
@@ -15,7 +17,7 @@ from socketio.packet import Packet
 from .. import _checks
 from .._grpc import ApiToken, Endpoints, Tls
 from .._results import RoomcastError
-from . import _exit
+from . import _exit, _flask
 from ._connection import Channel
 from ._follower import Follower
 from ._outbox import Outbox
@@ -29,13 +31,20 @@ Message = dict[str, Any]
 _Event = TypeVar("_Event")
 
 
+def _namespace(channel: str) -> str:
+    if not re.fullmatch(r"[\w.:/#@-]{1,100}", channel, re.ASCII):
+        raise ValueError(f"channel is {channel!r}; expected 1 to 100 letters, digits or any of _.:/#@-")
+    return f"/python-socketio/{channel}"
+
+
 class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
     name = "roomcast"
+    channel: str
 
     def __init__(
         self,
         nodes: str | Iterable[str],
-        channel: str = "socketio",
+        channel: str | None = None,
         write_only: bool = False,
         logger: logging.Logger | None = None,
         json: Any = None,
@@ -46,6 +55,8 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
     ) -> None:
         """Connects at the first use. The arguments from `channel` to `json` are those of `RedisManager`.
 
+        The default `channel` is the one that Flask-SocketIO was given, or else `socketio`.
+
         After attempts have failed for `timeout` seconds, callers stop waiting for the cluster.
 
         `nodes` has the `HOST:PORT` of API ports. A load balancer must forward TCP or HTTP/1.1, and proxy
@@ -55,16 +66,31 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         Each server process holds one `follow` stream. A node allows 256 streams per channel, or 48 for a
         token that is limited to the channel's namespace.
         """
-        if not re.fullmatch(r"[\w.:/#@-]{1,100}", channel, re.ASCII):
-            raise ValueError(f"channel is {channel!r}; expected 1 to 100 letters, digits or any of _.:/#@-")
+        self._has_own_channel = channel is not None
+        channel = "socketio" if channel is None else channel
         timeout = _checks.positive("timeout", timeout)
-        self._channel = Channel(Endpoints(nodes, token, tls), f"/python-socketio/{channel}", timeout)
+        self._channel = Channel(Endpoints(nodes, token, tls), _namespace(channel), timeout)
         # The keys are process IDs, because a forked process must not use its parent's state.
         self._outboxes: dict[int, Outbox] = {}
         self._listening: dict[int, _Event] = {}
         super().__init__(channel=channel, write_only=write_only, logger=logger, json=json)
         if not write_only:
             _exit.defer_sigterm()
+
+    def set_server(self, server: Any) -> None:
+        """Adopts Flask-SocketIO's channel, because applications would otherwise share the default."""
+        super().set_server(server)
+        channel = _flask.configured_channel()
+        if channel is None or channel == self.channel:
+            return
+        advice = f"move channel={channel!r} from SocketIO to every RoomcastManager of this application"
+        if not self._has_own_channel:
+            if self._outboxes or self._listening:
+                raise RuntimeError(f"RoomcastManager already uses the channel {self.channel!r}; {advice}")
+            self._channel = replace(self._channel, namespace=_namespace(channel))
+            self.channel = channel
+        # A worker's manager without a `SocketIO` cannot see the option.
+        warnings.warn(f"RoomcastManager uses the channel {self.channel!r}; {advice}", stacklevel=1)
 
     @property
     def host_id(self) -> str:
