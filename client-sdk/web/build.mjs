@@ -3,14 +3,10 @@ import { execFileSync } from "node:child_process";
 import { copyFileSync, rmSync, writeFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
-import { minify } from "terser";
 
 const BUNDLE = "dist/roomcast.min.js";
-const GZIPPED_BYTES_MAX = 8192;
-/** Properties that only this package uses. The bundle shortens their names, and the search tests the result. */
-const INTERNAL = `accept acknowledged canRepeat check checkSize connecting connection dismiss isCustom isJoined isOverflow isSettled joined joining link
-  listen memberships notified observer observers oldest onEnd options read received report resumed roster scope
-  send session sleep term text through url wait waiting wake when`.split(/\s+/);
+/** About the size of `socket.io-client`. The limit catches a dependency that is bundled by mistake. */
+const GZIPPED_BYTES_MAX = 15_000;
 
 rmSync("dist", { recursive: true, force: true });
 execFileSync(process.execPath, ["node_modules/typescript/bin/tsc"], { stdio: "inherit" });
@@ -28,14 +24,9 @@ const { outputFiles: [bundled] } = await build({
     },
   }],
 });
-const { code } = await minify(bundled.text, {
-  ecma: 2020,
-  compress: { passes: 3 },
-  mangle: { properties: { regex: new RegExp(`^(${INTERNAL.join("|")})$`), builtins: true } },
-});
-writeFileSync(BUNDLE, `${code}\n`);
+writeFileSync(BUNDLE, bundled.text);
 copyFileSync("../LICENSE", "LICENSE"); // For `npm pack`.
 
-const bytes = gzipSync(`${code}\n`).length;
+const bytes = gzipSync(bundled.text).length;
 console.error(`${BUNDLE}: ${bytes} bytes gzipped`);
 if (bytes > GZIPPED_BYTES_MAX) throw new Error(`the bundle may have at most ${GZIPPED_BYTES_MAX} bytes gzipped`);

@@ -1,31 +1,20 @@
-import { Connection } from "./connection.js";
+import { IDLE } from "./connection.js";
 import { checkCount, guard, type Report, RoomcastError } from "./errors.js";
-import { openFeed } from "./feed.js";
-import { Memberships } from "./membership.js";
-import { EMPTY_PRESENCE, rosters } from "./presence.js";
-import { publisher } from "./publisher.js";
+import { type Feed, openFeed } from "./feed.js";
+import { Gate } from "./gate.js";
+import type { Parts } from "./parts.js";
+import { EMPTY_PRESENCE } from "./presence.js";
 import { request, withTimeout } from "./request.js";
 import { roomStore } from "./room.js";
-import { CLOSED } from "./scope.js";
-import { statusSetter } from "./status.js";
+import { CLOSED, ignore, Scope } from "./scope.js";
 import { createStore } from "./store.js";
 import type {
   AnyEvents, ClientOptions, ConnectionState, PresenceState, PublishOptions, RoomOptions, Rooms, RoomStore, Store, SubscribeOptions, Subscription,
 } from "./types.js";
-import { roomList } from "./wire.js";
-
-export const IDLE: ConnectionState = { status: "idle" };
+import { roomList, snapshot } from "./wire.js";
 
 /** An event's data is optional if its type allows `undefined`. */
 type Arguments<Payload, Rest extends unknown[] = []> = undefined extends Payload ? [data?: Payload, ...Rest] : [data: Payload, ...Rest];
-
-/** The parts of a client that exist from its first use until `close`. */
-interface Parts extends ReturnType<typeof publisher> {
-  connection: Connection;
-  memberships: Memberships;
-  roster: (room: string) => Store<PresenceState>;
-  setStatus: (status: unknown) => void;
-}
 
 const eventArguments = (name: string, data: unknown) => (data === undefined ? [name] : [name, data]);
 
@@ -36,18 +25,19 @@ const eventArguments = (name: string, data: unknown) => (data === undefined ? [n
  */
 export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
   readonly state: Store<ConnectionState>;
-  readonly #setState: (state: ConnectionState) => void;
-  readonly #url: string;
   readonly #options: ClientOptions;
-  #parts?: Parts;
+  readonly #gate: Gate;
+  /** The latest `setStatus`. A newer status replaces one that waits at the gate. */
+  #status?: Scope;
 
   /** The path of `url` is the namespace, as in Socket.IO. */
   constructor(url: string, options: ClientOptions<Events, Data> = {}) {
     if (typeof url !== "string") throw new RoomcastError("invalid", "url must be a string");
     checkCount("timeout", options.timeout ?? 1, 1);
-    this.#url = url;
     this.#options = options as ClientOptions;
-    [this.state, this.#setState] = createStore(IDLE, this.#report);
+    const [state, setState] = createStore(IDLE, this.#report);
+    this.state = state;
+    this.#gate = new Gate(url, this.#options, this.#report, setState);
   }
 
   /** Keeps Vue from wrapping the client in a proxy, which would lack the private fields. */
@@ -62,27 +52,39 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     if (typeof onEvent !== "function" || typeof onGap !== "function") throw new RoomcastError("invalid", "subscribe needs onEvent and onGap");
     checkCount("last", last, 0);
     const names = roomList(rooms);
-    const { connection, memberships } = this.#open();
-    const { scope, ready, loadOlder } = openFeed(memberships, names, options as SubscribeOptions);
+    const scope = new Scope();
+    let parts: Parts | undefined;
     scope.onEnd((error) => {
       if (error === CLOSED) return;
       // The callback may use the subscription, which this function may not have returned yet.
       if (onError) queueMicrotask(() => void guard("onError", () => onError(error), this.#report));
-      else if (!connection.scope.reason) this.#report(error);
+      else if (!parts?.connection.scope.reason) this.#report(error);
     });
+    const opened = scope.wait<Feed>((resolve) => this.#gate.enter(scope, (current) => {
+      parts = current;
+      const feed = openFeed(parts.memberships, names, options as SubscribeOptions);
+      resolve(feed);
+      scope.onEnd(feed.scope.end);
+      feed.scope.onEnd(scope.end);
+    }));
+    const ready = opened.then((feed) => feed.ready);
+    ready.catch(ignore);
+    const loadOlder = async (count?: number) => (await opened).loadOlder(count);
     return { ready, loadOlder, unsubscribe: () => scope.end() } as Subscription<Events, Data>;
   }
 
   /** Returns the rooms' events as a list. The client is in the rooms while the store has a listener. */
   room(rooms: Rooms, options: RoomOptions = {}): RoomStore<Events, Data> {
-    return roomStore(() => this.#open().memberships, roomList(rooms), options, this.#report) as RoomStore<Events, Data>;
+    return roomStore(this.#gate, roomList(rooms), options, this.#report) as RoomStore<Events, Data>;
   }
 
   /** Returns the room's members. The client is in the room while the store has a listener. */
   presence(room: string): Store<PresenceState<Data, Status>> {
     roomList(room);
-    const [store, set] = createStore<PresenceState>(EMPTY_PRESENCE, this.#report, (scope) => {
-      scope.onEnd(this.#open().roster(room).subscribe(set));
+    const [store, set] = createStore<PresenceState>(EMPTY_PRESENCE, this.#report, (listening) => {
+      const scope = new Scope(listening);
+      scope.onEnd((error) => listening.reason ?? set({ ...EMPTY_PRESENCE, error }));
+      this.#gate.enter(scope, ({ roster }) => scope.onEnd(roster(room).subscribe(set)));
     });
     return store as Store<PresenceState<Data, Status>>;
   }
@@ -98,37 +100,44 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     ...[data, options = {}]: Arguments<Events[Name], [options?: PublishOptions]>
   ): Promise<{ id: string }> {
     const names = roomList(rooms);
-    if (options.signal?.aborted) throw options.signal.reason;
-    return this.#open().publish(names, eventArguments(name, data), options);
+    const { signal } = options;
+    if (signal?.aborted) throw signal.reason;
+    try {
+      return await this.#write(eventArguments(name, data), (parts, scope, event) => parts.publish(scope, names, event, options), signal);
+    } catch (error) {
+      throw signal?.aborted ? signal.reason : error;
+    }
   }
 
   /** Sends a volatile event to the rooms' other sockets. It is neither stored nor retried, and is dropped without a connection. */
   signal<Name extends keyof Events & string>(rooms: Rooms, name: Name, ...[data]: Arguments<Events[Name]>): void {
-    this.#parts?.signal(roomList(rooms), eventArguments(name, data));
+    this.#gate.signal((parts) => parts.signal(roomList(rooms), eventArguments(name, data)));
   }
 
   /** Sets the status that member lists show, also in later sessions. `null` removes it. A rejection goes to `onError`. */
   setStatus(status: Status | null): void {
-    this.#open().setStatus(status);
+    this.#status?.end();
+    const scope = (this.#status = new Scope());
+    scope.onEnd((error) => error === CLOSED || this.#report(error));
+    this.#gate.enter(scope, (parts) => parts.setStatus(status), { isWrite: true });
   }
 
   /** Sends an event to the application's backend, which handles it at most once. Returns the acknowledgement, or throws its error. */
   call(name: string, ...args: unknown[]): Promise<unknown> {
-    const { connection } = this.#open();
-    return withTimeout(connection, connection.scope, (scope) => request(connection, scope, name, args, { canRepeat: () => false, isCustom: true }));
+    return this.#write(args, ({ connection }, scope, copy) => request(connection, scope, name, copy, { canRepeat: () => false, isCustom: true }));
   }
 
   /** Connects before the first use. */
   connect(): void {
-    this.#open();
+    this.#gate.enter(new Scope(), ignore);
   }
 
-  /** Ends the session, all subscriptions and all requests. A later use connects again, possibly as another user. */
+  /**
+   * Ends the session, all subscriptions and all requests, and empties the stores. A later use connects again, possibly as another
+   * user. If that happens within ten seconds, further uses first check that the user is still the same.
+   */
   close(): void {
-    const parts = this.#parts;
-    this.#parts = undefined;
-    parts?.connection.scope.end();
-    this.#setState(IDLE);
+    this.#gate.close();
   }
 
   readonly #report: Report = (error) => {
@@ -136,10 +145,20 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     void guard("onError", () => onError(error), console.error);
   };
 
-  #open(): Parts {
-    if (this.#parts) return this.#parts;
-    const connection = new Connection(this.#url, this.#options, this.#report, this.#setState);
-    const memberships = new Memberships(connection);
-    return (this.#parts = { connection, memberships, ...publisher(memberships), roster: rosters(memberships), setStatus: statusSetter(connection) });
+  /** Runs a request with a copy of its arguments. The timeout includes the wait at the gate. */
+  #write<Reply>(args: unknown[], send: (parts: Parts, scope: Scope, args: unknown[]) => Promise<Reply>, signal?: AbortSignal): Promise<Reply> {
+    return withTimeout(this.#options, undefined, async (scope) => {
+      const [copy] = snapshot(args);
+      scope.listen(signal, "abort", () => scope.end());
+      return await scope.wait<Promise<Reply>>((resolve) => {
+        const start = (parts: Parts) => {
+          scope.onEnd(parts.connection.scope.onEnd(scope.end));
+          if (scope.reason) return;
+          scope.add(parts.connection.writes, scope);
+          resolve(send(parts, scope, copy));
+        };
+        this.#gate.enter(scope, start, { isWrite: true });
+      });
+    });
   }
 }

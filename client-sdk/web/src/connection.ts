@@ -1,7 +1,7 @@
 import { guard, hasCode, type Report, RoomcastError } from "./errors.js";
 import { Link, SILENT } from "./link.js";
 import { request } from "./request.js";
-import { backoff, CLOSED, Scope } from "./scope.js";
+import { backoff, CLOSED, ignore, Scope } from "./scope.js";
 import { fetchToken, retryStale, type Token } from "./tokens.js";
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
 import { type Entry, type Session, snapshot, toEvent } from "./wire.js";
@@ -13,6 +13,12 @@ const SILENCE_MS = 10_000;
 const CONNECT_ROOMS_MAX = 1000;
 /** A connect names no rooms if its `auth` would be larger. Earlier nodes retain only 16 KiB. */
 const CONNECT_BYTES_MAX = 8192;
+
+export const IDLE: ConnectionState = { status: "idle" };
+/** Ends a provisional session. The client does not fail. */
+export const SIGNED_OUT = new RoomcastError("user_changed", "the user has changed since the client was closed");
+/** Ends a link so that the server checks the credentials again. The client reconnects at once, and its state stays. */
+const RECHECK = new RoomcastError("unavailable", "the client reconnects to check its user");
 
 export interface Observer {
   /** Returns the rooms in which a new session should start. */
@@ -31,11 +37,18 @@ export class Connection {
   readonly observers = new Set<Observer>();
   /** The conditions that wait for a link or a join. */
   readonly waiting = new Set<() => void>();
+  /** The unfinished publishes and calls. */
+  readonly writes = new Set<Scope>();
   /** The link, while it has a session. */
   link?: Link;
   session?: Session;
   token?: Token;
+  /** The user that the latest credentials name. The client cannot see the user of a cookie. */
+  #claim?: unknown;
+  #isRechecking = false;
   #offset?: string;
+  /** The socket ID in the client's state. */
+  #shownId?: string;
   #clockSkew = 0;
   #silenceMs = SILENCE_MS;
   #renewal?: Scope;
@@ -44,9 +57,12 @@ export class Connection {
   readonly #setState: (state: ConnectionState) => void;
 
   constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, setState: (state: ConnectionState) => void) {
-    this.#setState = (state) => this.scope.reason ?? setState(state);
+    this.#setState = (state) => {
+      this.#shownId = state.id;
+      if (!this.scope.reason) setState(state);
+    };
     this.scope.onEnd((error) => {
-      if (error === CLOSED) return;
+      if (error === CLOSED || error === SIGNED_OUT || this.#isRechecking) return;
       setState({ status: "failed", error });
       report(error);
     });
@@ -61,6 +77,52 @@ export class Connection {
 
   wake(): void {
     for (const check of this.waiting) check();
+  }
+
+  /** It is `null` for a guest, and `undefined` while the user is unknown. */
+  get user(): unknown {
+    return this.#claim ?? (this.session && (this.session.identity_hash ?? null));
+  }
+
+  /** Waits until the user is known or the connection has ended. */
+  identified(): Promise<void> {
+    return this.until(this.scope, () => this.user !== undefined).catch(ignore);
+  }
+
+  /** Waits for a condition. `wake` checks it again. */
+  until(scope: Scope, condition: () => unknown): Promise<void> {
+    return scope.wait((resolve, wait) => {
+      const check = () => condition() && resolve();
+      wait.add(this.waiting, check);
+      check();
+    });
+  }
+
+  /** Whether new credentials name the same user. `failed` gets each failure of `getToken`. */
+  async hasCurrentClaim(scope: Scope, failed: Report): Promise<boolean> {
+    return this.#claimOf(await fetchToken(this.options, scope, failed)) === this.#claim;
+  }
+
+  /** Whether the connection works and belongs to the user who is signed in now. */
+  async hasCurrentUser(failed: Report): Promise<boolean> {
+    try {
+      if (this.#claim !== undefined) return await this.hasCurrentClaim(this.scope, failed);
+      // Only a connect shows the user of a cookie. It would leave the outcome of an unfinished call unknown.
+      for (const write of this.writes) await new Promise((resolve) => write.onEnd(resolve));
+      this.#isRechecking = true;
+      await this.until(this.scope, () => this.link);
+      this.link?.scope.end(RECHECK);
+      await this.until(this.scope, () => this.link);
+      return true;
+    } catch {
+      return false;
+    } finally {
+      this.#isRechecking = false;
+    }
+  }
+
+  #claimOf(token: Token | undefined): unknown {
+    return (token ? token.sub : this.options.auth?.identity) ?? undefined;
   }
 
   /** Converts an entry for the application, unless `validate` rejects it. */
@@ -82,9 +144,12 @@ export class Connection {
     this.#showOffline();
     for (let attempt = 0; ; attempt++) {
       const start = Date.now();
-      await retryStale(this.scope, () => this.#connect()).catch((error: unknown) => {
-        if (!hasCode(error, "unavailable")) throw error;
-      });
+      const error = await retryStale(this.scope, () => this.#connect()).catch((cause: unknown) => cause);
+      if (!hasCode(error, "unavailable")) throw error;
+      if (error === RECHECK) {
+        attempt--;
+        continue;
+      }
       if (Date.now() - start > STABLE_MS) attempt = 0;
       await this.scope.wait((resolve, scope) => {
         scope.after(backoff(attempt, reconnectionDelay, reconnectionDelayMax), resolve);
@@ -111,7 +176,7 @@ export class Connection {
         if (error.message === "parse error" && this.session) this.session.pid = null;
         // On a slow network, one large packet looks like silence. Socket.IO's ping timeout still applies.
         if (error.message === SILENT) this.#silenceMs *= 2;
-        if (error.code === "unavailable") this.#showOffline(error);
+        if (error.code === "unavailable" && error !== RECHECK) this.#showOffline(error);
       });
     });
   }
@@ -141,6 +206,8 @@ export class Connection {
     }
     scope.check();
     this.token = token;
+    this.#claim = this.#claimOf(token);
+    this.wake();
     return token?.text;
   }
 
@@ -189,6 +256,6 @@ export class Connection {
     this.#clockSkew = at - Date.now();
     for (const observer of [...this.observers]) observer.connected?.(session);
     this.wake();
-    this.#setState({ status: "connected", id: session.id });
+    if (this.#shownId !== session.id) this.#setState({ status: "connected", id: session.id });
   }
 }

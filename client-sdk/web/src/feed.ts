@@ -16,7 +16,7 @@ interface Backlog {
   isOverflow?: boolean;
 }
 
-interface Feed {
+export interface Feed {
   readonly scope: Scope;
   readonly ready: Promise<void>;
   readonly loadOlder: (count?: number) => Promise<Page>;
@@ -59,7 +59,7 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
 
   function loadOlder(count = 50): Promise<Page> {
     const previous = paging;
-    const page = withTimeout(connection, scope, async (call) => {
+    const page = withTimeout(connection.options, scope, async (call) => {
       checkCount("count", count, 1);
       await call.wait<unknown>((resolve) => previous.then(resolve));
       const { events, more, complete, offset } = await readBackward(membership, call, feed.oldest ?? "", count);

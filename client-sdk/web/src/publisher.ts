@@ -1,11 +1,12 @@
 import { hasCode, RoomcastError } from "./errors.js";
 import type { Memberships } from "./membership.js";
-import { request, TIMEOUT_MS, toError, withTimeout } from "./request.js";
+import { request, TIMEOUT_MS, toError } from "./request.js";
+import type { Scope } from "./scope.js";
 import type { PublishOptions } from "./types.js";
 import { type Failure, snapshot } from "./wire.js";
 
 /** Further publishes fail with `overloaded`. */
-const PENDING_PUBLISHES_MAX = 1000;
+export const PENDING_PUBLISHES_MAX = 1000;
 /** Further signals are dropped until the server has acknowledged one. */
 const PENDING_SIGNALS_MAX = 32;
 
@@ -17,7 +18,7 @@ export function publisher(memberships: Memberships) {
   let signals = 0;
   connection.observers.add({ connected: () => (signals = 0) });
 
-  async function publish(rooms: string[], event: unknown[], { key, except, signal }: PublishOptions): Promise<{ id: string }> {
+  async function publish(scope: Scope, rooms: string[], event: unknown[], { key, except }: PublishOptions): Promise<{ id: string }> {
     if (pending.length >= PENDING_PUBLISHES_MAX) throw new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} publishes are already pending`);
     // `randomUUID` is missing on pages without TLS.
     const target = { rooms, except, key: key || crypto.getRandomValues(new Uint32Array(4)).join("-") };
@@ -29,13 +30,8 @@ export function publisher(memberships: Memberships) {
 
     pending.push(rooms);
     try {
-      const { offset } = await withTimeout(connection, connection.scope, (scope) => {
-        scope.listen(signal, "abort", () => scope.end());
-        return request<{ offset: string }>(connection, scope, "publish", [target, ...event], { when, canRepeat });
-      });
+      const { offset } = await request<{ offset: string }>(connection, scope, "publish", [target, ...event], { when, canRepeat });
       return { id: offset };
-    } catch (error) {
-      throw signal?.aborted ? signal.reason : error;
     } finally {
       pending = pending.filter((other) => other !== rooms);
       connection.wake();

@@ -2,7 +2,8 @@
 // The hooks subscribe only in effects, so rendering has no side effects. On the server, they return their empty states.
 
 import { useEffect, useInsertionEffect, useMemo, useSyncExternalStore } from "react";
-import { type Client, IDLE } from "./client.js";
+import type { Client } from "./client.js";
+import { IDLE } from "./connection.js";
 import { EMPTY_PRESENCE } from "./presence.js";
 import { EMPTY_ROOM } from "./room.js";
 import { ignore } from "./scope.js";

@@ -1,6 +1,7 @@
 import type { Connection } from "./connection.js";
 import { hasCode, RoomcastError } from "./errors.js";
 import { backoff, Scope } from "./scope.js";
+import type { ClientOptions } from "./types.js";
 import { type Failure, snapshot } from "./wire.js";
 
 export const TIMEOUT_MS = 30_000;
@@ -19,8 +20,8 @@ export interface RequestOptions<Reply> {
 export const toError = ({ code, message }: NonNullable<Failure["error"]>): RoomcastError => new RoomcastError(code, message);
 
 /** Runs an action in a scope that ends after the client's `timeout`. */
-export async function withTimeout<Value>(connection: Connection, parent: Scope, action: (scope: Scope) => Promise<Value>): Promise<Value> {
-  const { timeout = TIMEOUT_MS } = connection.options;
+export async function withTimeout<Value>(options: ClientOptions, parent: Scope | undefined, action: (scope: Scope) => Promise<Value>): Promise<Value> {
+  const { timeout = TIMEOUT_MS } = options;
   const scope = new Scope(parent);
   scope.after(timeout, () => scope.end(new RoomcastError("unavailable", `the request did not succeed within ${timeout} ms`)));
   try {
@@ -40,11 +41,7 @@ export async function request<Reply>(connection: Connection, scope: Scope, name:
   let failure: RoomcastError | undefined;
   try {
     for (let attempt = 0; ; ) {
-      await scope.wait((resolve, wait) => {
-        const check = () => connection.link && when() && resolve();
-        wait.add(connection.waiting, check);
-        check();
-      });
+      await connection.until(scope, () => connection.link && when());
       scope.check();
       const { link } = connection;
       if (!link || !when()) continue;

@@ -1,5 +1,6 @@
 import { checkCount, type Report, type RoomcastError } from "./errors.js";
 import { openFeed } from "./feed.js";
+import type { Gate } from "./gate.js";
 import type { Memberships } from "./membership.js";
 import { ignore, Scope } from "./scope.js";
 import { createStore } from "./store.js";
@@ -13,16 +14,29 @@ const SIGNAL_MS = 3000;
 export const EMPTY_ROOM = { events: [], signals: [], ready: false, hasOlder: false, loadingOlder: false };
 
 /** Creates a store with the events and signals of a subscription. */
-export function roomStore(memberships: () => Memberships, rooms: string[], options: RoomOptions, report: Report): RoomStore {
+export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, report: Report): RoomStore {
   const { last = 0, eventsMax = Math.max(last, EVENTS_MAX) } = options;
   checkCount("last", last, 0);
   checkCount("eventsMax", eventsMax, 1);
-  const [store, set] = createStore<RoomState>(EMPTY_ROOM, report, (scope) => load(scope));
+  const [store, set] = createStore<RoomState>(EMPTY_ROOM, report, start);
   const update = (fields: Partial<RoomState>) => set({ ...store.get(), ...fields });
+  let started: Promise<void> | undefined;
   let loadOlder: RoomStore["loadOlder"] | undefined;
 
+  function start(listening: Scope): void {
+    const scope = new Scope(listening);
+    loadOlder = undefined;
+    // The events outlast a failure, but not their user.
+    scope.onEnd((error) => listening.reason ?? set({ ...EMPTY_ROOM, error }));
+    started = scope.wait((resolve) => gate.enter(scope, (parts) => {
+      scope.onEnd(parts.scope.onEnd(scope.end));
+      load(parts.memberships, scope);
+      resolve();
+    })).catch(ignore);
+  }
+
   /** Fills the list from a new subscription. */
-  function load(parent: Scope): void {
+  function load(memberships: Memberships, parent: Scope): void {
     const scope = new Scope(parent);
     const signals = new Map<string, [RoomEvent, Scope]>();
     let events: RoomEvent[] = [];
@@ -61,13 +75,12 @@ export function roomStore(memberships: () => Memberships, rooms: string[], optio
     };
     // A list with a hole would look complete, so it is replaced.
     const onGap = (gap: Gap) => {
-      // The other steps call listeners. If one of them closed the client, `load` would open it again.
-      load(parent);
+      load(memberships, parent);
       update({ gap, ready: false, loadingOlder: false });
       scope.end();
     };
 
-    const feed = openFeed(memberships(), rooms, { last, onEvent, onSignal, onGap });
+    const feed = openFeed(memberships, rooms, { last, onEvent, onSignal, onGap });
     scope.onEnd(feed.scope.end);
     feed.scope.onEnd((error) => {
       if (scope.reason) return;
@@ -96,5 +109,5 @@ export function roomStore(memberships: () => Memberships, rooms: string[], optio
     };
   }
 
-  return { ...store, loadOlder: async (count) => loadOlder?.(count) };
+  return { ...store, loadOlder: async (count) => (loadOlder ? loadOlder(count) : started?.then(() => loadOlder?.(count))) };
 }

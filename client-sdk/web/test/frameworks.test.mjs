@@ -83,6 +83,28 @@ serially("React", () => {
     await until(() => !ada.proxy.pairs.size && !bob.proxy.pairs.size);
   });
 
+  it("shows the next user nothing of a user whose component was mounted again after close", async (t) => {
+    const team = unique("team");
+    const [claims, room] = [{ teams: [team] }, `team:${team}`];
+    const { client } = await user(t, { claims });
+    function App() {
+      useEffect(() => () => client.setStatus(null), []);
+      return h(Chat, { client, room });
+    }
+    await fill(room, [1]);
+    const { render, shows } = mount(t, h(App));
+    await shows("connected [1] 1");
+    client.close();
+    await shows("closed [] 0");
+    render(h(App, { key: "signing out" }));
+    await shows("connected [1] 1");
+    Object.assign(claims, { sub: unique("next"), teams: [] });
+    render(h(App, { key: "next" }));
+    await shows("forbidden [] 0");
+    // The clean-up would otherwise connect the client after the test has closed it.
+    render(null);
+  });
+
   it("never renders the events of the previous room", async (t) => {
     const [{ client }, a, b, renders] = [await user(t), unique(), unique(), []];
     await fill(a, range(0, 6));

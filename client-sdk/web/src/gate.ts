@@ -1,0 +1,150 @@
+import { type Connection, IDLE, SIGNED_OUT } from "./connection.js";
+import { type Report, RoomcastError } from "./errors.js";
+import { openParts, type Parts } from "./parts.js";
+import { PENDING_PUBLISHES_MAX } from "./publisher.js";
+import { CLOSED, ignore, Scope } from "./scope.js";
+import type { ClientOptions, ConnectionState } from "./types.js";
+
+/** The time after `close` for a page's clean-up and its sign-out request. A longer time would delay more uses. */
+const SIGN_OUT_MS = 10_000;
+/** When a session is checked without a use. Most sign-out requests have finished at the first check. */
+const IDLE_CHECKS_MS = [1000, 3000, SIGN_OUT_MS];
+/** Signals are too frequent for one check each, so they rely on a check of this age. */
+const SIGNAL_CHECK_MS = 1000;
+
+interface Use {
+  scope: Scope;
+  start: (parts: Parts) => void;
+  isWrite: boolean;
+  /** Whether an attempt to identify the user has failed since the call. */
+  isDelayed?: boolean;
+}
+
+/**
+ * Gives each use of a client the parts of the user who is signed in.
+ *
+ * A use soon after `close` can be the previous user's clean-up, and can connect with that user's credentials. Such a session is
+ * provisional: each use waits for a check of the user, and another user gets new parts. A use after `SIGN_OUT_MS` has the last check.
+ */
+export class Gate {
+  #parts?: Parts;
+  /** It exists from `close` until the last check. */
+  #signOut?: { deadline: number; user: Connection["user"] };
+  /** It exists while uses wait for a check. */
+  #checking?: Scope;
+  #checkedAt = 0;
+  readonly #waiting = new Set<Use>();
+
+  constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, readonly setState: (state: ConnectionState) => void) {}
+
+  /** Calls `start` unless the scope ends first. Uses start in the order of their calls. A rejection ends the scope. */
+  enter(scope: Scope, start: Use["start"], { isWrite = false } = {}): void {
+    if (!this.#parts && !this.#checking && this.#isSignOutOver()) this.#signOut = undefined;
+    if (!this.#signOut) return start(this.#parts ?? this.#open());
+    if (isWrite && this.#waiting.size >= PENDING_PUBLISHES_MAX) {
+      return scope.end(new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} requests are already pending`));
+    }
+    scope.add(this.#waiting, { scope, start, isWrite });
+    if (this.#checking) return;
+    const checking = (this.#checking = new Scope());
+    // The uses of one task share a check. Only `close` makes it fail.
+    Promise.resolve().then(() => this.#admit(checking)).catch(ignore);
+  }
+
+  /** Like `enter`, but drops the signal without a connection or during a check. */
+  signal(send: Use["start"]): void {
+    if (!this.#parts || this.#checking) return;
+    if (!this.#signOut || !this.#parts.connection.link || performance.now() - this.#checkedAt < SIGNAL_CHECK_MS) return send(this.#parts);
+    const scope = new Scope(this.#parts.scope);
+    scope.after(SIGNAL_CHECK_MS, scope.end);
+    this.enter(scope, send);
+  }
+
+  close(): void {
+    const waiting = [...this.#waiting];
+    this.#signOut = { deadline: performance.now() + SIGN_OUT_MS, user: this.#parts?.connection.user };
+    this.#checking?.end();
+    this.#checking = undefined;
+    this.#discard(CLOSED);
+    for (const { scope } of waiting) scope.end();
+  }
+
+  #isSignOutOver(): boolean {
+    return performance.now() >= (this.#signOut?.deadline ?? 0);
+  }
+
+  async #admit(checking: Scope): Promise<void> {
+    checking.check();
+    while (this.#waiting.size) {
+      const uses = [...this.#waiting];
+      const isLast = this.#isSignOutOver();
+      this.#checkedAt = performance.now();
+      const parts = await this.#currentParts(checking);
+      for (const use of isLast ? this.#waiting : uses) {
+        checking.check();
+        if (this.#waiting.delete(use)) this.#start(use, parts);
+      }
+      checking.check();
+      if (isLast) this.#signOut = undefined;
+    }
+    this.#checking = undefined;
+  }
+
+  /** Keeps the parts if they work and belong to the current user, and otherwise replaces them. */
+  async #currentParts(checking: Scope): Promise<Parts> {
+    const isCurrent = await this.#parts?.connection.hasCurrentUser((error) => {
+      this.#noteDelay();
+      this.report(error);
+    });
+    checking.check();
+    if (this.#parts && isCurrent) return this.#parts;
+    if (this.#parts) this.#discard(SIGNED_OUT);
+    checking.check();
+    const parts = this.#open();
+    await parts.connection.identified();
+    this.#watch(parts.connection);
+    return parts;
+  }
+
+  #start({ scope, start, isWrite, isDelayed }: Use, parts: Parts): void {
+    const { connection } = parts;
+    // The previous user may have made this call, and the next one may have signed in during the retries.
+    if (isWrite && isDelayed && !connection.scope.reason && connection.user !== this.#signOut?.user) {
+      return scope.end(new RoomcastError("user_changed", "the user may have changed since the call"));
+    }
+    try {
+      start(parts);
+    } catch (error) {
+      this.report(error as RoomcastError);
+    }
+  }
+
+  #noteDelay(): void {
+    for (const use of this.#waiting) use.isDelayed = true;
+  }
+
+  /** Ends a provisional session after its user has signed out, so that the page stops receiving that user's events. */
+  #watch(connection: Connection): void {
+    const check = async () => {
+      if (!this.#signOut) return;
+      const attempt = new Scope(connection.scope);
+      const isCurrent = await connection.hasCurrentClaim(attempt, attempt.end).finally(attempt.end);
+      if (!isCurrent && connection === this.#parts?.connection) this.#discard(SIGNED_OUT);
+    };
+    for (const ms of IDLE_CHECKS_MS) connection.scope.after(ms, () => void check().catch(ignore));
+  }
+
+  #open(): Parts {
+    return (this.#parts = openParts(this.url, this.options, this.report, (state) => {
+      if (state.error && state.status !== "failed") this.#noteDelay();
+      this.setState(state);
+    }));
+  }
+
+  #discard(reason: RoomcastError): void {
+    const parts = this.#parts;
+    this.#parts = undefined;
+    parts?.scope.end(reason);
+    this.setState(IDLE);
+  }
+}
