@@ -21,6 +21,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::fences::post;
+use crate::tokens::replace;
+
 const SOON: Duration = Duration::from_secs(30);
 
 /// A directory with certificates of a new authority.
@@ -222,4 +225,66 @@ async fn a_running_cluster_changes_to_tls_and_loses_nothing() {
     let said = answer(fixture.cluster.addrs[1].peer, b"PRI * HTTP/2.0\r\n\r\n").await;
     assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
     fixture.finish("a change to TLS").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Node.js packages"]
+async fn a_change_of_the_peer_ca_loses_nothing_and_expels_a_node_with_the_old_certificate() {
+    /// The gateway that keeps its certificate. The three members and the other gateway precede it.
+    const STALE: usize = 4;
+    let ((old, stale), (new, next)) = (certificates(), certificates());
+    let (current, files) = (
+        tempfile::tempdir().unwrap(),
+        Files(tempfile::tempdir().unwrap()),
+    );
+    old.write(current.path()).unwrap();
+    let both = [&*old.pem, &new.pem].concat();
+    std::fs::write(stale.path().join("ca.crt"), &both).unwrap();
+    let mut spec = ClusterSpec::new(3).gateways(2);
+    for node in 0..=STALE {
+        let directory = if node == STALE { &stale } else { &current };
+        files.write(node, directory.path(), Some("required"));
+        spec = spec.node_flag(node, "--config", files.path(node).to_str().unwrap());
+    }
+    let mut fixture = Fixture::open(&spec).await.unwrap();
+    fixture.cluster.wait_all_ready().await.unwrap();
+    for node in 0..STALE {
+        fixture
+            .subscribe(fixture.official(), node, &["lobby"])
+            .await
+            .unwrap();
+    }
+    fixture.publish_everywhere(&PublishSpec::new("lobby"));
+
+    // A file is replaced atomically, and half a pair is rejected, so each step is one reload.
+    let read = |name| {
+        (
+            name,
+            std::fs::read_to_string(next.path().join(name)).unwrap(),
+        )
+    };
+    let steps = [
+        vec![("ca.crt", both)],
+        vec![read("tls.key"), read("tls.crt")],
+        vec![read("ca.crt")],
+    ];
+    for (step, count) in steps.into_iter().zip(1_u8..) {
+        for (name, text) in step {
+            replace(&current.path().join(name), &text);
+        }
+        let reloads = ("roomcast_file_reloads_total", &["\"ok\""][..]);
+        let have_reloaded = |sums: &[f64]| sums[..STALE].iter().all(|sum| *sum >= count.into());
+        fixture
+            .cluster
+            .wait_metric(reloads, have_reloaded)
+            .await
+            .unwrap();
+        fixture.wait_acked(30, SOON).await;
+    }
+
+    let event = json!({ "rooms": ["other"], "event": "e" });
+    let (status, response) = post(fixture.cluster.addrs[STALE], "/v1/publish", event).await;
+    assert!(status >= 500, "the old certificate still works: {response}");
+    fixture.wait_acked(30, SOON).await;
+    fixture.finish("a change of the peer CA").await;
 }

@@ -251,7 +251,7 @@ async fn a_changed_policy_reaches_all_nodes_without_a_restart() {
 }
 
 /// Replaces a file as an editor or Kubernetes does.
-fn replace(path: &Path, text: &str) {
+pub(crate) fn replace(path: &Path, text: &str) {
     let new = path.with_extension("new");
     std::fs::write(&new, text).unwrap();
     std::fs::rename(new, path).unwrap();

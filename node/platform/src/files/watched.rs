@@ -134,7 +134,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
     }
 
     /// Reloads the files without waiting for the next poll. Returns whether they are valid.
-    #[cfg(feature = "testing")]
+    #[cfg(any(test, feature = "testing"))]
     pub fn reload_now(&self) -> bool {
         self.install((self.shared.read)()).is_some()
     }

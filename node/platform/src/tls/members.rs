@@ -13,6 +13,7 @@ use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
@@ -20,7 +21,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig,
     SignatureScheme,
 };
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use super::certificate::{CertificateFiles, roots, watch};
@@ -63,13 +64,34 @@ pub enum Plaintext {
 pub struct MemberTls {
     files: MemberFiles,
     plain: Plaintext,
-    configs: Watched<Configs>,
+    pub(super) configs: Watched<Configs>,
 }
 
 pub(super) struct Configs {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    authorities: Arc<RootCertStore>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
     expires: SystemTime,
+}
+
+impl Configs {
+    /// Verifies the peer's chain on an open connection, as a handshake at `time` would.
+    pub(super) fn verify_peer(
+        &self,
+        stream: &TlsStream<TcpStream>,
+        time: UnixTime,
+    ) -> Result<(), Error> {
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let (leaf, rest) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        match stream {
+            TlsStream::Client(_) => verify_server(leaf, rest, &self.authorities, time),
+            TlsStream::Server(_) => self
+                .client_verifier
+                .verify_client_cert(leaf, rest, time)
+                .map(drop),
+        }
+    }
 }
 
 impl MemberTls {
@@ -169,11 +191,11 @@ pub(super) fn load(files: &MemberFiles, guard: &ReloadGuard) -> Result<Configs, 
     let message = |error: &dyn std::error::Error| error.to_string();
     let members =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), provider()).build();
-    let members = members.map_err(|error| message(&error))?;
+    let client_verifier = members.map_err(|error| message(&error))?;
     // Fail now. Peers would reject this node, and that would go unnoticed until a restart.
     let (certificate, rest) = own.key.cert.split_first().ok_or("has no certificate")?;
     let now = UnixTime::now();
-    let verified = members
+    let verified = client_verifier
         .verify_client_cert(certificate, rest, now)
         .and_then(|_| verify_server(certificate, rest, &authorities, now));
     let explain = |error| {
@@ -190,7 +212,7 @@ pub(super) fn load(files: &MemberFiles, guard: &ReloadGuard) -> Result<Configs, 
     let mut server = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(|error| message(&error))?
-        .with_client_cert_verifier(members)
+        .with_client_cert_verifier(Arc::clone(&client_verifier))
         .with_cert_resolver(Arc::clone(&resolver) as _);
     server.alpn_protocols = vec![PROTOCOL.to_vec()];
     // Disable resumption, because a resumed session presents no certificate.
@@ -198,7 +220,7 @@ pub(super) fn load(files: &MemberFiles, guard: &ReloadGuard) -> Result<Configs, 
     server.send_tls13_tickets = 0;
 
     let members = Arc::new(MemberVerifier {
-        authorities,
+        authorities: Arc::clone(&authorities),
         algorithms: provider().signature_verification_algorithms,
     });
     let mut client = ClientConfig::builder_with_provider(provider())
@@ -213,6 +235,8 @@ pub(super) fn load(files: &MemberFiles, guard: &ReloadGuard) -> Result<Configs, 
     Ok(Configs {
         server: Arc::new(server),
         client: Arc::new(client),
+        authorities,
+        client_verifier,
         expires: own.expires,
     })
 }

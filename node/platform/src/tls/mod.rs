@@ -6,6 +6,7 @@
 //! - `port`: server TLS for the client and API ports.
 //! - `stream`: a TCP stream with optional TLS.
 //! - `members`: mutual TLS between nodes.
+//! - `member_stream`: ends a connection between nodes when the peer's CA is removed.
 //! - `trust`: client TLS for outgoing HTTP requests.
 //! - `failure`: the handshake timeout and failure metric.
 //! - `testing`: generates certificates for tests.
@@ -18,6 +19,8 @@ mod port;
 
 mod members;
 mod stream;
+
+mod member_stream;
 
 mod trust;
 
@@ -36,6 +39,7 @@ mod tests;
 
 pub use certificate::CertificateFiles;
 pub use certificate::{chain, pair, private_key, roots};
+pub use member_stream::MemberStream;
 pub use members::Plaintext;
 pub use members::{MemberFiles, MemberTls};
 pub use port::TlsPort;

@@ -160,6 +160,49 @@ async fn peers_authenticate_each_other_only_by_their_ca() {
     assert_eq!(answer, b"");
 }
 
+/// Connects two nodes. Returns the end of `near`, which dials, and the end of `far`.
+async fn link(near: &MemberTls, far: &MemberTls) -> [MemberStream; 2] {
+    let listener = listener().await;
+    let address = listener.local_addr().unwrap();
+    let accepting = async { far.accept(listener.accept().await?.0).await };
+    let (dialed, accepted) = tokio::join!(near.connect(|| TcpStream::connect(address)), accepting);
+    [(dialed, near), (accepted, far)].map(|(end, tls)| MemberStream::new(end.unwrap(), Some(tls)))
+}
+
+async fn send_byte(from: &mut MemberStream, to: &mut MemberStream) -> std::io::Result<u8> {
+    from.write_u8(1).await?;
+    from.flush().await?;
+    to.read_u8().await
+}
+
+#[tokio::test]
+async fn only_the_removal_of_its_ca_ends_a_peer_connection_in_either_direction() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (old, new) = (Authority::new(), Authority::new());
+    let both = [&*old.pem, &new.pem].concat();
+    let [node, peer] = [(&directories[0], &new), (&directories[1], &old)].map(|(directory, ca)| {
+        let files = member(directory.path(), ca);
+        std::fs::write(&files.ca, &both).unwrap();
+        MemberTls::open("peer-tls-cert-file", files, Plaintext::Rejected).unwrap()
+    });
+    let mut links = [link(&node, &peer).await, link(&peer, &node).await];
+    let [mut unused, _peer_end] = link(&node, &peer).await;
+    new.issue().write(directories[0].path());
+    for (cas, is_valid, stays_open) in [
+        (&*both, true, true),
+        ("", false, true),
+        (&new.pem, true, false),
+    ] {
+        std::fs::write(directories[0].path().join("ca.crt"), cas).unwrap();
+        assert_eq!(node.configs.reload_now(), is_valid);
+        for [near, far] in &mut links {
+            assert_eq!(send_byte(near, far).await.is_ok(), stays_open);
+            assert_eq!(send_byte(far, near).await.is_ok(), stays_open);
+        }
+    }
+    unused.write_u8(1).await.unwrap_err();
+}
+
 #[tokio::test]
 async fn a_node_with_optional_tls_connects_to_plaintext_peers() {
     let directory = tempfile::tempdir().unwrap();

@@ -16,7 +16,7 @@ use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::memory::Memory;
 use roomcast_platform::strand::Strand;
-use roomcast_platform::tls::{MaybeTlsStream, MemberTls};
+use roomcast_platform::tls::{MaybeTlsStream, MemberStream, MemberTls};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
@@ -421,7 +421,7 @@ fn lazy_channel(
 /// request has awaited is discarded.
 fn connector(
     tls: Option<MemberTls>,
-) -> impl Service<Uri, Response = MaybeTlsStream, Error = BoxError, Future: Send> + Send + 'static {
+) -> impl Service<Uri, Response = MemberStream, Error = BoxError, Future: Send> + Send + 'static {
     service_fn(move |address: Uri| {
         let tls = tls.clone();
         async move {
@@ -440,17 +440,21 @@ fn connector(
     })
 }
 
-async fn connect(address: &Uri, tls: Option<&MemberTls>) -> Result<MaybeTlsStream, BoxError> {
+async fn connect(address: &Uri, tls: Option<&MemberTls>) -> Result<MemberStream, BoxError> {
     let dial = || {
         let stream = edge::connector(CONNECT_TIMEOUT).oneshot(address.clone());
         async { stream.await.map(TokioIo::into_inner) }
     };
     let Some(tls) = tls else {
-        return Ok(MaybeTlsStream::Plain(dial().await?));
+        return Ok(MemberStream::new(
+            MaybeTlsStream::Plain(dial().await?),
+            None,
+        ));
     };
     let secured = tls.connect(|| dial().map_err(io::Error::other));
     let secured = timeout(TLS_CONNECT_TIMEOUT, secured).await;
-    Ok(secured.map_err(io::Error::from)??)
+    let secured = secured.map_err(io::Error::from)??;
+    Ok(MemberStream::new(secured, Some(tls)))
 }
 
 /// Creates a gRPC client with the message size limits for peers.

@@ -22,7 +22,7 @@ use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::listener::accept;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::strand::Strand;
-use roomcast_platform::tls::MaybeTlsStream;
+use roomcast_platform::tls::{MaybeTlsStream, MemberStream};
 use roomcast_proto::peer::peer_server::PeerServer;
 use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX;
 use tokio::task::{JoinHandle, JoinSet};
@@ -107,11 +107,11 @@ impl PeerPort {
                 (stream, remote) = accept(&listener) => {
                     let (tls, service) = (tls.clone(), service.clone());
                     connections.spawn(async move {
-                        let link = match tls {
+                        let link = match &tls {
                             None => Ok(MaybeTlsStream::Plain(stream)),
                             Some(tls) => tls.accept(stream).await,
                         };
-                        match link {
+                        match link.map(|link| MemberStream::new(link, tls.as_ref())) {
                             Ok(link) => Strand::run(serve(link, service, window).boxed()).await,
                             Err(error) => log_rejection(remote, &error),
                         }
@@ -151,7 +151,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for CallExecutor {
     }
 }
 
-async fn serve(stream: MaybeTlsStream, service: PeerServer<PeerPort>, window: u32) {
+async fn serve(stream: MemberStream, service: PeerServer<PeerPort>, window: u32) {
     let (executor, timer) = (CallExecutor::default(), SilenceTimer::new());
     let (is_lean, silence) = (Arc::clone(&executor.is_lean), timer.clone());
     let stream = InspectReader::new(stream, move |_: &[u8]| silence.received());
