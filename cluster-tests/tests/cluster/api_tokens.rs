@@ -9,6 +9,7 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_proto::api::backend_client::BackendClient;
 use roomcast_proto::api::{FromBackend, Hello, Registration, ToBackend, from_backend, to_backend};
+use roomcast_testkit::wire::{Frame, Wire};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -114,6 +115,7 @@ async fn start(folder: &Path) -> (Cluster, PathBuf) {
     std::fs::write(&tokens, TOKENS).unwrap();
     let spec = ClusterSpec::new(1)
         .flag("--api-token-file", tokens.to_str().unwrap())
+        .flag("--admin-ui", "/admin")
         .flag("--api-open", "status,openapi");
     (Cluster::start(&spec).await.unwrap(), tokens)
 }
@@ -142,6 +144,10 @@ async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
     let (_said, mut heard) = serve(api, "chat").await.unwrap();
     let (status, mut follow) = begin(api, "GET /v1/follow", "viewer", "").await;
     assert_eq!(status, 200);
+    let mut admin_ui = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
+    let login = json!({ "password": "old-operator-0123456789abcdef" });
+    let connected = admin_ui.connect_namespace("/admin", &login).await.unwrap();
+    assert_eq!(connected.kind, '0');
 
     // An invalid file changes nothing.
     std::fs::write(&tokens, "short\n").unwrap();
@@ -160,6 +166,10 @@ async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
     let mut rest = String::new();
     let end = timeout(SOON, follow.read_to_string(&mut rest)).await;
     end.expect("the stream of a follower ends").unwrap();
+    let closed = async { while let Frame::Text(_) = admin_ui.frame(SOON).await.unwrap() {} };
+    timeout(SOON, closed)
+        .await
+        .expect("the Admin UI's connection ends");
     assert_eq!(publish(api, "billing").await, 200);
     assert_eq!(publish(api, "old-operator").await, 401);
     assert!(serve(api, "chat").await.is_err());

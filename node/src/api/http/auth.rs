@@ -15,13 +15,14 @@ use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
 use tokio::sync::watch;
 
+use super::admin::BACKUP_PATH;
 use super::admission::{self, is_grpc};
 use super::error::HttpError;
 use super::forward::names_node;
 use super::json::follow;
 use super::scopes::{Rule, rule};
 use super::shares::Shares;
-use super::until::until;
+use super::until::{Ending, until, upload_until};
 use crate::api::caller::Caller;
 use crate::api::messages;
 use crate::config::{ApiOpen, ApiTokens, Principal, Scope};
@@ -166,6 +167,25 @@ impl ApiAuth {
         self.authorize_admin(request, rule)
     }
 
+    /// Runs an authorized request, unless its token loses access before the body has arrived.
+    /// Otherwise a caller could open requests in advance, and complete them after the removal.
+    async fn run_unary<F: Future>(
+        &self,
+        known: Authenticated,
+        scope: Scope,
+        request: Request,
+        run: impl FnOnce(Request) -> F,
+    ) -> Result<F::Output, Refusal> {
+        let (AccessMode::Tokens(tokens), Some((principal, token))) = (&self.mode, known) else {
+            return Ok(run(request).await);
+        };
+        let revoked = revoked(tokens.clone(), token, scope, principal);
+        upload_until(request, revoked, run).await.ok_or_else(|| {
+            metrics::api_refusals("-", "unauthenticated").increment(1);
+            messages::unauthenticated("the API token no longer grants access to this request")
+        })
+    }
+
     /// Authorizes and runs an application request. When a stream's token loses its scope, the
     /// stream ends in both directions. Otherwise a backend could keep sending operations.
     async fn run_request(&self, mut request: Request, next: Next) -> Result<Response, Refusal> {
@@ -180,7 +200,8 @@ impl ApiAuth {
             _ => None,
         };
         if !rule.is_stream {
-            return admission::serve(&self.memory, rule, request, next).await;
+            let serve = |request| admission::serve(&self.memory, rule, request, next);
+            return self.run_unary(known, rule.scope, request, serve).await?;
         }
         let _memory = admission::admit(&self.memory.requests, &request)?;
         let (AccessMode::Tokens(tokens), Some((principal, token))) = (&self.mode, known) else {
@@ -189,9 +210,13 @@ impl ApiAuth {
         // Both directions share one future. Otherwise the request could end first, and the handler
         // would then end the response with a successful status.
         let revoked = revoked(tokens.clone(), token, rule.scope, Arc::clone(&principal)).shared();
-        let trailers = is_grpc(&request).then(revoked_trailers);
+        let ending = match rule.path {
+            BACKUP_PATH => Ending::Aborted,
+            _ if is_grpc(&request) => Ending::Trailers(revoked_trailers()),
+            _ => Ending::Complete,
+        };
         let path = request.uri().path().to_owned();
-        let request = request.map(|body| until(body, revoked.clone(), None));
+        let request = request.map(|body| until(body, revoked.clone(), Ending::Complete));
         let over = async move {
             // The response body owns this future, so the slot lasts as long as the stream.
             let _slot = slot;
@@ -208,7 +233,7 @@ impl ApiAuth {
         let has_known_length = response.body().size_hint().exact().is_some();
         Ok(match has_known_length {
             true => response,
-            false => response.map(|body| until(body, over, trailers)),
+            false => response.map(|body| until(body, over, ending)),
         })
     }
 }
@@ -325,7 +350,9 @@ pub(super) async fn admin_commands(
     match allowed.and_then(|()| auth.authorize_admin(&request, rule)) {
         Ok(known) => {
             log_request(known.as_ref(), &request, rule.scope);
-            next.run(request).await
+            let run = |request| next.run(request);
+            let response = auth.run_unary(known, rule.scope, request, run).await;
+            response.map_err(HttpError::from).into_response()
         }
         Err(refusal) => HttpError::from(refusal).into_response(),
     }

@@ -1,32 +1,72 @@
-//! An HTTP body that ends when a future completes. It ends streams whose token was revoked.
+//! Ends streams and unfinished uploads when a future completes, because their token was revoked.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::Request;
 use axum::http::HeaderMap;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
+
+/// Runs a request. Returns `None` if `over` completes while the body is still being received.
+/// A handler drops the body before it acts, so such a request has not been applied.
+pub(super) async fn upload_until<F: Future>(
+    request: Request,
+    over: impl Future<Output = ()>,
+    run: impl FnOnce(Request) -> F,
+) -> Option<F::Output> {
+    if request.body().is_end_stream() {
+        return Some(run(request).await);
+    }
+    let marker = Arc::new(());
+    let upload = Arc::downgrade(&marker);
+    // The body owns the marker through this closure. `map_frame` would hide the body's length.
+    let own_marker = move |error: axum::Error| {
+        let _marker = &marker;
+        error.into_inner()
+    };
+    let request = request.map(|body| Body::new(body.map_err(own_marker)));
+    let is_interrupted = over.map(|()| upload.strong_count() > 0);
+    tokio::select! {
+        biased;
+        true = is_interrupted => None,
+        output = run(request) => Some(output),
+    }
+}
+
+/// How an interrupted stream ends.
+#[derive(Default)]
+pub(super) enum Ending {
+    /// Like a complete body.
+    #[default]
+    Complete,
+    /// With these trailers.
+    Trailers(HeaderMap),
+    /// With an error, so that the caller cannot mistake a part of a file for the whole.
+    Aborted,
+}
 
 struct Until {
     /// Replaced with an empty body when `over` completes, which drops the producer.
     body: Body,
     over: Option<BoxFuture<'static, ()>>,
-    /// Sent when `over` completes.
-    trailers: Option<HeaderMap>,
+    ending: Ending,
 }
 
-/// Streams `body` until `over` completes, then sends `trailers`.
+/// Streams `body` until `over` completes.
 pub(super) fn until(
     body: Body,
     over: impl Future<Output = ()> + Send + 'static,
-    trailers: Option<HeaderMap>,
+    ending: Ending,
 ) -> Body {
     Body::new(Until {
         body,
         over: Some(over.boxed()),
-        trailers,
+        ending,
     })
 }
 
@@ -45,8 +85,11 @@ impl HttpBody for Until {
         {
             self.over = None;
             self.body = Body::empty();
-            let trailers = self.trailers.take();
-            return Poll::Ready(trailers.map(|trailers| Ok(Frame::trailers(trailers))));
+            return Poll::Ready(match std::mem::take(&mut self.ending) {
+                Ending::Complete => None,
+                Ending::Trailers(trailers) => Some(Ok(Frame::trailers(trailers))),
+                Ending::Aborted => Some(Err(axum::Error::new("the API token was revoked"))),
+            });
         }
         frame
     }
@@ -67,6 +110,18 @@ mod tests {
 
     use super::*;
 
+    #[tokio::test]
+    async fn a_request_whose_body_has_arrived_is_not_interrupted() {
+        let (end, ended) = oneshot::channel();
+        let handler = |request: Request| async {
+            request.into_body().collect().await.unwrap();
+            end.send(()).unwrap();
+            tokio::task::yield_now().await;
+        };
+        let outcome = upload_until(Request::new("{}".into()), ended.map(drop), handler).await;
+        assert_eq!(outcome, Some(()));
+    }
+
     /// Revocation ends the request, so the handler ends the response normally. That can happen on
     /// another thread, at any moment during a poll.
     #[tokio::test]
@@ -78,7 +133,7 @@ mod tests {
             Poll::Ready(None::<Result<Bytes, axum::Error>>)
         }));
         let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 16.into())]);
-        let mut body = until(body, ended.map(drop), Some(trailers.clone()));
+        let mut body = until(body, ended.map(drop), Ending::Trailers(trailers.clone()));
         let frame = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await;
         let frame = frame.expect("the body ended without trailers").unwrap();
         assert_eq!(frame.into_trailers().unwrap(), trailers);

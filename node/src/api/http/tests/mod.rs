@@ -113,6 +113,10 @@ impl AdminSource for Fake {
         }
     }
 
+    async fn backup(&self) -> Result<admin::BackupStream, AdminError> {
+        Ok(Box::pin(futures_util::stream::iter([Ok("backup".into())])))
+    }
+
     async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, AdminError> {
         self.commands.lock().push(format!("snapshot {group:?}"));
         Ok(vec![SnapshotReport {

@@ -265,3 +265,48 @@ async fn a_stream_ends_when_its_token_no_longer_authorizes_it() {
         timeout(SOON, endings.recv()).await.unwrap().unwrap();
     }
 }
+
+fn post(path: &str, body: Body) -> Request<Body> {
+    let bearer = format!("Bearer {}-0123456789abcdef", rule(path).scope.name());
+    let request = Request::post(path)
+        .header(
+            header::CONTENT_TYPE,
+            if is_grpc(path) { GRPC } else { JSON },
+        )
+        .header(header::AUTHORIZATION, bearer);
+    request.body(body).unwrap()
+}
+
+#[tokio::test]
+async fn a_request_is_rejected_if_its_token_is_removed_before_its_body_arrives() {
+    let (changes, auth) = auth(ApiOpen::NONE);
+    let router = node(&auth);
+    let unary = RULES
+        .iter()
+        .filter(|rule| !rule.is_stream)
+        .map(|rule| rule.path);
+    for path in unary.filter(|path| method(path) == Method::POST) {
+        changes.send_replace(tokens());
+        let body = Body::from_stream(stream::pending::<Result<Bytes, std::io::Error>>());
+        let mut response = Box::pin(router.clone().oneshot(post(path, body)));
+        assert!(futures_util::poll!(&mut response).is_pending(), "{path}");
+        changes.send_replace(ApiTokens::parse("other-0123456789abcdef").unwrap());
+        let response = timeout(SOON, response).await.expect(path).unwrap();
+        match is_grpc(path) {
+            true => assert_eq!(response.headers()["grpc-status"], "16", "{path}"),
+            false => assert_eq!(response.status(), 401, "{path}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_backup_fails_visibly_when_its_token_is_removed() {
+    let (changes, auth) = auth(ApiOpen::NONE);
+    let response = node(&auth)
+        .oneshot(post(admin::BACKUP_PATH, "{}".into()))
+        .await
+        .unwrap();
+    assert_eq!(response.status(), 200);
+    changes.send_replace(ApiTokens::parse("other-0123456789abcdef").unwrap());
+    response.into_body().collect().await.unwrap_err();
+}
