@@ -14,7 +14,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 
 use crate::backend;
-use crate::plan::{NEWEST_FEATURE_LEVEL, Retention, Setup};
+use crate::plan::{Retention, Setup};
 use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
 use crate::world::{self, clock, fail, note};
@@ -400,7 +400,8 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
     let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
     let (mut by_room, mut by_namespace) = (Vec::new(), Vec::new());
     // These rules make events leave retention out of order.
-    if setup.retention == Retention::Short && setup.feature_level == NEWEST_FEATURE_LEVEL {
+    if setup.retention == Retention::Short && setup.starts_with(roomcast_state::LEVEL_OF_ROOM_RULES)
+    {
         by_room.push(ROOM_RULES.to_owned());
     }
     if setup.scarcity.is_some() {

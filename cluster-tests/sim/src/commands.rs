@@ -186,7 +186,12 @@ pub(crate) fn check(scenarios: &Path) -> Result<bool, Failure> {
         );
     }
     let fixed = FIXED_SEEDS.map(plan::generate);
-    record("fixed seeds", search(fixed, "", false, &mut Totals::new())?);
+    let mut totals = Totals::new();
+    record("fixed seeds", search(fixed, "", false, &mut totals)?);
+    for level in plan::RELEASED_LEVELS {
+        let probe = format!("upgraded from level {level}");
+        record(&probe, totals.has_reached(&probe));
+    }
     record("equal traces in two processes", is_deterministic());
     for bug in QUICK_BUGS {
         record(

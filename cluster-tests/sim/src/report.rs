@@ -95,6 +95,10 @@ impl Totals {
         }
     }
 
+    pub(crate) fn has_reached(&self, probe: &str) -> bool {
+        self.probes.contains_key(probe)
+    }
+
     pub(crate) fn print(&self) {
         for (title, counts) in [
             ("faults and operations", &self.faults),

@@ -12,7 +12,7 @@ use super::disks::{has_dead_seed, until_redundant};
 use super::restore::{command, stop_all};
 use super::stop;
 use crate::cluster::{Hold, Node};
-use crate::plan::{NEWEST_FEATURE_LEVEL, Step};
+use crate::plan::Step;
 use crate::run::Run;
 use crate::world::disk::{Disk, Image};
 use crate::world::process::End;
@@ -54,7 +54,7 @@ async fn take(run: &Run) -> Option<(Vec<Hold>, Copies)> {
     // The copy of a sole voter waits for every seed.
     let can_start = !has_dead_seed(run) || until_redundant(run).await.is_some();
     let (cluster, members) = (&run.cluster, run.cluster.members());
-    let has_epochs = cluster.setup.feature_level == NEWEST_FEATURE_LEVEL;
+    let has_epochs = cluster.setup.starts_with(roomcast_state::LEVEL_OF_EPOCHS);
     (can_start && has_epochs && cluster.restored_at.get().is_none()).then_some(())?;
     note("the operator stops all members and copies their disks");
     let holds = join_all(members.iter().map(|node| stop(run, node, End::Stopped))).await;

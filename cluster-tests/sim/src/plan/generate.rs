@@ -4,19 +4,20 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use roomcast_state::{LEVEL_OF_FENCES, LEVEL_OF_GRACE};
 
 use super::{
-    Action, Damage, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan, Retention,
-    Setup, Step, Who,
+    Action, Damage, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan,
+    RELEASED_LEVELS, Retention, Setup, Step, Who,
 };
 
 /// Every fourth seed has scarce resources. An eighth has damaged files, and an eighth has fences.
 pub(crate) fn generate(seed: u64) -> Plan {
     match seed % 8 {
         3 | 7 => generate_scarce(seed),
-        5 => add_fences(add_long_retention(generate_ample(seed))),
+        5 => add_fences(add_long_retention(add_upgrade(generate_ample(seed)))),
         6 => generate_damaged(seed),
-        _ => add_long_retention(generate_ample(seed)),
+        _ => add_long_retention(add_upgrade(generate_ample(seed))),
     }
 }
 
@@ -29,7 +30,7 @@ pub(crate) fn generate_damaged(seed: u64) -> Plan {
         AddNode, ChangeSettings, Drain, MoveNode, Snapshot, StartGateway, StopGateway,
         TransferLeader, Upgrade,
     };
-    let mut plan = add_long_retention(generate_ample(seed));
+    let mut plan = add_long_retention(add_upgrade(generate_ample(seed)));
     let rng = &mut StdRng::seed_from_u64(seed ^ 0x666c_6970);
     plan.setup.founders = plan.setup.founders.max(3);
     // The other operations remove copies, so the damaged one could be the last.
@@ -100,11 +101,22 @@ fn generate_ample(seed: u64) -> Plan {
     }
 }
 
+/// Upgrades most clusters that start at an earlier level. The others hold their level.
+fn add_upgrade(mut plan: Plan) -> Plan {
+    let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6e65_7765);
+    if plan.setup.feature_level < NEWEST_FEATURE_LEVEL && rng.random_ratio(2, 3) {
+        let upgrade = Action::Operation(Operation::Upgrade);
+        plan.steps.push(step(rng, upgrade, 15_000));
+        plan.steps.sort_by_key(|step| step.at_ms);
+    }
+    plan
+}
+
 /// Adds what only runs with ample resources can check.
 fn add_long_retention(mut plan: Plan) -> Plan {
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6b65_7074);
     let setup = &mut plan.setup;
-    setup.has_backend = setup.feature_level == NEWEST_FEATURE_LEVEL && rng.random_ratio(2, 3);
+    setup.has_backend = setup.starts_with(LEVEL_OF_GRACE) && rng.random_ratio(2, 3);
     setup.rests = setup.has_backend && setup.snapshots_eagerly;
     if rng.random_ratio(1, 10) {
         insert_idle_period(rng, &mut plan.steps);
@@ -114,7 +126,7 @@ fn add_long_retention(mut plan: Plan) -> Plan {
 
 /// Adds fences shortly before other steps, so that they overlap.
 fn add_fences(mut plan: Plan) -> Plan {
-    if plan.setup.feature_level < NEWEST_FEATURE_LEVEL {
+    if !plan.setup.starts_with(LEVEL_OF_FENCES) {
         return plan;
     }
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6665_6e63);
@@ -157,14 +169,15 @@ fn subset<T: Copy>(rng: &mut StdRng, all: &[T], sizes: &[usize]) -> Vec<T> {
 fn setup(rng: &mut StdRng) -> Setup {
     use Retention::{Everything, Short, Unacknowledged};
     let tick_ms = of(rng, &[2, 5, 5, 10, 10, 10]);
-    let newest = NEWEST_FEATURE_LEVEL;
+    // Half of the seeds start at the level of a release.
+    let levels = [RELEASED_LEVELS, [NEWEST_FEATURE_LEVEL; _]].concat();
     Setup {
         founders: of(rng, &[1, 1, 3, 3, 3, 3, 3, 5]),
         gateways: of(rng, &[0, 0, 0, 1, 1, 2]),
         groups: of(rng, &[1, 1, 2, 2, 3]),
         uses_seeds: rng.random(),
         founder_keeps_config: rng.random(),
-        feature_level: of(rng, &[4, newest, newest, newest]),
+        feature_level: of(rng, &levels),
         retention: of(rng, &[Everything, Everything, Unacknowledged, Short]),
         snapshot_every_entries: of(rng, &[100, 100, 100_000]),
         snapshots_eagerly: rng.random_ratio(1, 3),

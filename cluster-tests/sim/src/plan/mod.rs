@@ -11,6 +11,8 @@ pub(crate) use scarcity::{Machine, Scarcity, Traffic};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const NEWEST_FEATURE_LEVEL: u64 = roomcast::state::FEATURE_LEVEL as u64;
+/// The levels of the releases that support a rolling upgrade.
+pub(crate) const RELEASED_LEVELS: [u64; 3] = [4, 8, 9];
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,7 +53,7 @@ pub(crate) struct Setup {
     pub(crate) log_cache_bytes: u64,
     pub(crate) outbox_frames: u64,
     pub(crate) clients: usize,
-    /// Whether a backend uses rooms with retention rules. It needs the newest feature level and
+    /// Whether a backend uses rooms with retention rules. It needs feature level 9 and
     /// ample memory.
     pub(crate) has_backend: bool,
     /// Whether the run ends with a check of the disks at rest. That needs `has_backend`, and the
@@ -78,7 +80,12 @@ impl Setup {
     }
 
     pub(crate) fn has_join_replays(&self) -> bool {
-        self.feature_level >= roomcast_state::LEVEL_OF_JOIN_REPLAYS.into()
+        self.starts_with(roomcast_state::LEVEL_OF_JOIN_REPLAYS)
+    }
+
+    /// Whether the cluster has the features of a level from its start.
+    pub(crate) fn starts_with(&self, level: u32) -> bool {
+        self.feature_level >= level.into()
     }
 }
 
@@ -267,7 +274,7 @@ listed! {
 }
 
 listed! {
-    /// An operator fences a new customer's namespace for `for_ms`. Needs the newest feature level.
+    /// An operator fences a new customer's namespace for `for_ms`. Needs feature level 9.
     Fence {
         /// Closes the namespace, and opens it again.
         CloseNamespace,
