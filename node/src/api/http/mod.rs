@@ -19,6 +19,7 @@
 //! - `console`: serves the console's files.
 //! - `route_list`: builds a router from a list of routes.
 //! - `parameters`: parses query parameters.
+//! - `opt_in`: the response fields that a request must opt in to.
 //! - `error`: the error responses.
 //!
 //! Routes that change anything accept only JSON, so a browser cannot send them cross-site without a
@@ -34,6 +35,7 @@ mod forward;
 pub mod json;
 mod listener;
 mod node;
+mod opt_in;
 mod parameters;
 mod route_list;
 mod routes;

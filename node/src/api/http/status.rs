@@ -20,11 +20,12 @@ use super::diagnostics;
 use super::error::HttpError;
 use super::json::OPENAPI;
 use super::node::NodeHandle;
+use super::opt_in::OptIn;
 use super::parameters::{Parameters, RawQuery};
 use super::status_hosts::ReportWithHosts;
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
-use crate::diagnostics::{Diagnostics, NodeHost, Problems};
+use crate::diagnostics::{Diagnostics, Problems};
 use crate::spelling;
 
 /// The state of these routes.
@@ -64,6 +65,10 @@ pub(super) struct StatusResponse {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "NamespaceReport"))]
     namespace: Option<NamespaceReport>,
+    /// The highest feature level of any group, or null before this node has joined. A version with
+    /// a lower level cannot run in this cluster. Needs the header `Roomcast-Fields: all`.
+    #[serde(skip_serializing_if = "OptIn::is_omitted")]
+    feature_level: OptIn<Option<u32>>,
 }
 
 /// The optional parts of a status request.
@@ -85,9 +90,8 @@ async fn status(
         hash: query.flag("hash", false)?,
     };
     query.end()?;
-    let hosts = sources.diagnostics.hosts();
     Ok(Json(
-        status_response(&*sources.status, options, &hosts).await,
+        status_response(&*sources.status, options, Some(&sources.diagnostics)).await,
     ))
 }
 
@@ -100,14 +104,14 @@ async fn problems(
 
 /// Returns the body of `GET /v1/status`, for the gRPC service.
 pub(crate) async fn status_json(status: &dyn StatusSource, options: StatusOptions) -> String {
-    let status_response = status_response(status, options, &[]).await;
+    let status_response = status_response(status, options, None).await;
     serde_json::to_string(&status_response).expect("strings and numbers serialize to JSON")
 }
 
 async fn status_response(
     status: &dyn StatusSource,
     options: StatusOptions,
-    hosts: &[NodeHost],
+    diagnostics: Option<&Diagnostics>,
 ) -> StatusResponse {
     let node = match options.hash {
         true => status.hashed_report().await,
@@ -122,8 +126,15 @@ async fn status_response(
             leader: known.and_then(|report| report.leader),
         })
     });
-    let node = ReportWithHosts::new(node, hosts);
-    StatusResponse { node, namespace }
+    let hosts = diagnostics.map(Diagnostics::hosts).unwrap_or_default();
+    StatusResponse {
+        node: ReportWithHosts::new(node, &hosts),
+        namespace,
+        feature_level: OptIn::new(|| {
+            let groups = diagnostics?.cluster().ok()?.groups().iter();
+            groups.map(|group| group.feature_level()).max()
+        }),
+    }
 }
 
 /// Reports a node's status.

@@ -134,9 +134,6 @@ fn request_form(schema: &mut Schema) {
 
 fn response_form(schema: &mut Schema) {
     schema.remove("minimum");
-    if schema.get("properties").is_some() {
-        schema.insert("additionalProperties".to_owned(), false.into());
-    }
     if let Some(Value::Object(ok)) = schema.pointer_mut("/properties/ok") {
         ok.entry("const").or_insert(true.into());
     }
