@@ -101,7 +101,7 @@ gateway:
 # With --reuse-values, Helm can ignore null; use an empty string instead. These settings override
 # extraEnvFrom and a configuration file.
 #   strict: true              # recommended in production
-#   feature_level_max: 8      # keeps a rollback possible; see "Upgrading" in README.md
+#   feature_level_max: 9      # keeps a rollback possible; see "Upgrading" in README.md
 #   retention_count: 2000000
 #   retention_by_room:
 #     "/#inbox:*": 7d

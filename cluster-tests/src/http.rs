@@ -72,6 +72,19 @@ pub async fn get_within(
     send(addr, request, within).await
 }
 
+/// GET with a header's name and value.
+///
+/// # Errors
+/// When there is no response.
+pub async fn get_with_header(
+    addr: SocketAddr,
+    path: &str,
+    (name, value): (&str, &str),
+) -> Result<Answer, HttpError> {
+    let request = Request::get(path).header(name, value);
+    send(addr, request.body(Full::default())?, REQUEST_TIMEOUT).await
+}
+
 /// POST with a JSON body.
 ///
 /// # Errors

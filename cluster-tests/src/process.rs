@@ -106,14 +106,6 @@ pub fn roomcast_binary() -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::NotFound, hint))
 }
 
-/// The binary of the newest release: `.ci/released` builds it once, which takes minutes.
-///
-/// # Errors
-/// When it does not exist and cannot be built.
-pub fn released_binary() -> io::Result<PathBuf> {
-    binary_of_release(None)
-}
-
 /// The binary of the oldest release that supports a rolling upgrade: 0.1.0, at feature level 4.
 ///
 /// # Errors
@@ -122,6 +114,19 @@ pub fn oldest_released_binary() -> io::Result<PathBuf> {
     binary_of_release(Some("b9a3b6e"))
 }
 
+/// The binaries of all releases that support a rolling upgrade, oldest first.
+///
+/// # Errors
+/// When one does not exist and cannot be built.
+pub fn released_binaries() -> io::Result<[PathBuf; 3]> {
+    Ok([
+        oldest_released_binary()?,
+        binary_of_release(Some("4845316"))?,
+        binary_of_release(None)?,
+    ])
+}
+
+/// `.ci/released` builds each binary once, which takes minutes. `None` is the newest release.
 fn binary_of_release(commit: Option<&str>) -> io::Result<PathBuf> {
     declare("an earlier release");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/released");

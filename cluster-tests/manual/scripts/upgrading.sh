@@ -12,7 +12,7 @@ ln -s "${RELEASED_BIN:?must name the binary of the last release}" old/roomcast
 ln -s "$(command -v roomcast)" new/roomcast
 
 ### old-cluster
-for n in 1 2 3; do practice_status $n '.version == "0.2.0"'; done
+for n in 1 2 3; do practice_status $n '.version == "0.3.0"'; done
 practice_publish 1 old
 
 ### upgrading-2
@@ -25,7 +25,7 @@ done
 ### rolling-back
 practice_publish 1 back
 for n in 1 2 3; do
-  practice_status $n '.version == "0.2.0"'
+  practice_status $n '.version == "0.3.0"'
   practice_history $n "old new back"
 done
 
@@ -33,12 +33,12 @@ done
 is_raised() {
   local levels
   levels=$(curl -sf -H "authorization: Bearer $(cat tokens)" 127.0.0.1:4003/metrics | awk '/^roomcast_feature_level/ {print $2}')
-  [ "$(sort -u <<< "$levels")" = 9 ]
+  [ "$(sort -u <<< "$levels")" = 10 ]
 }
 eventually is_raised
 stop 3
 fails timeout 60 old/roomcast serve --config node3.toml 2> rejected.log
-grep -E 'needs feature level 9|snapshot has format version 12' rejected.log
+grep -E 'needs feature level 10|snapshot has format version' rejected.log
 start 3; ready 3
 practice_history 3 "old new back"
 

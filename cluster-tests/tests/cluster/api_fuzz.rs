@@ -1,5 +1,5 @@
-//! Fuzzes the HTTP API from the OpenAPI document that a node serves. No request may cause a server
-//! error, and every response must match the document.
+//! Fuzzes the HTTP API from the current OpenAPI document and from a released one. No request may
+//! cause a server error, and every response must match the document.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::prerequisite::installed;
+use serde_json::Value;
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -21,6 +22,37 @@ const WITHIN: Duration = Duration::from_secs(1_200);
 #[tokio::test]
 #[ignore = "needs Python packages"]
 async fn responses_to_fuzzed_requests_conform_to_the_openapi_document() {
+    let document = include_str!("../../../node/src/api/http/json/openapi.json");
+    let mut document: Value = serde_json::from_str(document).unwrap();
+    close_objects(&mut document["components"]["schemas"]);
+    fuzz(&document.to_string(), "all").await;
+}
+
+/// That document forbids unknown fields. Requests that it forbids may be valid today.
+#[tokio::test]
+#[ignore = "needs Python packages"]
+async fn default_responses_conform_to_the_document_of_0_3_0() {
+    let document = include_str!("../../released/6f87ef0/openapi.json");
+    fuzz(document, "positive").await;
+}
+
+/// Forbids unknown fields, so that a field that the document omits fails the test.
+fn close_objects(schema: &mut Value) {
+    match schema {
+        Value::Array(items) => items.iter_mut().for_each(close_objects),
+        Value::Object(keywords) => {
+            keywords.values_mut().for_each(close_objects);
+            if keywords.contains_key("properties") {
+                let additional = keywords.entry("additionalProperties");
+                additional.or_insert(false.into());
+            }
+        }
+        _ => {}
+    }
+}
+
+/// `mode` is `positive` for valid requests only, or `all`.
+async fn fuzz(document: &str, mode: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let program = installed(".tools/venv/bin/schemathesis").unwrap();
     // With a token file, the node must reject requests that have no token.
@@ -30,12 +62,14 @@ async fn responses_to_fuzzed_requests_conform_to_the_openapi_document() {
     let spec = ClusterSpec::new(1).flag("--api-token-file", file);
     let cluster = Cluster::start(&spec).await.unwrap();
     let examples = std::env::var("API_FUZZ_EXAMPLES").unwrap_or_else(|_| EXAMPLES.to_owned());
-    let document = format!("http://{}/v1/openapi.json", cluster.addrs[0].api);
+    std::fs::write(cluster.folder().join("openapi.json"), document).unwrap();
+    let url = format!("http://{}", cluster.addrs[0].api);
     let config = root.join("cluster-tests/interop/api/schemathesis.toml");
     let run = Command::new(&program)
         .arg("--config-file")
         .arg(config)
-        .args(["run", &document, "--seed", SEED])
+        .args(["run", "openapi.json", "--url", &url])
+        .args(["--seed", SEED, "--mode", mode])
         .args([
             "--max-examples",
             &examples,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::prerequisite::installed;
-use roomcast_cluster_tests::process::{oldest_released_binary, released_binary, roomcast_binary};
+use roomcast_cluster_tests::process::{oldest_released_binary, released_binaries, roomcast_binary};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
@@ -161,8 +161,8 @@ async fn the_package_works_on_released_nodes() {
         "emitter.test.mjs",
         "bridge.test.mjs",
     ];
-    for binary in [released_binary(), oldest_released_binary()] {
-        let binary = Some(binary.unwrap());
+    for binary in released_binaries().unwrap() {
+        let binary = Some(binary);
         pass_on(&ClusterSpec { binary, ..spec() }, &files).await;
     }
 }

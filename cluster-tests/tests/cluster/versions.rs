@@ -7,7 +7,7 @@ use roomcast::state::FEATURE_LEVEL;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::process::{oldest_released_binary, released_binary, roomcast_binary};
+use roomcast_cluster_tests::process::{oldest_released_binary, released_binaries, roomcast_binary};
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_cluster_tests::subscriber::ClientKind;
 use roomcast_testkit::proxy::Route;
@@ -85,16 +85,22 @@ async fn finish_update(mut fixture: Fixture) {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages and an earlier release"]
-async fn a_rolling_update_from_the_last_release_is_lossless_and_reversible() {
-    let old = released_binary().unwrap();
-    let mut fixture = released_fixture(&old, 1).await;
-    // Thin gateways of both versions follow members of both versions.
-    add_new_gateway(&mut fixture).await;
-    for gateway in [OLD_GATEWAY, NEW_GATEWAY] {
-        fixture.cluster.wait_thin(gateway).await.unwrap();
+async fn a_rolling_update_from_each_later_release_is_lossless_and_reversible() {
+    let [_, later @ ..] = released_binaries().unwrap();
+    for old in later {
+        let mut fixture = released_fixture(&old, 1).await;
+        // Thin gateways of both versions follow members of both versions.
+        add_new_gateway(&mut fixture).await;
+        for gateway in [OLD_GATEWAY, NEW_GATEWAY] {
+            fixture.cluster.wait_thin(gateway).await.unwrap();
+        }
+        let api = fixture.cluster.addrs[NEW_GATEWAY].api;
+        let status = http::get_with_header(api, "/v1/status?node=1", ("Roomcast-Fields", "all"));
+        let status = status.await.unwrap();
+        assert_eq!(status.status, 200, "an old node ignores the opt-in");
+        update_members(&mut fixture, old).await;
+        finish_update(fixture).await;
     }
-    update_members(&mut fixture, old).await;
-    finish_update(fixture).await;
 }
 
 #[tokio::test]
@@ -108,18 +114,21 @@ async fn a_rolling_update_from_the_oldest_release_is_lossless_and_reversible() {
     finish_update(fixture).await;
 }
 
-/// The examples of the upgrade guide do the same with the newest release.
 #[tokio::test]
 #[ignore = "needs Node.js packages and an earlier release"]
-async fn the_oldest_released_version_can_return_until_the_feature_level_is_raised() {
-    let (old, new) = (
-        oldest_released_binary().unwrap(),
-        roomcast_binary().unwrap(),
-    );
+async fn each_released_version_can_return_until_the_feature_level_is_raised() {
+    let [first, second, third] = released_binaries().unwrap();
+    for (old, level) in [(first, 4), (second, 8), (third, 9)] {
+        roll_back_and_finish(old, level).await;
+    }
+}
+
+async fn roll_back_and_finish(old: PathBuf, level: u32) {
+    let new = roomcast_binary().unwrap();
     let mut fixture = released_fixture(&old, 0).await;
     for node in 0..3 {
         let args = fixture.cluster.nodes[node].args_mut();
-        args.push("--feature-level-max=4".to_owned());
+        args.push(format!("--feature-level-max={level}"));
         update(&mut fixture, node, &new).await;
     }
     for node in 0..3 {

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from .api import api_of, wait_retained
 from .cluster import FOLDER, QUICK, READY, RELEASE, Cluster, require
 
-OLD_COMMIT, OLD_VERSION, OLD_LEVEL = "4845316", "0.2.0", 8
+OLD_COMMIT, OLD_VERSION, OLD_LEVEL = "6f87ef0", "0.3.0", 9
 OLD_IMAGE = os.environ.get("OLD_IMAGE", "")
 
 

@@ -2,7 +2,7 @@
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
 use roomcast_cluster_tests::operator::{Discovery, stop};
-use roomcast_cluster_tests::process::{oldest_released_binary, released_binary, roomcast_binary};
+use roomcast_cluster_tests::process::{released_binaries, roomcast_binary};
 use std::path::PathBuf;
 
 use super::{Site, spec};
@@ -125,15 +125,15 @@ async fn members_change_during_an_upgrade(old: PathBuf, discovery: Discovery, le
 #[tokio::test]
 #[ignore = "needs an earlier release"]
 async fn members_change_while_a_follower_runs_the_released_version() {
-    for old in [released_binary(), oldest_released_binary()] {
-        members_change_during_an_upgrade(old.unwrap(), Discovery::Static, 1).await;
+    for old in released_binaries().unwrap() {
+        members_change_during_an_upgrade(old, Discovery::Static, 1).await;
     }
 }
 
 #[tokio::test]
 #[ignore = "needs an earlier release"]
 async fn members_change_while_the_leader_runs_the_released_version() {
-    for old in [released_binary(), oldest_released_binary()] {
-        members_change_during_an_upgrade(old.unwrap(), Discovery::Seeds, 0).await;
+    for old in released_binaries().unwrap() {
+        members_change_during_an_upgrade(old, Discovery::Seeds, 0).await;
     }
 }

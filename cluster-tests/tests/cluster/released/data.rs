@@ -10,7 +10,7 @@ use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Role};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::process::{oldest_released_binary, roomcast_binary};
 use roomcast_cluster_tests::session::Session;
-use roomcast_testkit::wire::{BINARY, Packet, hex};
+use roomcast_testkit::wire::{BINARY, Packet, Wire, hex};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -37,6 +37,10 @@ struct Want {
     flags: Vec<String>,
     last_value: Option<LastValue>,
     after_delete: Option<AfterDelete>,
+    /// A closed namespace.
+    closed: Option<String>,
+    /// A revoked identity.
+    revoked: Option<String>,
 }
 
 /// The newest event of a room that retains its last event.
@@ -223,11 +227,26 @@ impl Want {
         assert_eq!(found, *values, "{room} at {node}");
     }
 
+    async fn access_stays_withdrawn(&self, cluster: &Cluster, node: usize) {
+        if let Some(namespace) = &self.closed {
+            let mut wire = Wire::connect(cluster.addrs[node].client, "").await.unwrap();
+            let response = wire.connect_namespace(namespace, &json!({})).await.unwrap();
+            let code = response.text("/data/code");
+            assert_eq!(code, Some("namespace_closed"), "{response:?}");
+        }
+        if let Some(identity) = &self.revoked {
+            let page = ask(cluster, node, "/v1/revocations").await;
+            assert_eq!(page["revocations"][0]["identity"], *identity, "{page}");
+            assert_eq!(page["revocations"][0]["complete"], true, "{page}");
+        }
+    }
+
     async fn all_is_there(&self, cluster: &Cluster) {
         for node in 0..3 {
             self.history_is_whole(cluster, node).await;
             self.a_join_replays_the_last_value(cluster, node).await;
             self.a_deleted_event_stays_deleted(cluster, node).await;
+            self.access_stays_withdrawn(cluster, node).await;
         }
         self.a_session_resumes(cluster, 0).await;
         self.a_subscriber_is_served(cluster, 1).await;

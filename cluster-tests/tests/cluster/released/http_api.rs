@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{RELEASES, expect_kept, released_text};
 
-const TODAY: &str = include_str!("../../../../node/src/api/http/json/openapi.json");
+pub(super) const TODAY: &str = include_str!("../../../../node/src/api/http/json/openapi.json");
 /// Ignored keywords: descriptions, and keywords that only forbid additions.
 const SILENT: [&str; 8] = [
     "description",
@@ -42,7 +42,7 @@ struct Comparison {
     broken: Vec<String>,
 }
 
-fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
+pub(super) fn resolve<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     match value["$ref"].as_str() {
         Some(name) => document.pointer(&name[1..]).unwrap(),
         None => value,
@@ -205,7 +205,7 @@ fn broken(released: Value, today: Value) -> Vec<String> {
     comparison.broken
 }
 
-fn document(release: &str) -> Value {
+pub(super) fn document(release: &str) -> Value {
     serde_json::from_str(&released_text(release, "openapi.json")).unwrap()
 }
 

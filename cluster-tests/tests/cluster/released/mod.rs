@@ -4,18 +4,20 @@
 //! - `http_api`: the OpenAPI document.
 //! - `messages`: the protobuf files.
 //! - `metrics`: the metrics.
+//! - `responses`: the fields that HTTP responses gain.
 //! - `settings`: flags, variables and file keys.
 
 mod data;
 mod http_api;
 mod messages;
 mod metrics;
+mod responses;
 mod settings;
 
 use std::path::{Path, PathBuf};
 
 /// The folders of `cluster-tests/released/`, oldest first.
-const RELEASES: [&str; 3] = ["fcde98f", "b9a3b6e", "4845316"];
+const RELEASES: [&str; 4] = ["fcde98f", "b9a3b6e", "4845316", "6f87ef0"];
 
 /// A file or folder of a release.
 fn released(release: &str, name: &str) -> PathBuf {

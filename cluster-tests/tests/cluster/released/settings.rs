@@ -58,6 +58,7 @@ const VALUES: &[(&str, &str)] = &[
     ("trace-endpoint", "http://127.0.0.1:4318"),
     ("admin-ui", "/admin"),
     ("rooms-per-namespace", "1000000"),
+    ("memory-limit", "512MiB"),
     ("feature-level-max", "8"),
     ("jwt-jwks-urls", "https://login.example.com/keys"),
     ("outgoing-ca-file", "FILES/ca.crt"),

@@ -10,7 +10,8 @@ const RULES: [&str; 4] = [
 ];
 
 /// Applies a fixed pseudo-random log, and combines the hashes of the states along the way.
-fn hash_of_workload(level: u32) -> u128 {
+/// `before_step` adds further entries.
+fn hash_of_workload(level: u32, before_step: impl Fn(&mut Group, usize)) -> u128 {
     let mut seed = 1_u64;
     let mut below = |end: u64| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -24,6 +25,7 @@ fn hash_of_workload(level: u32) -> u128 {
     ]);
     let mut hash = 0;
     for step in 0..480 {
+        before_step(&mut group, step);
         if step % 40 == 0 {
             let (count, bytes) = (100 + below(1_500), 20_000 + below(400_000));
             let (ms, rules) = (500 + below(3_000), RULES[step / 40 % 4]);
@@ -63,6 +65,44 @@ fn released_levels_keep_their_state_hashes() {
         0x8f2c360d57fee4f01d92b6bfe0ffb17b,
         0xc589c45367050f2d66dedaed878fd0de,
         0xd2227276e6561d25be1f0ef836db32d2,
+        0x1ffeb1273ab227d6139efd1c6a19bd13,
     ];
-    assert_eq!([4, 7, 8].map(hash_of_workload), expected);
+    let hashes = [4, 7, 8, 9].map(|level| hash_of_workload(level, |_, _| {}));
+    assert_eq!(hashes, expected, "{hashes:#x?}");
+}
+
+/// Uses grace periods, the memory limit, fences, lost events and epochs.
+fn features_of_level_9(group: &mut Group, step: usize) {
+    let (index, customer) = (group.index, format!("/org-{}", step % 300));
+    group.ops(&[&format!("publish server {customer} to=a key=k{step} x")]);
+    match step % 120 {
+        5 => group.line("configure grace_ms=5000"),
+        20 => drop(group.ops(&["fence close /org-1*", "fence purge /org-1*"])),
+        30 => drop(group.ops(&[&format!("lose {customer} at={}.0", index + 1)])),
+        50 => group.line(&format!("configure confirm={index}")),
+        60 => drop(group.ops(&["fence open /org-1*", "fence begin /org-2*"])),
+        70 => group.line(&format!("memory {} own=0", 100_000 + 2_000 * step)),
+        90 => drop(group.ops(&["revoke identity=eve issued=1 for=9000", "fence abandon"])),
+        100 => group.line("memory 100000000 own=0"),
+        _ => {}
+    }
+    if step == 460 {
+        group.line(&format!("epoch 8 through={index}"));
+    }
+}
+
+#[test]
+fn the_features_of_level_9_keep_their_state_hashes() {
+    let from_the_start = hash_of_workload(9, features_of_level_9);
+    let after_an_upgrade = hash_of_workload(8, |group, step| match step {
+        ..130 => {}
+        130 => group.line("level 9"),
+        _ => features_of_level_9(group, step),
+    });
+    let hashes = [from_the_start, after_an_upgrade];
+    let expected = [
+        0x420a586f8863a57b4eaf42f71afc574f,
+        0x976950e7e2ed4ed21aed1ef4bdc6b623,
+    ];
+    assert_eq!(hashes, expected, "{hashes:#x?}");
 }
