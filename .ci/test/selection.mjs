@@ -31,9 +31,12 @@ export const MAIN_CLUSTER_TESTS = [
   "resume::a_session_outlives_its_leader",
   "resume::missed_binary_events_are_replayed_intact",
 ];
-/** The tests that `make test-ci` omits because of their CPU time. A new test runs there unless it matches. */
+/** The tests that `make test-ci` omits (long searches, rarer clients and long procedures). It runs all others. */
 const LONG = [
   /::fuzz_/,
+  /^cluster (api_fuzz::responses_to_fuzzed|node_backend::random_|rust_client::cuts::)/,
+  /^cluster (real_clients::|load_balancers::|node_backend::(python_socketio_4|socket_io_2|the_examples_run))/,
+  /^cluster (archives|cell_split|disk|load_test|membership::(addresses|replacement)|peer_latency|presence_chain)::/,
 ];
 const PROMISES_PAGE = readFileSync(new URL("../../docs/internals/design.md", import.meta.url), "utf8");
 /** The tests that the design page names for its promises. `make test-ci` runs them however long they take. */
