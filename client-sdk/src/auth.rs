@@ -110,9 +110,10 @@ fn token_payload(token: String) -> Value {
 /// Reads a claim of a JWT without verifying the token.
 pub(crate) fn claim(token: &str, name: &str) -> Option<Value> {
     let json = base64::decode_loose(token.split('.').nth(1)?.as_bytes());
-    serde_json::from_slice::<Map<_, _>>(&json)
+    crate::wire::read(&json)
         .ok()?
-        .remove(name)
+        .get_mut(name)
+        .map(Value::take)
 }
 
 /// Calls a provider once. Catches panics, which would leave the socket waiting forever.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Weak;
 
 use bytes::Bytes;
-use roomcast_proto::socketio::plain;
+use roomcast_proto::socketio::tree;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -61,7 +61,7 @@ impl Args {
     #[must_use]
     pub fn raw_json(mut self, json: &RawValue) -> Self {
         self.texts.insert(self.values.len(), json.get().to_owned());
-        self.json(plain::read::<Value>(json.get().as_bytes()).unwrap_or_default())
+        self.json(tree::read_unbounded(json.get().as_bytes()).unwrap_or_default())
     }
 
     /// Inserts an argument before all others.

@@ -100,6 +100,10 @@ pub enum DisconnectReason {
     Excluded(String),
     /// The namespace is moving to another cluster. The socket reconnects until it has resumed.
     NamespaceMoving,
+    /// Three connections in a row ended with this error at the same position of the session.
+    /// An event probably exceeds a limit in `ClientOptions`. The socket keeps its session, but does
+    /// not reconnect automatically.
+    Undecodable(String),
 }
 
 impl DisconnectReason {
@@ -107,7 +111,11 @@ impl DisconnectReason {
     pub fn is_final(&self) -> bool {
         matches!(
             self,
-            Self::ServerDisconnect | Self::ClientDisconnect | Self::TakenOver | Self::Excluded(_)
+            Self::ServerDisconnect
+                | Self::ClientDisconnect
+                | Self::TakenOver
+                | Self::Excluded(_)
+                | Self::Undecodable(_)
         )
     }
 }
@@ -127,6 +135,7 @@ impl fmt::Display for DisconnectReason {
             Self::ClientDisconnect => f.write_str("io client disconnect"),
             Self::Excluded(reason) => write!(f, "io server disconnect ({reason})"),
             Self::NamespaceMoving => f.write_str("the namespace is moving to another cluster"),
+            Self::Undecodable(error) => write!(f, "an event cannot be decoded ({error})"),
             Self::Cut => f.write_str("cut"),
             Self::TakenOver => f.write_str("taken over by a client with the same subscriber name"),
         }

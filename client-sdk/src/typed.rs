@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use roomcast_proto::socketio::tree;
 use serde::de::value::SeqDeserializer;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -66,7 +67,7 @@ pub struct Sender {
     /// The socket's identity, if it has one.
     pub identity: Option<String>,
     /// The socket's data at the time of the publish.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "tree::literal")]
     pub data: Value,
 }
 
@@ -76,7 +77,7 @@ impl Sender {
     /// # Errors
     /// The value has another type.
     pub fn decode_data<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
-        T::deserialize(&self.data)
+        decode_value(&self.data)
     }
 }
 
@@ -122,7 +123,13 @@ impl Args {
     }
 }
 
+pub(crate) fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> serde_json::Result<T> {
+    tree::check_value_keys(value)?;
+    T::deserialize(value)
+}
+
 pub(crate) fn decode<'a, T: Deserialize<'a>>(values: &'a [Value]) -> serde_json::Result<T> {
+    values.iter().try_for_each(tree::check_value_keys)?;
     match T::deserialize(SeqDeserializer::new(values.iter())) {
         // serde reads `()` from null, not from an empty sequence.
         Err(error) if values.is_empty() => T::deserialize(Value::Null).map_err(|_| error),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use roomcast_proto::socketio::args::RESERVED_EVENT_NAMES;
-pub(crate) use roomcast_proto::socketio::plain::read;
+pub(crate) use roomcast_proto::socketio::tree::read_unbounded as read;
 use roomcast_proto::socketio::{Limits, Namespace, encode};
 use serde_json::{Map, Value};
 
@@ -104,9 +104,14 @@ pub(crate) fn connect_reply(payload: Option<&[u8]>) -> Option<ConnectReply> {
     })
 }
 
+/// Reads the array of an EVENT or an ACK.
+pub(crate) fn arguments(data: &[u8]) -> Option<Vec<Value>> {
+    read(data).ok()?.as_array_mut().map(std::mem::take)
+}
+
 /// Splits an EVENT payload into its name and its arguments.
 pub(crate) fn event_parts(data: &[u8]) -> Option<(String, Vec<Value>)> {
-    let mut values: Vec<Value> = read(data).ok()?;
+    let mut values = arguments(data)?;
     if values.is_empty() {
         return None;
     }

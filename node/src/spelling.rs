@@ -4,6 +4,7 @@
 //! The generic functions are for `#[serde(default, deserialize_with = "…")]`. They read raw JSON,
 //! so they do not work within `untagged` or `flatten`.
 
+use roomcast_proto::socketio::tree;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -40,6 +41,7 @@ impl<'de> Deserialize<'de> for Names {
         match Box::<RawValue>::deserialize(from)?.get() {
             EMPTY => Err(Error::custom("the name is empty")),
             list if list.starts_with('[') => {
+                tree::check_size::<D::Error>(list.as_bytes())?;
                 let names: Vec<Name> = serde_json::from_str(list).map_err(Error::custom)?;
                 Ok(Self(names.into_iter().map(|name| name.0).collect()))
             }
@@ -153,5 +155,12 @@ mod tests {
         for json in ["true", "[42]", "{}"] {
             assert!(serde_json::from_str::<Name>(json).is_err(), "{json}");
         }
+    }
+
+    #[test]
+    fn a_list_of_names_is_bounded_above_the_largest_target() {
+        let read = |count| serde_json::from_str::<Names>(&format!("{:?}", vec![1; count]));
+        assert!(read(roomcast_state::SERVER_TARGETS_MAX).is_ok());
+        assert!(read(60_000).is_err());
     }
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::event::Args;
 use crate::offset::Offset;
 use crate::pubsub::error::{ErrorCode, PubsubError};
-use crate::typed::{Attachment, decode, from_unix_ms};
+use crate::typed::{Attachment, decode, decode_value, from_unix_ms};
 
 /// The result of a join with a starting point.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -82,7 +82,7 @@ impl Member {
     /// # Errors
     /// The value has another type.
     pub fn decode_data<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
-        T::deserialize(&self.data)
+        decode_value(&self.data)
     }
 }
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use roomcast_proto::socketio::tree::{self, Literal};
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::resume::is_before;
+use crate::typed::decode_value;
 
 /// A member in the list of a [`Presence`](crate::Presence).
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -18,10 +20,10 @@ pub struct PresenceMember {
     /// The member's identity, if it has one.
     pub identity: Option<String>,
     /// Data from the member's token or from server-side handlers.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "tree::literal")]
     pub data: Value,
     /// The value of [`Pubsub::set_status`](crate::Pubsub::set_status), or null. It is not verified.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "tree::literal")]
     pub status: Value,
 }
 
@@ -36,7 +38,7 @@ impl PresenceMember {
     /// # Errors
     /// The value has another type.
     pub fn decode_data<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
-        T::deserialize(&self.data)
+        decode_value(&self.data)
     }
 
     /// Decodes `status`. Use an `Option` if it can be absent.
@@ -44,7 +46,7 @@ impl PresenceMember {
     /// # Errors
     /// The value has another type.
     pub fn decode_status<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
-        T::deserialize(&self.status)
+        decode_value(&self.status)
     }
 }
 
@@ -65,7 +67,7 @@ pub(super) struct Update {
     leave: Vec<String>,
     away: Vec<String>,
     back: Vec<String>,
-    update: Vec<Value>,
+    update: Vec<Literal>,
 }
 
 /// The members by id, as of an offset.
@@ -137,7 +139,7 @@ impl Roster {
                     .and_modify(|member| member.state = state.to_owned());
             }
         }
-        for change in update.update {
+        for Literal(change) in update.update {
             if let Some(member) = change["id"]
                 .as_str()
                 .and_then(|id| self.members.get_mut(id))

@@ -6,6 +6,7 @@
 //! - [`control`]: the node's own events.
 //! - [`credentials`]: calls the auth provider.
 //! - [`first_rooms`]: names a subscription's rooms in the CONNECT.
+//! - [`undecodable`]: ends the retries of an event that cannot be decoded.
 //! - [`user`]: notices that the provider has returned another user.
 //!
 //! Every phase change is a method here. The task only decides when to call it.
@@ -16,6 +17,7 @@ mod credentials;
 mod first_rooms;
 mod state;
 mod task;
+mod undecodable;
 mod user;
 
 pub(crate) use state::{SocketCore, SocketParts};

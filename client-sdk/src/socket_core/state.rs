@@ -17,6 +17,7 @@ use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{PendingAcks, SendQueue};
 use crate::resume::ResumeState;
 use crate::socket_core::first_rooms::FirstRooms;
+use crate::socket_core::undecodable::DecodeFailures;
 use crate::socket_core::user::{Accepted, Login, User};
 use crate::state::{ConnectionState, DisconnectReason};
 use crate::transport::Negotiated;
@@ -112,6 +113,7 @@ pub(super) struct State {
     pub(super) inbox: InboxQueue,
     /// Pid and offset.
     pub(super) resume: ResumeState,
+    pub(super) decode_failures: DecodeFailures,
     /// The state that the application can watch.
     pub(super) watch: watch::Sender<ConnectionState>,
     /// Whether the server appends metadata to events on this connection.
@@ -148,6 +150,7 @@ impl SocketCore {
         }
         let state = State {
             phase: Phase::Wanted,
+            decode_failures: DecodeFailures::default(),
             id: None,
             auth,
             provider: parts.provider,

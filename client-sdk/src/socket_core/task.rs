@@ -181,6 +181,7 @@ impl SocketCore {
     /// Stops waiting for `roomcast:session` at the second ping. Version 0.1.0 does not send it.
     pub(crate) fn on_ping(&self) {
         let state = &mut *self.lock();
+        state.decode_failures.on_ping();
         if let Some(accepted) = &mut state.accepted
             && std::mem::replace(&mut accepted.was_pinged, true)
         {
@@ -267,6 +268,9 @@ impl SocketCore {
         }
         let mark = offset.filter(|_| !state.resume.is_repeating());
         let mark = mark.map(|offset| (state.resume.session(), Arc::from(offset)));
+        if let Some((_, offset)) = &mark {
+            state.decode_failures.on_event(offset);
+        }
         if let (false, Some((session, offset))) = (state.inbox.is_open(), &mark) {
             state.resume.handed_over(*session, offset);
         }
@@ -289,7 +293,7 @@ impl SocketCore {
         data: &[u8],
         attachments: Vec<Bytes>,
     ) -> Result<(), String> {
-        let values: Vec<Value> = wire::read(data).map_err(|error| format!("ack: {error}"))?;
+        let values = wire::arguments(data).ok_or("ack without a list of arguments")?;
         let args = Args::from_parts(values, attachments);
         self.lock().acks.resolve(id, Ok(args));
         Ok(())
@@ -346,6 +350,12 @@ impl SocketCore {
         state.has_left = false;
         state.has_abandoned_connect = false;
         state.credentials = Credentials::NotRequested;
+        if matches!(state.phase, Phase::Connecting { .. } | Phase::Connected)
+            && state.resume.has_offsets()
+            && let Some(reason) = state.decode_failures.on_lost(reason)
+        {
+            state.on_lost(Phase::Idle, reason);
+        }
         match state.phase {
             Phase::Idle | Phase::Wanted => {}
             Phase::Connecting { .. } => {

@@ -33,6 +33,8 @@ use crate::endpoint::Endpoint;
 
 /// How much of an error response is quoted in the error.
 const QUOTED_BYTES_MAX: usize = 300;
+/// The transport error for an incoming message above the limit.
+pub(crate) const TOO_LARGE: &str = "a message is larger than ClientOptions::message_bytes_max";
 
 /// How a client connects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

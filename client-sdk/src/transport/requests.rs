@@ -8,13 +8,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST};
 use http::{Method, Request};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::endpoint::Endpoint;
-use crate::transport::{Dialer, TransportError};
+use crate::transport::{Dialer, TOO_LARGE, TransportError};
 
 /// The sender of a connection, and the task that drives the connection.
 type HttpConnection = (
@@ -72,7 +72,10 @@ impl Requests {
         let body = body
             .collect()
             .await
-            .map_err(TransportError::failed)?
+            .map_err(|error| match error.is::<LengthLimitError>() {
+                true => TransportError::failed(TOO_LARGE),
+                false => TransportError::failed(error),
+            })?
             .to_bytes();
         if !head.status.is_success() {
             return Err(TransportError::refused(head.status, &head.headers, &body));

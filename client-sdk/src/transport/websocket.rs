@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::{Sink, SinkExt, Stream, StreamExt};
 use tokio::time::{Sleep, sleep};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
-use tokio_tungstenite::tungstenite::error::ProtocolError;
+use tokio_tungstenite::tungstenite::error::{CapacityError, ProtocolError};
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message as Frame, Utf8Bytes};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
@@ -16,8 +16,8 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use crate::endpoint::Endpoint;
 use crate::transport::dialer::ByteStream;
 use crate::transport::{
-    Connector, Dialer, Message, Opened, Reader, Transport, TransportError, Unsent, Writer,
-    open_packet,
+    Connector, Dialer, Message, Opened, Reader, TOO_LARGE, Transport, TransportError, Unsent,
+    Writer, open_packet,
 };
 
 /// A small read buffer, because tungstenite zeroes its default 128 KiB before every read.
@@ -186,6 +186,7 @@ fn transport_error(error: Error) -> TransportError {
         | Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => TransportError::end(),
         // TLS reports a connection that ends without `close_notify` this way.
         Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof => TransportError::end(),
+        Error::Capacity(CapacityError::MessageTooLong { .. }) => TransportError::failed(TOO_LARGE),
         error => TransportError::Failed(error.to_string()),
     }
 }

@@ -4,6 +4,7 @@
 
 mod auth;
 mod connect;
+mod decoding;
 mod drain;
 mod fake;
 mod first_join;

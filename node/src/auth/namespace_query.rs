@@ -9,7 +9,8 @@
 use bytes::Bytes;
 use roomcast_engine::Handshake;
 use roomcast_platform::clock::unix_time;
-use serde_json::{Map, Value};
+use roomcast_proto::socketio::tree;
+use serde_json::Value;
 
 use super::Authenticator;
 use super::jwt::{LEEWAY_S, SUBJECT, UnverifiedToken};
@@ -80,7 +81,9 @@ pub(crate) fn reconcile(
     handshake: &Handshake,
     authenticator: Option<&Authenticator>,
 ) -> Result<Bytes, TwoUsers> {
-    let mut query: Map<String, Value> = serde_json::from_slice(&auth).unwrap_or_default();
+    let Ok(Value::Object(mut query)) = tree::read(&auth) else {
+        return Ok(auth);
+    };
     let mut names = TOKEN_QUERY_PARAMETERS.into_iter();
     let Some((name, own)) = names.find_map(|name| Some((name, query.get(name)?.as_str()?))) else {
         return Ok(auth);

@@ -1,6 +1,7 @@
 //! Reads a room token, which grants one user permissions in one room.
 
 use roomcast_proto::command::RoomGrant;
+use roomcast_proto::socketio::tree;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -17,6 +18,7 @@ pub(super) const ROOM_GRANT_CLAIM: &str = "room_grant";
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Claim {
+    #[serde(deserialize_with = "tree::literal")]
     room: Value,
     namespace: Option<String>,
     allow: Option<String>,

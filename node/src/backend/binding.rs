@@ -356,7 +356,7 @@ fn connected(socket: &Socket, binding: &Binding, by: Option<ServedBy>, known: bo
         handshake: Some(convert::handshake(socket.handshake())),
         recovered: socket.recovered(),
         known,
-        auth: convert::auth(socket.auth()),
+        auth: String::from_utf8_lossy(&socket.connection.auth_text()).into_owned(),
         admitted: admitted.map_or_else(String::new, |id| id.to_string()),
         connection: socket.local.generation,
         channel: None,

@@ -2,10 +2,9 @@
 
 use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::api::{self, EmitWithAckResponse, PublishResponse, handshake::Pair, result};
-use roomcast_proto::socketio::{args, plain};
+use roomcast_proto::socketio::{args, tree};
 use roomcast_types::limits;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use crate::api::messages;
 use crate::auth::jwt::Claims;
@@ -30,7 +29,7 @@ pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
 
 /// Describes a local socket from this node's replica.
 pub(super) fn remote_socket(socket: &Socket) -> api::RemoteSocket {
-    let data: Option<Box<RawValue>> = socket.data();
+    let data = socket.raw_data();
     api::RemoteSocket {
         id: socket.id().to_owned(),
         identity: socket.identity().map(str::to_owned),
@@ -87,7 +86,7 @@ pub(super) fn decision(admission: api::Admission) -> Option<Result<Admission, Re
 fn json(text: &str) -> Option<Option<Value>> {
     match text {
         "" => Some(None),
-        text => plain::read(text.as_bytes()).ok().map(Some),
+        text => tree::read(text.as_bytes()).ok().map(Some),
     }
 }
 

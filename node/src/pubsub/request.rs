@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use roomcast_proto::offset::ResumeOffset;
-use roomcast_proto::socketio::{args, plain};
+use roomcast_proto::socketio::{args, plain, tree};
 use roomcast_state::{KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -47,11 +47,11 @@ pub(super) fn query_options<T: DeserializeOwned + Default>(event: &Event) -> Res
 /// Reads the options of a `join` or `leave`. Released clients may send any value there, so a value
 /// that is not an object is ignored, unless it is meant as a starting point.
 pub(super) fn options<T: DeserializeOwned + Default>(event: &Event) -> Result<T, Refusal> {
-    match argument(event, 1, "the options") {
-        Ok(Some(Value::Object(_))) => required(event, 1, "the options"),
-        Ok(Some(other)) if is_starting_point(&other) => Err(Refusal::invalid(
-            "the options must be an object, such as { after: offset }",
-        )),
+    match event.args.get(1) {
+        Some(raw) if raw.trim_ascii_start().starts_with(b"{") => required(event, 1, "the options"),
+        Some(raw) if tree::read(raw).is_ok_and(|other| is_starting_point(&other)) => Err(
+            Refusal::invalid("the options must be an object, such as { after: offset }"),
+        ),
         _ => Ok(T::default()),
     }
 }

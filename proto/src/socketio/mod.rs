@@ -8,12 +8,13 @@
 //! - [`args`]: the JSON array of an event or ack.
 //! - [`binary`]: attachments and their placeholders.
 //! - [`plain`]: reads values from a client's JSON.
+//! - [`tree`]: builds a `Value` from a client's JSON, within a limit.
 //! - [`v2`]: the packets in which Socket.IO 2 differs.
 //! - `json`: validation and tokens.
 //! - `mark`: JavaScript types that JSON lacks.
 //!
 //! Payloads are checked on input and then carried as unchanged bytes. Code that needs their values
-//! must read them with [`plain`].
+//! must read them with [`plain`] or [`tree`].
 
 pub mod args;
 pub mod binary;
@@ -25,6 +26,7 @@ mod msgpack;
 pub mod packet;
 pub mod parser;
 pub mod plain;
+pub mod tree;
 pub mod v2;
 
 pub use binary::{Assembled, Assembler};

@@ -9,12 +9,15 @@ use serde_json::value::RawValue;
 
 use super::json::{self, Token, Tokens};
 use super::mark::Mark;
+use super::tree;
 
-/// Deserializes a client's JSON after normalizing it with [`plain`].
+/// Deserializes a client's JSON after normalizing it with [`plain`]. `T` must bound its own size.
+/// For a `Value`, use [`tree::read`].
 ///
 /// # Errors
-/// If the text is not valid JSON or does not match `T`.
+/// If the text is not valid JSON, fails [`tree::check_keys`] or does not match `T`.
 pub fn read<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
+    tree::check_keys(&String::from_utf8_lossy(text))?;
     match std::str::from_utf8(text) {
         Ok(text) => serde_json::from_str(&plain(text)),
         // Let serde_json report the position of the error.

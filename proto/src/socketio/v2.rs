@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::engineio::handshake::{QUERY_PARAMETERS_MAX, unescape};
 use crate::error::DecodeError;
-use crate::socketio::{Limits, Packet, decode, encode};
+use crate::socketio::{Limits, Packet, decode, encode, tree};
 
 /// Translates a client's text message. The query of a CONNECT becomes its `auth`, so `0/chat?a=b,`
 /// becomes `0/chat,{"a":"b"}`. Other messages are returned unchanged.
@@ -64,7 +64,7 @@ pub fn response(text: Bytes) -> Bytes {
 
 /// The client's parser throws on a number or a boolean, so the message replaces those too.
 fn error_payload(error: &[u8]) -> Option<Bytes> {
-    let error: Value = serde_json::from_slice(error).ok()?;
+    let error = tree::read(error).ok()?;
     let payload = match error.get("data") {
         Some(data @ (Value::Object(_) | Value::Array(_))) => data,
         Some(data @ Value::String(text)) if !text.is_empty() => data,

@@ -3,6 +3,7 @@
 //! - `api`: the public API matches its listing and contains every released path.
 //! - `layers`: modules import only from lower layers.
 //! - `pages`: the names and links in the manual exist.
+//! - `parsers`: every use of a JSON parser is reviewed.
 //! - `surface`: finds the public API in the source.
 //! - `syntax`: helpers for parsed source.
 //! - `wording`: printed text and comments use the vocabulary of CONTRIBUTING.md.
@@ -12,6 +13,7 @@
 mod api;
 mod layers;
 mod pages;
+mod parsers;
 mod surface;
 mod syntax;
 mod wording;

@@ -1,6 +1,7 @@
 //! Reads the names and IDs in a token or a key. Unlike `spelling`, it gets parsed numbers, which
 //! may have been rounded.
 
+use roomcast_proto::socketio::tree::Literal;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -28,9 +29,9 @@ pub(crate) fn read(value: &Value) -> Option<String> {
 
 /// Deserializes an ID. `null` counts as absent.
 pub(crate) fn optional<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    let value = Option::<Value>::deserialize(from)?;
+    let value = Option::<Literal>::deserialize(from)?;
     let invalid = || D::Error::custom("expected a string or a 64-bit integer");
     value
-        .map(|value| read(&value).ok_or_else(invalid))
+        .map(|Literal(value)| read(&value).ok_or_else(invalid))
         .transpose()
 }

@@ -29,6 +29,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use crypto::Algorithm;
 pub(crate) use keys::{Keys, secret_lines};
 use ring::hmac;
+use roomcast_proto::socketio::tree::Literal;
 use roomcast_types::limits;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -153,7 +154,10 @@ impl<'a> UnverifiedToken<'a> {
         let (message, signature) = parts.ok_or_else(not_a_jwt)?;
         let (header, payload) = message.split_once('.').ok_or_else(not_a_jwt)?;
         let header: Header = decode_part(header)?;
-        let claims = Claims::new(decode_part(payload)?);
+        let Literal(Value::Object(claims)) = decode_part(payload)? else {
+            return Err(not_a_jwt());
+        };
+        let claims = Claims::new(claims);
         let algorithm = Algorithm::named(&header.alg);
         let algorithm = algorithm.ok_or_else(|| InvalidToken::invalid(UNSUPPORTED_ALGORITHM))?;
         header.check_purpose(&claims)?;

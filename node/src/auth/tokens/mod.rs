@@ -180,7 +180,7 @@ impl TokenVerifier {
         }
         let token = UnverifiedToken::read(text)?.identified_by(self.identity_claim());
         token.check(&self.audience, now_s)?;
-        let (verified, keys) = self.verify_signature(&token).await?;
+        let (verified, keys) = self.verify_signature(text, token).await?;
         let ahead_s = verified.issued_s.unwrap_or_default().saturating_sub(now_s);
         if ahead_s > 0 {
             metrics::token_skew().record(ahead_s as f64);
@@ -196,7 +196,8 @@ impl TokenVerifier {
     /// provider's token.
     async fn verify_signature(
         &self,
-        token: &UnverifiedToken<'_>,
+        text: &str,
+        token: UnverifiedToken<'_>,
     ) -> Result<(VerifiedToken, Arc<Keys>), VerifyError> {
         let file = if token.uses_secret() {
             let secrets = self.secrets.as_ref();
@@ -204,16 +205,17 @@ impl TokenVerifier {
         } else {
             let is_issuer = |provider: &&Arc<Provider>| Some(provider.issuer()) == token.issuer();
             if let Some(provider) = self.providers.iter().find(is_issuer) {
-                return provider.verify_signature(token).await;
+                drop(token);
+                return provider.verify_signature(text, self.identity_claim()).await;
             }
             let public = self.public.as_ref();
-            public.ok_or_else(|| self.rejection(token, NO_ISSUER))?
+            public.ok_or_else(|| self.rejection(&token, NO_ISSUER))?
         };
         let keys = file.get();
         match token.verify_signature(&keys) {
             SignatureCheck::Valid(verified) => Ok((verified, keys)),
             SignatureCheck::Invalid | SignatureCheck::UnknownKey => {
-                Err(self.rejection(token, BAD_SIGNATURE).into())
+                Err(self.rejection(&token, BAD_SIGNATURE).into())
             }
         }
     }

@@ -118,12 +118,20 @@ impl Provider {
     }
 
     /// Verifies a token's signature. Returns its contents and the keys that verified it.
+    ///
+    /// Anyone can make a token wait for a fetch, so the token waits as text. Its parsed claims can
+    /// be a hundred times larger.
     pub(super) async fn verify_signature(
         &self,
-        token: &UnverifiedToken<'_>,
+        text: &str,
+        identity_claim: &str,
     ) -> Result<(VerifiedToken, Arc<Keys>), VerifyError> {
+        let verify = |keys: &Keys| {
+            UnverifiedToken::read(text)
+                .map(|token| token.identified_by(identity_claim).verify_signature(keys))
+        };
         let keys = self.keys().await.ok_or(VerifyError::Unavailable)?;
-        match token.verify_signature(&keys) {
+        match verify(&keys)? {
             SignatureCheck::Valid(verified) => return Ok((verified, keys)),
             SignatureCheck::Invalid => return Err(InvalidToken::invalid(BAD_SIGNATURE).into()),
             // The provider may have rotated its keys since the last fetch.
@@ -131,7 +139,7 @@ impl Provider {
         }
         let state = self.state.borrow().clone();
         let keys = state.trusted().ok_or(VerifyError::Unavailable)?;
-        match token.verify_signature(&keys) {
+        match verify(&keys)? {
             SignatureCheck::Valid(verified) => Ok((verified, keys)),
             SignatureCheck::UnknownKey if state.is_unreachable => Err(VerifyError::Unavailable),
             SignatureCheck::Invalid | SignatureCheck::UnknownKey => {

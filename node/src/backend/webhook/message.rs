@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::engineio::base64;
-use roomcast_proto::socketio::plain;
+use roomcast_proto::socketio::{plain, tree};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -84,7 +84,7 @@ impl Message<'_> {
 pub(super) struct SocketInfo<'a> {
     id: &'a str,
     identity: Option<&'a str>,
-    data: Option<Value>,
+    data: Option<Box<RawValue>>,
     rooms: Vec<String>,
 }
 
@@ -93,7 +93,7 @@ impl<'a> SocketInfo<'a> {
         Self {
             id: socket.id(),
             identity: socket.identity(),
-            data: socket.data(),
+            data: socket.raw_data(),
             rooms: socket.rooms(),
         }
     }
@@ -154,6 +154,7 @@ pub(super) struct ConnectResponse {
     /// Never empty. Go writes an unset field as `""`, which must not replace a token's identity.
     #[serde(deserialize_with = "name")]
     pub(super) identity: Option<String>,
+    #[serde(deserialize_with = "non_null")]
     pub(super) data: Option<Value>,
     #[serde(deserialize_with = "optional")]
     pub(super) recovery: Recover,
@@ -178,7 +179,7 @@ struct Nothing;
 
 impl<'de> Deserialize<'de> for Nothing {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        match Value::deserialize(from)? {
+        match bounded_tree(from)? {
             Value::Null => Ok(Self),
             Value::Array(parts) if parts.is_empty() => Ok(Self),
             Value::String(text) if text.is_empty() => Ok(Self),
@@ -214,7 +215,7 @@ impl From<Recover> for Recovery {
 #[serde(deny_unknown_fields)]
 pub(super) struct Reject {
     pub(super) message: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "non_null")]
     pub(super) data: Option<Value>,
 }
 
@@ -298,7 +299,16 @@ struct OperationFields {
 }
 
 fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
-    Value::deserialize(from).map(Some)
+    bounded_tree(from).map(Some)
+}
+
+fn non_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
+    Ok(given(from)?.filter(|value| !value.is_null()))
+}
+
+/// Reads a value in which the application may have repeated a client's JSON.
+fn bounded_tree<'de, D: Deserializer<'de>>(from: D) -> Result<Value, D::Error> {
+    tree::read(Box::<RawValue>::deserialize(from)?.get().as_bytes()).map_err(D::Error::custom)
 }
 
 impl TryFrom<OperationFields> for SocketOperation {

@@ -4,7 +4,7 @@
 //! counts as an empty response, which admits a client. A broken application also responds with the
 //! status 200, so only listed receipts count where a response decides access.
 
-use roomcast_proto::socketio::plain;
+use roomcast_proto::socketio::{plain, tree};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -63,9 +63,7 @@ pub(super) fn read<T: Contents>(body: &[u8]) -> Result<ResponseBody<T>, String> 
     }
     match serde_json::from_slice(body).or_else(|_| plain::read(body)) {
         Ok(contents) => Ok(ResponseBody::Contents(contents)),
-        Err(_) if serde_json::from_slice(body).is_ok_and(ReceiptObject::confirms) => {
-            Ok(ResponseBody::Receipt)
-        }
+        Err(_) if is_receipt_object(body) => Ok(ResponseBody::Receipt),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -73,7 +71,7 @@ pub(super) fn read<T: Contents>(body: &[u8]) -> Result<ResponseBody<T>, String> 
 fn is_listed_receipt(body: &[u8]) -> bool {
     let is_listed =
         |text: &str| RECEIPTS.contains(&text.to_lowercase().trim_end_matches(['.', '!']));
-    match serde_json::from_slice(body) {
+    match tree::read(body) {
         // PHP encodes an empty object as an empty array.
         Ok(Value::Array(items)) => items.is_empty(),
         Ok(Value::String(text)) => text.is_empty() || is_listed(&text),
@@ -122,6 +120,11 @@ impl ReceiptObject {
                 _ => value.as_bool() == Some(true),
             })
     }
+}
+
+fn is_receipt_object(body: &[u8]) -> bool {
+    tree::check_size::<serde_json::Error>(body).is_ok()
+        && plain::read(body).is_ok_and(ReceiptObject::confirms)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use http::StatusCode;
 use roomcast_platform::printable;
 use roomcast_platform::request::{ApiRequest, request_trusting};
 use roomcast_platform::tls::Trust;
+use roomcast_proto::socketio::tree;
 use roomcast_types::limits;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ impl ApiClient {
         {
             bytes.extend_from_slice(&chunk);
         }
-        let response = serde_json::from_slice(&bytes).unwrap_or_default();
+        let response = tree::read_unbounded(&bytes).unwrap_or_default();
         Err(response_error(download.status, &response))
     }
 
@@ -183,7 +184,7 @@ impl ApiClient {
         let request = ApiRequest { path, body, token };
         let (status, bytes) =
             request_trusting(&address, trust.as_ref(), request, API_TIMEOUT).await?;
-        let response = serde_json::from_slice(&bytes)
+        let response = tree::read_unbounded(&bytes)
             .map_err(|source| OperatorError::Foreign { address, source })?;
         match status.is_success() {
             true => Ok(response),

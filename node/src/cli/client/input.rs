@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, Read};
 
 use roomcast_client::Pubsub;
+use roomcast_proto::socketio::tree::Literal;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use tokio::task::spawn_blocking;
@@ -36,7 +37,7 @@ async fn publish(args: &Args, pubsub: &Pubsub, line: String) -> Result<(), Failu
         true => {
             let invalid = |error| format!("not valid JSON ({error})");
             // Unlike raw text, a value has a limit on its depth.
-            serde_json::from_str::<Value>(&line).map_err(invalid)?;
+            serde_json::from_str::<Literal>(&line).map_err(invalid)?;
             roomcast_client::Args::new().raw_json(&RawValue::from_string(line).map_err(invalid)?)
         }
         false => Value::String(line).into(),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use roomcast_platform::edge;
+use roomcast_proto::socketio::tree;
 use serde_json::{Value, json};
 
 use super::updates::Updates;
@@ -116,10 +117,10 @@ impl Handler for AdminUi {
 fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
     let arg = |at: usize| {
         let text = event.args.get(at);
-        text.and_then(|text| serde_json::from_slice::<Value>(text).ok())
-            .unwrap_or_default()
+        text.map_or(Ok(Value::Null), |text| tree::read(text))
+            .map_err(|_| "an argument has too many values")
     };
-    let name = |at: usize| match arg(at) {
+    let name = |at: usize| match arg(at)? {
         Value::String(name) if !name.is_empty() => Ok(name),
         _ => Err("a namespace, room or event name is missing"),
     };
@@ -127,7 +128,7 @@ fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
     // An empty filter selects all sockets, so an invalid filter must not be treated as empty.
     let targets = |filter: usize| -> Result<Broadcast, &'static str> {
         let all = io.of(&namespace).everyone();
-        match arg(filter) {
+        match arg(filter)? {
             Value::Null => Ok(all),
             Value::String(room) if room.is_empty() => Ok(all),
             Value::String(room) => Ok(all.to(room)),
@@ -146,7 +147,7 @@ fn operation(io: &Io, event: &Event) -> Result<Operation, &'static str> {
         }
         "join" => targets(2)?.sockets_join(name(1)?),
         "leave" => targets(2)?.sockets_leave(name(1)?),
-        "_disconnect" => targets(2)?.disconnect_sockets(arg(1).as_bool().unwrap_or(false)),
+        "_disconnect" => targets(2)?.disconnect_sockets(arg(1)?.as_bool().unwrap_or(false)),
         _ => return Err("unknown command"),
     })
 }

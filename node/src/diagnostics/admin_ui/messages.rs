@@ -1,6 +1,7 @@
 //! Builds the payloads that the Admin UI expects.
 
 use roomcast_platform::clock::unix_ms;
+use roomcast_proto::socketio::tree;
 use roomcast_state::{LifecycleKind, LifecycleRecord, Session};
 use serde_json::{Value, json};
 
@@ -10,7 +11,7 @@ use crate::diagnostics::{NamespaceStats, Totals};
 /// it.
 pub(super) fn socket(session: &Session) -> Value {
     let id = session.id.to_string();
-    let mut data: Value = serde_json::from_slice(&session.data).unwrap_or_default();
+    let mut data = tree::read(&session.data).unwrap_or_default();
     if !data.is_object() {
         data = match data {
             Value::Null => json!({}),

@@ -5,6 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use roomcast_proto::socketio::plain::plain;
+use roomcast_proto::socketio::tree;
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error, SeqAccess, Visitor};
 
 use super::binary;
@@ -46,7 +47,9 @@ impl<'a> Arguments<'a> {
     ) -> Result<T, ArgumentError> {
         let given: Option<&'a Cow<'a, str>> = self.0.get(index);
         let text: &'a str = given.map_or("null", |text| text);
-        read(&mut serde_json::Deserializer::from_str(text)).map_err(|error| {
+        let mut argument = serde_json::Deserializer::from_str(text);
+        let value = tree::check_keys(text).and_then(|()| read(&mut argument));
+        value.map_err(|error| {
             let number = index + 1;
             if given.is_none() {
                 return ArgumentError(format!("argument {number} is missing"));

@@ -8,12 +8,14 @@
 //! (docs/internals/design.md, "How connections end").
 //!
 //! - `errors`: the rejections of a connect.
+//! - `memory`: bounds and counts the memory of `auth`.
 //! - `payload`: parses the payload of a CONNECT packet.
 //! - `queue`: lets resuming clients go before new ones.
 //! - `admission`: the checks that a connect, a resume and a renewal share.
 
 pub(super) mod admission;
 pub(super) mod errors;
+pub(super) mod memory;
 pub(super) mod payload;
 pub(super) mod queue;
 
@@ -33,6 +35,7 @@ use roomcast_cluster::{
 use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::edge::{self, is_planted};
+use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_platform::shares::User;
 use roomcast_proto::command::op::Kind;
@@ -235,7 +238,7 @@ fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
 
 impl Connecting {
     /// Runs until the socket is attached and its queue is drained, or until the connect has failed.
-    pub(crate) async fn run(self, auth: Option<Bytes>) {
+    pub(crate) async fn run(self, auth: Option<Bytes>, auth_memory: Option<Reservation>) {
         // Clients retry throughout a split, which must cost neither a handler call nor a log entry.
         // A rejection is final, so only the log decides that a namespace is closed.
         let fence = self.group().with_state(|it| it.fence(&self.namespace));
@@ -297,7 +300,7 @@ impl Connecting {
             Ok(attached) => {
                 let mut connection =
                     ConnectionState::of(payload.auth.to_string().as_bytes(), token);
-                drop((payload.auth, payload.named_rooms, params));
+                drop((payload.auth, payload.named_rooms, params, auth_memory));
                 connection.lost_rooms = lost_rooms(&attached, before).into();
                 if let Some(served_by) = served_by {
                     connection.extensions.insert(served_by);

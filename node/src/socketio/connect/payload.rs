@@ -6,7 +6,7 @@ use bytes::Bytes;
 use roomcast_cluster::{MARKER_PID_PREFIX, PLAIN_PID_PREFIX};
 use roomcast_engine::Handshake;
 use roomcast_proto::command::{self, resume};
-use roomcast_proto::socketio::plain;
+use roomcast_proto::socketio::tree;
 use roomcast_types::ids::Pid;
 use roomcast_types::limits;
 use serde::Deserialize;
@@ -99,8 +99,10 @@ impl RecoveryPreference {
 impl ConnectPayload {
     /// Parses the client's `auth`, and removes `pid`, `offset` and `roomcast:join` from it.
     pub(crate) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
-        let parsed = auth.and_then(|auth| plain::read::<Map<String, Value>>(&auth).ok());
-        let mut auth = parsed.unwrap_or_default();
+        let mut auth = match auth.map(|auth| tree::read(&auth)) {
+            Some(Ok(Value::Object(auth))) => auth,
+            _ => Map::new(),
+        };
         let (offset, replayed) = read_offset(optional(auth.remove("offset")));
         let presented = optional(auth.remove("pid"));
         let text = presented.as_str().unwrap_or_default();

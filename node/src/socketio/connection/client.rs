@@ -36,11 +36,12 @@ use crate::auth::namespace_query;
 use crate::socketio::Answer;
 use crate::socketio::connect::Connecting;
 use crate::socketio::connect::errors::connection_full;
+use crate::socketio::connect::memory::reserve_auth;
 use crate::socketio::connect::queue::ConnectQueue;
 use crate::socketio::handler::callbacks::SharedCallbacks;
 use crate::socketio::handler::gate::Gate;
 use crate::socketio::handler::namespaces::Namespaces;
-use crate::socketio::handler::{Event, Rejection};
+use crate::socketio::handler::{Event, Rejection, Unadmitted};
 use crate::socketio::refusal::{Code, Refusal};
 use crate::socketio::socket::Socket;
 use crate::socketio::socket::ack::Ack;
@@ -497,6 +498,13 @@ impl Client {
             return self.reject(namespace, &Rejection::new("Invalid namespace"));
         };
         let connecting = self.connecting(namespace, handler);
+        let text = auth.as_deref().unwrap_or_default();
+        let memory = reserve_auth(text, self.session.account());
+        let memory = match memory.inspect_err(|_| connecting.slot.fail()) {
+            Ok(memory) => memory,
+            Err(Unadmitted::Rejected(rejection)) => return self.reject(namespace, &rejection),
+            Err(Unadmitted::Later) => return Err(CloseReason::Overloaded),
+        };
         let auth = auth.map(|auth| match self.session.sid().is_eio3() {
             true => {
                 namespace_query::reconcile(auth, &self.handshake, connecting.authenticator.as_ref())
@@ -514,7 +522,7 @@ impl Client {
             }
         };
         edge::spawn(async move {
-            connecting.run(auth).await;
+            connecting.run(auth, memory).await;
             drop(permit);
         });
         Ok(())

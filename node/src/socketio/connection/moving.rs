@@ -21,8 +21,10 @@ use roomcast_proto::command::{self, Resume, resume};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::peer::moved_client::Pair;
 use roomcast_proto::peer::{MovedClient, MovedPacket, MovedSocket, MovedToken, SenderRooms};
+use roomcast_proto::socketio::tree;
 use roomcast_types::ids::{Pid, Position};
 use roomcast_types::limits;
+use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -289,7 +291,9 @@ fn token_to_wire(session_token: &SessionToken) -> MovedToken {
 }
 
 fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<SessionToken> {
-    let all = serde_json::from_slice(&moved.claims).ok()?;
+    let Ok(Value::Object(all)) = tree::read(&moved.claims) else {
+        return None;
+    };
     let token = VerifiedToken {
         claims: Arc::new(Claims::identified_by(all, authenticator.identity_claim())),
         expires_s: moved.expires_s,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use roomcast_cluster::{Application, ServerAnswers, ServerEvent};
-use roomcast_proto::socketio::{args, plain};
+use roomcast_proto::socketio::{args, tree};
 use roomcast_types::limits;
 use serde::Serialize;
 
@@ -115,7 +115,7 @@ impl Application for Clients {
                 id: session.id.to_string(),
                 namespace: session.namespace.to_string(),
                 identity: session.identity.as_deref().map(str::to_owned),
-                data: plain::read(&session.data).ok(),
+                data: tree::read(&session.data).ok(),
             };
             // A panic has been counted and needs no further handling.
             let _: Option<()> = catch_panic("expire", handler.on_expire(&io, expired)).await;

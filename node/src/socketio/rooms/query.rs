@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roomcast_cluster::DecidedBy;
 use roomcast_cluster::offset;
 use roomcast_proto::offset::Offset;
-use roomcast_proto::socketio::plain;
+use roomcast_proto::socketio::tree;
 use roomcast_state::Fence;
 use roomcast_state::Session;
 use roomcast_state::queries::{Query, RoomMembers, Sockets};
@@ -38,7 +38,7 @@ impl RemoteSocket {
         Self {
             id: session.id.to_string(),
             identity: session.identity.as_deref().map(str::to_owned),
-            data: plain::read(&session.data).ok(),
+            data: tree::read(&session.data).ok(),
             rooms: session.rooms().map(ToString::to_string).collect(),
             connected,
         }

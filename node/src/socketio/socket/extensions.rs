@@ -9,6 +9,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_cluster::Cluster;
+use roomcast_platform::memory::{Pool, Reservation};
+use roomcast_proto::socketio::tree;
 use roomcast_types::limits;
 use serde_json::Value;
 
@@ -55,7 +57,7 @@ pub(crate) struct ConnectionState {
     /// JSON text, which can be twenty times smaller than a `Value`.
     auth: Bytes,
     /// `auth`, parsed on first use.
-    read: OnceLock<Value>,
+    read: OnceLock<Box<(Value, Reservation)>>,
     /// The client's token, if the node checks tokens.
     pub(crate) session_token: Option<Arc<SessionToken>>,
     /// The rooms that this resume removed the session from.
@@ -82,9 +84,13 @@ impl ConnectionState {
         connection
     }
 
-    pub(crate) fn auth(&self) -> &Value {
-        let read = || serde_json::from_slice(&self.auth).unwrap_or_default();
-        self.read.get_or_init(read)
+    /// Returns the tree of `auth`, which counts in `pool` from the first call on.
+    pub(crate) fn auth(&self, pool: &Arc<Pool>, namespace: &str) -> &Value {
+        let read = || {
+            let memory = pool.charge(namespace, self.auth.len() + tree::overhead(&self.auth));
+            Box::new((tree::read(&self.auth).unwrap_or_default(), memory))
+        };
+        &self.read.get_or_init(read).0
     }
 
     pub(crate) fn auth_text(&self) -> Bytes {
@@ -118,7 +124,12 @@ mod tests {
             let auth = serde_json::json!({ "token": "t".repeat(length) });
             ConnectionState::of(auth.to_string().as_bytes(), None)
         };
-        assert_eq!(connection(3).auth()["token"], "ttt");
-        assert_eq!(connection(limits::AUTH_BYTES_KEPT_MAX).auth(), &Value::Null);
+        let (pool, short) = (Pool::new("connections", 0), connection(3));
+        assert_eq!(short.auth(&pool, "/")["token"], "ttt");
+        assert!(pool.used() > 0, "the tree is counted");
+        assert_eq!(
+            connection(limits::AUTH_BYTES_KEPT_MAX).auth(&pool, "/"),
+            &Value::Null
+        );
     }
 }

@@ -30,6 +30,7 @@ use roomcast_types::limits;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::time::{sleep, timeout};
 
 use super::connection::slot::Slot;
@@ -138,7 +139,8 @@ impl Socket {
     /// all of it in [`crate::Connect`].
     #[must_use]
     pub fn auth(&self) -> &Value {
-        self.connection.auth()
+        self.connection
+            .auth(&self.cluster.memory().connections, self.namespace())
     }
 
     /// Returns a type map for the application's per-connection state.
@@ -184,6 +186,12 @@ impl Socket {
     #[must_use]
     pub fn data<T: DeserializeOwned>(&self) -> Option<T> {
         plain::read(&self.with_session(|session| session.data.clone())?).ok()
+    }
+
+    /// Returns the socket's data as JSON text.
+    pub(crate) fn raw_data(&self) -> Option<Box<RawValue>> {
+        let data = self.with_session(|session| session.data.clone())?;
+        RawValue::from_string(plain::plain(std::str::from_utf8(&data).ok()?).into_owned()).ok()
     }
 
     /// Returns the socket's rooms in sorted order, including its private room. This reads the local

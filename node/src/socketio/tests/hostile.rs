@@ -3,6 +3,7 @@
 
 use roomcast_engine::{CloseReason, EngineConfig};
 use roomcast_platform::metrics;
+use roomcast_proto::socketio::tree::RESERVED_KEY;
 
 use super::*;
 use crate::testing::steady_clock;
@@ -372,4 +373,93 @@ async fn a_slow_handler_holds_few_bytes_of_events() {
         .await;
     drop(wire);
     node.end().await;
+}
+
+/// A CONNECT that waits at the gate, with `count` small objects in `auth`.
+fn connect_with_objects(count: usize) -> String {
+    format!(
+        "40{}",
+        json!({ "gate": 1, "list": vec![json!({ "": 0 }); count] })
+    )
+}
+
+#[tokio::test]
+async fn auth_with_too_many_values_is_rejected_before_the_handler_runs() {
+    let node = Script::new().node().await;
+    let mut wire = node.client().await;
+    wire.send(&connect_with_objects(10_000)).await;
+    let error = wire.next().await;
+    assert!(
+        error.starts_with("44") && error.contains("too_large"),
+        "{error}"
+    );
+    wire.send("40").await;
+    assert!(wire.next().await.starts_with(r#"40{"sid":"#));
+    drop(wire);
+    expect_empty(node).await;
+}
+
+#[tokio::test]
+async fn auth_is_counted_while_its_connect_waits() {
+    let script = Script::new();
+    let node = script.node().await;
+    let long = format!("40{}", json!({ "gate": 1, "text": "t".repeat(90_000) }));
+    for (connect, bytes) in [(connect_with_objects(1000), 600_000), (long, 180_000)] {
+        let (mut wire, pool) = (node.client().await, &node.engine().memory().requests);
+        wire.send(&connect).await;
+        node.until("a reservation", |_| pool.used() > bytes).await;
+        script.gate.add_permits(1);
+        assert!(wire.next().await.starts_with(r#"40{"sid":"#));
+        node.until("an empty pool", |_| pool.used() == 0).await;
+    }
+    expect_empty(node).await;
+}
+
+#[tokio::test]
+async fn a_full_pool_admits_ordinary_auth_but_no_large_tree() {
+    let node = Script::new().node().await;
+    let pool = &node.engine().memory().requests;
+    let _full = pool.charge("/other", pool.capacity());
+    let mut wire = node.client().await;
+    wire.send(&connect_with_objects(1000)).await;
+    node.until("a closed connection", |node| {
+        node.engine().registry().count() == 0
+    })
+    .await;
+    wire = node.client().await;
+    wire.send(&format!("40{}", json!({ "token": "t".repeat(3000) })))
+        .await;
+    assert!(wire.next().await.starts_with(r#"40{"sid":"#));
+    drop(wire);
+    expect_empty(node).await;
+}
+
+#[tokio::test]
+async fn the_reserved_key_of_serde_json_is_ordinary_text_in_auth() {
+    let script = Script::new();
+    let node = script.node().await;
+    let auth = json!({ "a": { RESERVED_KEY: 1 }, "b": { RESERVED_KEY: "[1]" } });
+    let mut wire = node.client().await;
+    wire.send(&format!("40{auth}")).await;
+    script.until_seen(&node, 2).await;
+    assert_eq!(script.socket.lock().take().unwrap().auth(), &auth);
+    drop(wire);
+    expect_empty(node).await;
+}
+
+#[test]
+fn typed_arguments_never_parse_a_string_under_the_reserved_key() {
+    let args = [json!({ RESERVED_KEY: "[1]" }).to_string().into()];
+    assert!(arguments::read::<serde_json::Value>(&args, &[]).is_err());
+}
+
+#[test]
+fn the_reserved_key_is_ordinary_text_in_a_token() {
+    use crate::auth::jwt::{UnverifiedToken, sign};
+
+    let claims = json!({ "a": { RESERVED_KEY: 1 }, "b": { RESERVED_KEY: "[1]" } });
+    let claims = claims.as_object().unwrap();
+    let text = sign(claims, "secret");
+    let token = UnverifiedToken::read(&text).unwrap();
+    assert_eq!(token.unverified_claims().all(), claims);
 }

@@ -55,8 +55,7 @@ impl Scene {
 
     async fn verify_signature(&self, key: &str) -> Result<String, VerifyError> {
         let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), key);
-        let token = UnverifiedToken::read(&text).unwrap();
-        let (verified, _) = self.provider.verify_signature(&token).await?;
+        let (verified, _) = self.provider.verify_signature(&text, "sub").await?;
         Ok(verified.claims.subject().unwrap().to_owned())
     }
 
@@ -152,10 +151,9 @@ async fn verification_times_out_if_the_provider_never_responds() {
     let stop = CancellationToken::new();
     tokio::spawn(Arc::clone(&provider).run(Arc::new(MemoryStore::default()), stop.clone()));
     let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), "rsa");
-    let token = UnverifiedToken::read(&text).unwrap();
     let start = Instant::now();
     assert_eq!(
-        provider.verify_signature(&token).await.unwrap_err(),
+        provider.verify_signature(&text, "sub").await.unwrap_err(),
         VerifyError::Unavailable
     );
     assert!(start.elapsed() <= FETCH_TIMEOUT + Duration::from_millis(1));
