@@ -129,16 +129,21 @@ impl Authenticator {
 /// The longest wait for a token's expiry (30 years). An `Instant` cannot represent every `exp`.
 const LIFETIME_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
+/// The minimum time to replace a token whose key was removed. A client gets as much time after the
+/// warning of an ordinary expiry.
+const REPLACEMENT_TIME_MIN: Duration = Duration::from_secs(30);
+
 /// The current token of one socket.
 pub(crate) struct SessionToken {
     authenticator: Authenticator,
     checked: Mutex<Checked>,
 }
 
-#[derive(Clone)]
 struct Checked {
     token: Arc<VerifiedToken>,
     at: Instant,
+    /// When the token's signing key was first found to be missing.
+    key_removed: Option<Instant>,
 }
 
 impl fmt::Debug for SessionToken {
@@ -158,7 +163,11 @@ impl SessionToken {
         let at = now.checked_sub(age).unwrap_or(now);
         Self {
             authenticator,
-            checked: Mutex::new(Checked { token, at }),
+            checked: Mutex::new(Checked {
+                token,
+                at,
+                key_removed: None,
+            }),
         }
     }
 
@@ -182,12 +191,23 @@ impl SessionToken {
     }
 
     /// Returns when the connection must close, unless the client sends a fresh token.
+    ///
+    /// A token with a stolen key can have any `exp`, so the removal of its key also ends a token.
+    /// The delay lets clients renew their tokens, and lets an operator undo a mistaken removal.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let Checked { token, at } = self.checked.lock().clone();
-        let earliest = at + self.authenticator.recheck?;
+        let (recheck, now) = (self.authenticator.recheck?, Instant::now());
+        let Checked {
+            token,
+            at,
+            key_removed,
+        } = &mut *self.checked.lock();
+        let is_removed = self.authenticator.tokens.is_key_removed(token);
+        *key_removed = is_removed.then(|| key_removed.unwrap_or(now));
         let expires = Duration::from_secs(token.expires_s.saturating_add(LEEWAY_S));
         let left = expires.saturating_sub(unix_time()).min(LIFETIME_MAX);
-        Some(earliest.max(Instant::now() + left))
+        let expiry = (*at + recheck).max(now + left);
+        let delay = recheck.max(REPLACEMENT_TIME_MIN);
+        Some(key_removed.map_or(expiry, |removed| expiry.min(removed + delay)))
     }
 
     /// Verifies a fresh token for the same user.
@@ -206,6 +226,7 @@ impl SessionToken {
         *self.checked.lock() = Checked {
             token,
             at: Instant::now(),
+            key_removed: None,
         };
     }
 

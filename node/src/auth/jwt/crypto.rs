@@ -2,6 +2,7 @@
 
 use p521::ecdsa::signature::Verifier;
 use ring::agreement::{self, EphemeralPrivateKey, agree_ephemeral};
+use ring::digest::{SHA256, digest};
 use ring::hmac;
 use ring::rand::SystemRandom;
 use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
@@ -111,6 +112,13 @@ pub(super) enum Material {
 }
 
 impl Material {
+    /// Identifies the key on every node, whatever its `kid` and its file format.
+    pub(super) fn fingerprint(&self) -> u64 {
+        let (Self::Secret(bytes) | Self::Rsa { n: bytes, .. } | Self::Point(_, bytes)) = self;
+        let hash = digest(&SHA256, bytes);
+        u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
     pub(super) fn rsa(modulus: &[u8], exponent: &[u8]) -> Result<Self, &'static str> {
         // Some encoders add a leading zero as a sign byte, which `ring` rejects.
         let [n, e] = [modulus, exponent]

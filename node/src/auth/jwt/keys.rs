@@ -116,6 +116,13 @@ impl Keys {
         self.all.len()
     }
 
+    /// Whether a key has this fingerprint.
+    pub(crate) fn contains(&self, fingerprint: u64) -> bool {
+        self.all
+            .iter()
+            .any(|key| key.material.fingerprint() == fingerprint)
+    }
+
     /// Whether a key has this `kid`.
     pub(super) fn has_id(&self, id: &str) -> bool {
         self.all.iter().any(|key| key.id.as_deref() == Some(id))

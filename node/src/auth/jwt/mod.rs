@@ -126,6 +126,8 @@ pub(crate) struct VerifiedToken {
     pub(crate) issued_s: Option<u64>,
     /// The `jti` claim, by which the token can be revoked.
     pub(crate) id: Option<String>,
+    /// The fingerprint of the signing key. `None` if a node before 0.4.0 verified the token.
+    pub(crate) signer: Option<u64>,
 }
 
 /// The result of verifying a token's signature against a set of keys.
@@ -229,8 +231,10 @@ impl<'a> UnverifiedToken<'a> {
         let (id, message) = (self.key_id.as_deref(), self.message.as_bytes());
         let mut candidates = keys.candidates(id, self.algorithm);
         if let Ok(signature) = BASE64_URL_SAFE_NO_PAD.decode(self.signature)
-            && candidates.any(|key| key.material.verifies(self.algorithm, message, &signature))
-            && let Some(verified) = VerifiedToken::read(self.claims.clone())
+            && let Some(key) =
+                candidates.find(|key| key.material.verifies(self.algorithm, message, &signature))
+            && let Some(verified) =
+                VerifiedToken::read(self.claims.clone(), key.material.fingerprint())
         {
             return SignatureCheck::Valid(verified);
         }
@@ -242,13 +246,14 @@ impl<'a> UnverifiedToken<'a> {
 }
 
 impl VerifiedToken {
-    fn read(claims: Claims) -> Option<Self> {
+    fn read(claims: Claims, signer: u64) -> Option<Self> {
         let times = Times::read(&claims).ok()?;
         let id = claims.all().get("jti").and_then(id::read);
         Some(Self {
             expires_s: times.expires_s,
             issued_s: times.issued_s,
             id,
+            signer: Some(signer),
             claims: Arc::new(claims),
         })
     }

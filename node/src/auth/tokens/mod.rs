@@ -172,6 +172,27 @@ impl TokenVerifier {
         checked
     }
 
+    /// Whether the key that signed a token is known to have been removed from its source.
+    pub(crate) fn is_key_removed(&self, token: &VerifiedToken) -> bool {
+        let Some(signer) = token.signer else {
+            return false;
+        };
+        let is_in = |file: &Watched<Keys>| file.get().contains(signer);
+        if self.secrets.as_ref().is_some_and(is_in) {
+            return false;
+        }
+        match self.provider(token.claims.get("iss").and_then(Value::as_str)) {
+            Some(provider) => !provider.may_have_key(signer),
+            None => !self.public.as_ref().is_some_and(is_in),
+        }
+    }
+
+    fn provider(&self, issuer: Option<&str>) -> Option<&Arc<Provider>> {
+        self.providers
+            .iter()
+            .find(|provider| Some(provider.issuer()) == issuer)
+    }
+
     async fn verify_at(&self, text: &str, now_s: u64) -> Result<Arc<VerifiedToken>, VerifyError> {
         let digest = Digest::of(text);
         if let Some(verified) = self.cache.get(&digest) {
@@ -203,8 +224,7 @@ impl TokenVerifier {
             let secrets = self.secrets.as_ref();
             secrets.ok_or_else(|| InvalidToken::invalid(NO_SECRET))?
         } else {
-            let is_issuer = |provider: &&Arc<Provider>| Some(provider.issuer()) == token.issuer();
-            if let Some(provider) = self.providers.iter().find(is_issuer) {
+            if let Some(provider) = self.provider(token.issuer()) {
                 drop(token);
                 return provider.verify_signature(text, self.identity_claim()).await;
             }

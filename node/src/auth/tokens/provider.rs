@@ -117,6 +117,15 @@ impl Provider {
         self.state.borrow().copy.as_deref().cloned()
     }
 
+    /// Whether the provider may still publish a key. An outage is no evidence of a removal.
+    pub(super) fn may_have_key(&self, fingerprint: u64) -> bool {
+        let state = self.state.borrow();
+        state
+            .keys
+            .as_ref()
+            .is_none_or(|keys| keys.contains(fingerprint))
+    }
+
     /// Verifies a token's signature. Returns its contents and the keys that verified it.
     ///
     /// Anyone can make a token wait for a fetch, so the token waits as text. Its parsed claims can

@@ -1,6 +1,7 @@
 //! Tests which keys verify which tokens, and that real providers' tokens are accepted.
 
 mod cache;
+mod removed_keys;
 mod source;
 
 use serde_json::json;

@@ -286,6 +286,7 @@ fn token_to_wire(session_token: &SessionToken) -> MovedToken {
         expires_s: token.expires_s,
         issued_s: token.issued_s,
         id: token.id.clone(),
+        signer: token.signer,
         age_ms: u64::try_from(session_token.age().as_millis()).unwrap_or(u64::MAX),
     }
 }
@@ -299,6 +300,7 @@ fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<Se
         expires_s: moved.expires_s,
         issued_s: moved.issued_s,
         id: moved.id,
+        signer: moved.signer,
     };
     let age = Duration::from_millis(moved.age_ms);
     Some(SessionToken::new(authenticator, Arc::new(token), age))
@@ -428,7 +430,18 @@ mod tests {
             issued_s: Some(1),
             id: None,
             age_ms: 5,
+            signer: None,
         }
+    }
+
+    #[tokio::test]
+    async fn a_moved_token_keeps_its_signer() {
+        let moved = MovedToken {
+            signer: Some(7),
+            ..moved_token(9)
+        };
+        let token = token_from_wire(moved, authenticator()).unwrap();
+        assert_eq!(token_to_wire(&token).signer, Some(7));
     }
 
     #[tokio::test]

@@ -33,7 +33,8 @@ use crate::socketio::socket::ack::Ack;
 /// The event with which a client sends a fresh token.
 const TOKEN: &str = "token";
 
-/// The interval for checking that a socket still exists and its token has not been revoked.
+/// The interval for checking that a socket still exists, and that neither its token nor the signing
+/// key has been withdrawn.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long before its token's deadline a client is warned, at most.
