@@ -1,4 +1,4 @@
-//! Parses and formats durations and sizes, each written as a whole number and a unit.
+//! Parses and formats durations and sizes, each written as a number and a unit.
 
 use std::time::Duration;
 
@@ -14,6 +14,9 @@ const DURATION_UNITS: &Units = &[
 ];
 /// Other spellings that are accepted.
 const DURATION_NAMES: &Units = &[
+    ("w", 604_800_000),
+    ("week", 604_800_000),
+    ("weeks", 604_800_000),
     ("day", 86_400_000),
     ("days", 86_400_000),
     ("hr", 3_600_000),
@@ -90,12 +93,19 @@ pub fn show_mebibytes(value: u64) -> String {
     format!("{}MiB", value.div_ceil(1 << 20))
 }
 
+/// Rounds up, because zero turns some settings off. The smallest unit takes no fraction, because
+/// `1.000` probably means a thousand.
 fn scaled(text: &str, units: [&Units; 2]) -> Option<u64> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at_checked(digits)?;
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let number = text.strip_suffix(unit)?;
     let mut units = units.into_iter().flatten();
     let (_, factor) = units.find(|(name, _)| *name == unit.trim_start())?;
-    number.parse::<u64>().ok()?.checked_mul(*factor)
+    let parts = number.split_once('.').filter(|_| *factor > 1);
+    let (whole, fraction) = parts.unwrap_or((number, "0"));
+    let scale = |digits: &str| digits.parse::<u128>().ok()?.checked_mul((*factor).into());
+    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    let sum = scale(whole)?.checked_add(scale(fraction)?.div_ceil(divisor))?;
+    sum.try_into().ok()
 }
 
 fn show(value: u64, units: &Units) -> String {
@@ -113,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_a_whole_number_and_a_unit() {
+    fn durations_are_a_number_and_a_unit() {
         for (text, ms) in [
             ("10m", 600_000),
             ("2 m", 120_000),
@@ -124,6 +134,9 @@ mod tests {
             ("10 minutes", 600_000),
             ("1 hour", 3_600_000),
             ("30sec", 30_000),
+            ("1.5h", 5_400_000),
+            ("0.0001s", 1),
+            ("2w", 1_209_600_000),
         ] {
             assert_eq!(duration(text), Some(Duration::from_millis(ms)), "{text}");
         }
@@ -132,7 +145,11 @@ mod tests {
             "10",
             "m",
             "-1s",
-            "1.5s",
+            "1.500ms",
+            "1.s",
+            ".5s",
+            "1.2.3s",
+            "1,5s",
             "1h30m",
             " 5s",
             "5S",
@@ -156,6 +173,8 @@ mod tests {
             ("1G", 1_000_000_000),
             ("64mb", 64_000_000),
             ("1Ti", 1 << 40),
+            ("1.5Gi", 3 << 29),
+            ("0.1KiB", 103),
         ] {
             assert_eq!(bytes(text), Some(count), "{text}");
         }
@@ -166,7 +185,7 @@ mod tests {
             "1g",
             "-1",
             "0x10",
-            "1.5MB",
+            "1.000",
             "99999999999999GiB",
         ] {
             assert_eq!(bytes(text), None, "{text:?}");

@@ -35,7 +35,7 @@ policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every
     with
 page-dir | nowhere | `nowhere` is not a directory => an existing
 page-dir | src | is only allowed in development mode => page-dir unset
-retention | 10 | `10` is not a valid duration => a whole number and a unit (ms
+retention | 10 | `10` is not a valid duration => a number and a unit (ms
 retention | 0s | `0ms` is out of range => 1s to 365d
 retention-min | 366d | `366d` is out of range => 1s to 365d
 retention-grace | 367d | `367d` is out of range => 0ms to 366d
@@ -44,10 +44,10 @@ retention-by-namespace | /a | has `/a` without a duration => NAME=TIME or NAME=T
 retention-bytes | 1 | `1B` is out of range => 1KiB to 1024GiB
 retention-count | -1 | `-1` is not a valid integer => 1 to 100000000
 resume-window | 31d | `31d` is out of range => 1s to 30d
-key-window |  | is empty => a whole number and a unit (ms
+key-window |  | is empty => a number and a unit (ms
 keys-max | 0 | `0` is out of range => 1 to 10000000
 event-bytes-max | 5MB | `5MB` is out of range => 1KiB to 4MB
-event-bytes-max | 1 m | `1 m` is not a valid size => a whole number
+event-bytes-max | 1 m | `1 m` is not a valid size => a number
 rooms-per-socket-max | 0 | `0` is out of range => 1 to 100000
 room-name-bytes-max | 21 | `21` is out of range => 22 to 1024
 namespaces-max | 0 | `0` is out of range => 1 to 1000000
