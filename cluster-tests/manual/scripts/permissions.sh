@@ -28,6 +28,7 @@ decides() { roomcast policy check --token "$ADA" --policy customers.toml --actio
 decides /org-acme allowed
 decides /org-globex 'the claim `org` must be "globex"'
 decides /org-acme/admin 'the claim `role` must be "admin"'
+decides /acme-help allowed
 
 ### expiry-and-renewal
 cat >> retry.mjs <<'END'

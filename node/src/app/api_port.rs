@@ -29,7 +29,7 @@ pub(super) fn services(node: &Node) -> Services {
 pub(super) fn auth(config: &NodeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
     match (&config.api.tokens, config.mode) {
         (Some(tokens), _) => {
-            let tokens = secrets::of_api(tokens, config.api.open, tasks)?;
+            let tokens = secrets::of_api(tokens, config.api.open, config.is_strict, tasks)?;
             Ok(ApiAuth::watching(tokens, config.api.open))
         }
         (None, Mode::Development) => Ok(ApiAuth::new(Access::Open)),

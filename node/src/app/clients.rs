@@ -116,7 +116,10 @@ fn read_policy(path: &Path, config: &NodeConfig) -> Result<Permissions, String> 
     {
         return Err(format!("the policy {problem}; expected: {expected}"));
     }
-    match Warning::of_policy(&policy).first() {
+    match Warning::of_policy(&policy)
+        .into_iter()
+        .find(Warning::is_strict_error)
+    {
         Some(warning) if config.is_strict => Err(warning.to_error().to_string()),
         _ => Ok(policy),
     }
@@ -129,6 +132,20 @@ fn other(key: &str, wrong: &str) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_strict_reload_rejects_a_near_miss_only_if_it_admits_strangers() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut config = NodeConfig::defaults();
+        (config.is_strict, config.jwt.secret_file) = (true, Some("secret".into()));
+        for (line, is_accepted) in [
+            ("", true),
+            ("connect = { allow = 'join', when.a = 1 }", false),
+        ] {
+            std::fs::write(&file, format!("['/']\n'a ' = 'join'\n{line}")).unwrap();
+            assert_eq!(read_policy(file.path(), &config).is_ok(), is_accepted);
+        }
+    }
 
     #[test]
     fn a_strict_reload_rejects_a_policy_that_admits_no_client() {

@@ -8,7 +8,7 @@ use crate::config::{ConfigErrors, NodeConfig, Permissions, Warning};
 use crate::diagnostics::Diagnostics;
 
 /// A generated policy can repeat one mistake in every line. `roomcast config check` lists them all.
-const WARNINGS_MAX: usize = 20;
+pub(super) const WARNINGS_MAX: usize = 20;
 
 /// Keeps the server log and the diagnostics up to date across reloads.
 pub(super) struct ConfigReport {

@@ -8,12 +8,14 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::shutdown::Tasks;
 use tokio::sync::watch;
 
+use super::config_report::WARNINGS_MAX;
 use crate::config::{self, ApiOpen, ApiTokens, NodeConfig, Warning, WebhookSecret};
 
 /// Watches the API port's tokens.
 pub(super) fn of_api(
     tokens: &ApiTokens,
     endpoints: ApiOpen,
+    is_strict: bool,
     tasks: &Tasks,
 ) -> io::Result<watch::Receiver<ApiTokens>> {
     let Some(file) = tokens.file().map(str::to_owned) else {
@@ -21,14 +23,26 @@ pub(super) fn of_api(
     };
     let read = {
         let file = file.clone();
-        let has_warned = Warning::of_api(tokens, endpoints).is_some();
+        let warnings = move |tokens: &ApiTokens| {
+            let mut all: Vec<_> = tokens.warnings().collect();
+            all.extend(Warning::of_api(tokens, endpoints));
+            all.sort_by_key(|warning| !warning.is_strict_error());
+            all.truncate(WARNINGS_MAX);
+            all
+        };
+        let logged_at_start = warnings(tokens);
         move || -> Result<ApiTokens, String> {
             let tokens = ApiTokens::reload(&file).map_err(|(wrong, _)| wrong)?;
-            // Even `strict` accepts the file, because it may also withdraw a token.
-            if !has_warned && let Some(warning) = Warning::of_api(&tokens, endpoints) {
-                warning.log();
+            for warning in warnings(&tokens) {
+                if !logged_at_start.contains(&warning) {
+                    warning.log();
+                }
             }
-            Ok(tokens)
+            // Even `strict` accepts the rest of the file, because it may also withdraw a token.
+            Ok(match is_strict {
+                true => tokens.without_strict_errors(),
+                false => tokens,
+            })
         }
     };
     follow(open("api-token-file", file, read)?, tasks)
@@ -96,6 +110,25 @@ mod tests {
 
     fn secret(letter: char) -> String {
         format!("whsec_{}\n", letter.to_string().repeat(32))
+    }
+
+    #[tokio::test]
+    async fn a_strict_reload_ignores_a_guessable_token_and_applies_the_other_lines() {
+        let [old, guessable, new] = ["0123456789abcdef", "/org-acme-holdings", "fedcba9876543210"];
+        for is_strict in [false, true] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, old).unwrap();
+            let tokens = ApiTokens::read(file.path().to_str().unwrap()).unwrap();
+            std::fs::write(&file, format!("a read {guessable}\nb read,/{{b}} {new}")).unwrap();
+            let tasks = Tasks::new();
+            let tokens =
+                of_api(&tokens, NodeConfig::defaults().api.open, is_strict, &tasks).unwrap();
+            let tokens = tokens.borrow();
+            assert_eq!(tokens.principal(old), None);
+            assert_eq!(tokens.principal(guessable).is_none(), is_strict);
+            assert_eq!(tokens.principal(new).unwrap().name, "b");
+            tasks.stop();
+        }
     }
 
     #[tokio::test]

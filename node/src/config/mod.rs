@@ -7,7 +7,8 @@
 //! - `variables`: detects misspelled `ROOMCAST_*` variables.
 //! - `reader`: parses texts into typed values and collects the errors.
 //! - `error`: the error types.
-//! - `warnings`: probable mistakes, which `strict` rejects.
+//! - `warnings`: probable mistakes, most of which `strict` rejects.
+//! - `token_mistakes`: probable mistakes in the API token file.
 //! - `access`: the digests by which nodes compare their access settings.
 //! - `pairs`, [`parse`]: parsers for lists, durations and sizes.
 //! - `node`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
@@ -62,6 +63,7 @@ mod sources;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod token_mistakes;
 mod tokens;
 mod variables;
 mod warnings;

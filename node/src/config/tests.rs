@@ -14,6 +14,7 @@ mod paths;
 mod replicated;
 mod tls;
 mod typed;
+mod typos;
 mod values;
 mod warnings;
 

@@ -10,6 +10,8 @@ use roomcast_platform::files::{credential_lines, credential_warnings, text, wrap
 
 use super::error::Invalid;
 use super::scopes::{Scope, Scopes, TokenNamespaces};
+use super::token_mistakes;
+use super::warnings::Warning;
 
 /// The shortest token, in bytes. Shorter tokens could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -37,12 +39,21 @@ pub struct ApiTokens {
     file: Option<Arc<str>>,
 }
 
-#[derive(PartialEq, Eq)]
-struct ApiToken {
-    token: String,
+/// One line of the file.
+#[derive(Clone, Eq)]
+pub(super) struct ApiToken {
+    pub(super) token: String,
     /// The line has no name and no scopes, so the token has all scopes.
-    is_plain: bool,
-    principal: Arc<Principal>,
+    pub(super) is_plain: bool,
+    pub(super) principal: Arc<Principal>,
+    pub(super) line: u32,
+}
+
+/// Moving a named token to another line does not change the token.
+impl PartialEq for ApiToken {
+    fn eq(&self, other: &Self) -> bool {
+        self.token == other.token && self.principal == other.principal
+    }
 }
 
 /// The owner of a token, and the token's scopes.
@@ -185,6 +196,30 @@ impl ApiTokens {
         self.known.iter().any(|known| known.principal.is_limited())
     }
 
+    /// Returns the probable mistakes. They name lines only by number.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
+        let pairs = self.known.iter().zip(self.known.iter().skip(1));
+        let wrapped = pairs.filter_map(|(first, second)| token_mistakes::of_pair(first, second));
+        self.known
+            .iter()
+            .filter_map(token_mistakes::of_line)
+            .chain(wrapped)
+    }
+
+    /// Removes the lines that `strict` rejects.
+    pub(crate) fn without_strict_errors(self) -> Self {
+        let mut known = self.known.to_vec();
+        known.retain(|line| {
+            !token_mistakes::of_line(line).is_some_and(|warning| warning.is_strict_error())
+        });
+        let by_digest = known.iter().map(|line| sha256(&line.token)).zip(0..);
+        Self {
+            by_digest: Arc::new(by_digest.collect()),
+            known: known.into(),
+            ..self
+        }
+    }
+
     /// The path of the source file, if there is one.
     pub(crate) fn file(&self) -> Option<&str> {
         self.file.as_deref()
@@ -221,6 +256,7 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
             scopes,
             namespaces,
         }),
+        line: number,
     })
 }
 

@@ -1,9 +1,15 @@
-//! Finds settings that are valid but almost certainly wrong. With `strict`, they are errors.
+//! Finds settings that are valid but almost certainly wrong. With `strict`, most are errors.
+//!
+//! A new warning may be an error only if the mistake opens access to strangers. Otherwise, an
+//! upgrade would stop nodes that work.
 //!
 //! The search reads the typed configuration, so it also covers values that an application has set.
 
 use std::fmt;
 use std::path::Path;
+
+use roomcast_platform::process;
+use roomcast_types::units::{show_bytes, show_mebibytes};
 
 use super::error::{ConfigError, ConfigErrors};
 use super::reader::{Reader, known};
@@ -18,6 +24,8 @@ pub(crate) struct Warning {
     flag: &'static str,
     problem: String,
     expected: &'static str,
+    /// Whether `strict` makes an error of the warning.
+    is_strict_error: bool,
 }
 
 impl Warning {
@@ -26,13 +34,31 @@ impl Warning {
             flag,
             problem,
             expected,
+            is_strict_error: true,
         }
+    }
+
+    /// Creates a warning that never stops a node.
+    pub(super) fn advice(flag: &'static str, problem: String, expected: &'static str) -> Self {
+        Self {
+            is_strict_error: false,
+            ..Self::new(flag, problem, expected)
+        }
+    }
+
+    pub(crate) fn is_strict_error(&self) -> bool {
+        self.is_strict_error
     }
 
     /// Returns the warnings about a policy file.
     pub(crate) fn of_policy(policy: &Permissions) -> Vec<Self> {
+        let near_misses = policy.near_misses().into_iter().map(|miss| Self {
+            is_strict_error: miss.admits_strangers,
+            ..Self::new("policy-file", miss.problem, miss.expected)
+        });
         let all = policy.warnings().into_iter();
         all.map(|(problem, expected)| Self::new("policy-file", problem, expected))
+            .chain(near_misses)
             .collect()
     }
 
@@ -74,8 +100,11 @@ impl Warning {
         }
     }
 
-    /// Records that error.
+    /// Records that error, if there is one.
     pub(super) fn reject(&self, reader: &mut Reader) {
+        if !self.is_strict_error {
+            return;
+        }
         let ConfigError { wrong, right, .. } = self.to_error();
         match self.flag {
             // An invalid audience, or issuers without one, already have an error.
@@ -124,16 +153,42 @@ impl NodeConfig {
         }
         if let Some(tokens) = &self.api.tokens {
             all.extend(Warning::of_api(tokens, self.api.open));
+            all.extend(tokens.warnings());
         }
         all.extend(Warning::of_policy(policy));
+        all.extend(self.size_warnings());
+        // Reports show only the first warnings.
+        all.sort_by_key(|warning| !warning.is_strict_error);
         all
     }
 
-    /// Fails if `strict` is on and there are warnings.
+    /// Finds sizes whose unit is probably wrong.
+    fn size_warnings(&self) -> Vec<Warning> {
+        let mut all = Vec::new();
+        if self.cluster.retention_bytes < u64::from(self.cluster.event_bytes_max) {
+            let size = show_bytes(self.cluster.retention_bytes);
+            let problem = format!("is {size}, so one event can evict a namespace's whole history");
+            let expected = "a size above event_bytes_max, for example 256MiB";
+            all.push(Warning::advice("retention-bytes", problem, expected));
+        }
+        if let Some(limit) = self.memory_limit
+            && let available = process::memory_max_bytes()
+            && limit > available
+        {
+            let (limit, available) = (show_bytes(limit), show_mebibytes(available));
+            let problem = format!("is {limit}, but this machine or container has only {available}");
+            let expected = "at most the available memory, or no value";
+            all.push(Warning::advice("memory-limit", problem, expected));
+        }
+        all
+    }
+
+    /// Fails if `strict` is on and rejects a warning.
     pub(crate) fn enforce_strict(&self, policy: &Permissions) -> Result<(), ConfigErrors> {
         let errors: Vec<_> = self
             .warnings(policy)
             .iter()
+            .filter(|warning| warning.is_strict_error)
             .map(Warning::to_error)
             .collect();
         match self.is_strict && !errors.is_empty() {

@@ -38,11 +38,14 @@ impl Permissions {
             if binding.is_some() {
                 add("header", json!("bound"));
             }
-            if let Some(rule) = connect {
-                add("connect", json!([rule.is_allowed, sorted(&rule.when)]));
-            }
-            if let Some(rule) = subscribers {
-                add("subscribers", json!([rule.is_allowed, sorted(&rule.when)]));
+            for (subject, rule) in [("connect", connect), ("subscribers", subscribers)] {
+                let Some(rule) = rule else { continue };
+                if rule.alternatives.is_empty() {
+                    add(subject, json!([false, []]));
+                }
+                for when in &rule.alternatives {
+                    add(subject, json!([true, sorted(when)]));
+                }
             }
         }
         all
@@ -97,6 +100,29 @@ mod tests {
     }
 
     #[test]
+    fn connect_lines_keep_their_released_statements() {
+        for (value, fact) in [
+            ("false", "[false,[]]"),
+            ("true", "[true,[]]"),
+            ("{ when.n = 1 }", r#"[true,[["n",["1"]]]]"#),
+        ] {
+            let all = statements(&format!("connect = {value}"));
+            assert!(
+                all.contains(&format!(r#"["/","connect",{fact}]"#)),
+                "{all:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_size_can_have_a_unit() {
+        assert_eq!(
+            statements("a = { allow = 'publish', bytes_max = '4KiB' }"),
+            statements("a = { allow = 'publish', bytes_max = 4096 }")
+        );
+    }
+
+    #[test]
     fn every_part_of_a_rule_changes_the_statements() {
         let policies = [
             "",
@@ -118,6 +144,8 @@ mod tests {
             "connect = false",
             "connect.when.n = 1",
             "connect.when.n = 2",
+            "connect = [{ when.n = 1 }, { when.m = 1 }]",
+            "connect.when = { n = 1, m = 1 }",
         ];
         assert_eq!(
             BTreeSet::from(policies.map(statements)).len(),

@@ -21,12 +21,14 @@
 //! - `grants`: the rules with one client's claims substituted.
 //! - `explain`: names the rules that allow or deny an action.
 //! - `warnings`: finds probable mistakes in a valid policy.
+//! - `near_miss`: finds restrictions that a typing mistake has turned into something else.
 //! - `canonical`: the form in which nodes compare their policies.
 
 mod binding;
 mod canonical;
 mod explain;
 mod grants;
+mod near_miss;
 mod ownership;
 mod parse;
 mod pattern;

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use roomcast_types::namespace_pattern::NamespacePattern;
 use roomcast_types::rights::Rights;
+use roomcast_types::units;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::Permissions;
 use super::binding::Binding;
+use super::near_miss::resembled_key;
 use super::pattern::Pattern;
 use super::rule::{ClientRule, Condition, Conditions, EventLimits, Rule};
 use super::section::Section;
@@ -21,7 +23,10 @@ pub(super) const SUBSCRIBERS: &str = "durable_subscribers";
 pub(super) const CONNECT: &str = "connect";
 
 const RULE_FORM: &str = "needs a quoted list of rights, for example \"join publish history\", or a \
-    table such as { allow = \"publish\", when = { role = \"moderator\" } }";
+    table such as { allow = \"publish\", when = { role = \"moderator\" } }, because it names a \
+    room; only the key `connect` restricts the namespace";
+const CLIENT_RULE_FORM: &str = "needs true, false, a condition such as \
+    { when = { role = \"admin\" } }, or a list of conditions, and takes no other key than `when`";
 
 type Item<'a> = Spanned<DeValue<'a>>;
 
@@ -96,17 +101,10 @@ fn fill(all: &mut Section, table: &DeTable<'_>, lines: &Lines) -> Result<(), Str
                     Some(guests(table, lines).map_err(|problem| format!("{GUESTS}: {problem}"))?);
             }
             (SUBSCRIBERS, value) if !value.is_str() => {
-                let line = lines.of(item);
-                let rule = client_rule(value, line);
-                all.subscribers =
-                    Some(rule.map_err(|problem| located(SUBSCRIBERS, &problem, line))?);
+                all.subscribers = Some(client_rule(SUBSCRIBERS, item, lines)?);
             }
-            (CONNECT, value @ (DeValue::Boolean(_) | DeValue::Table(_)))
-                if value.get("allow").is_none() =>
-            {
-                let line = lines.of(item);
-                let rule = client_rule(value, line);
-                all.connect = Some(rule.map_err(|problem| located(CONNECT, &problem, line))?);
+            (CONNECT, _) if !has_rights(item) => {
+                all.connect = Some(client_rule(CONNECT, item, lines)?);
             }
             (key, _) => all.authenticated.extend(rules(key, item, lines)?),
         }
@@ -142,23 +140,39 @@ fn guests(table: &DeTable<'_>, lines: &Lines) -> Result<Vec<Rule>, String> {
     Ok(all)
 }
 
-fn client_rule(value: &DeValue<'_>, line: usize) -> Result<ClientRule, String> {
-    let (is_allowed, when) = match (value, value.get("when")) {
-        (DeValue::Boolean(is_allowed), _) => (*is_allowed, Conditions::default()),
-        (DeValue::Table(table), Some(when)) if table.len() == 1 => {
-            (true, Conditions(conditions("", when)?))
-        }
-        _ => {
-            return Err(
-                "needs true, false, or a table such as { when = { role = \"worker\" } }".to_owned(),
-            );
-        }
+fn client_rule(key: &str, item: &Item<'_>, lines: &Lines) -> Result<ClientRule, String> {
+    let read = |item: &Item<'_>| {
+        let table = item.get_ref().as_table().filter(|table| table.len() == 1);
+        let when = match table.and(item.get_ref().get("when")) {
+            Some(when) => conditions("", when).map(Conditions),
+            None => Err(CLIENT_RULE_FORM.to_owned()),
+        };
+        when.map_err(|problem| located(key, &problem, lines.of(item)))
+    };
+    let alternatives = match item.get_ref().as_bool() {
+        Some(true) => vec![Conditions::default()],
+        Some(false) => Vec::new(),
+        None => one_or_many(item)
+            .iter()
+            .map(read)
+            .collect::<Result<_, _>>()?,
     };
     Ok(ClientRule {
-        line,
-        is_allowed,
-        when,
+        line: lines.of(item),
+        alternatives,
     })
+}
+
+fn rights(value: &DeValue<'_>) -> Result<Rights, String> {
+    let words = value.get("allow").map_or(value, Spanned::get_ref);
+    Rights::parse(words.as_str().ok_or(RULE_FORM)?)
+}
+
+/// Whether a value has the form of a room's rules.
+fn has_rights(item: &Item<'_>) -> bool {
+    one_or_many(item)
+        .iter()
+        .all(|item| rights(item.get_ref()).is_ok())
 }
 
 /// Returns the items of a list, or else the value itself.
@@ -179,8 +193,14 @@ fn rules(key: &str, item: &Item<'_>, lines: &Lines) -> Result<Vec<Rule>, String>
 
 fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
     let rooms = Pattern::parse(key)?;
-    let rights = value.get("allow").map_or(value, Spanned::get_ref);
-    let rights = Rights::parse(rights.as_str().ok_or(RULE_FORM)?)?;
+    let rights = rights(value).map_err(|problem| match resembled_key(key) {
+        // Advice to add rights would turn a restriction into a room.
+        Some(meant) => format!(
+            "is read as a room, and has no valid rights; a restriction needs the key `{meant}` \
+             directly below the namespace's header"
+        ),
+        None => problem,
+    })?;
     rooms.check_rights(rights)?;
     let (mut when, mut limits) = (Conditions::default(), EventLimits::default());
     for (name, item) in value.as_table().into_iter().flatten() {
@@ -189,9 +209,9 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
             "when" => when = Conditions(conditions("", item)?),
             "events" => limits.names = Some(event_names(item)?),
             "bytes_max" => {
-                let bytes = integer(item.get_ref()).and_then(|bytes| usize::try_from(bytes).ok());
-                let bytes = bytes.filter(|bytes| *bytes > 0);
-                limits.bytes_max = Some(bytes.ok_or("needs a positive number in `bytes_max`")?);
+                let bytes = size(item.get_ref()).filter(|bytes| *bytes > 0);
+                let problem = "needs a positive size in `bytes_max`, for example 4096 or \"4KiB\"";
+                limits.bytes_max = Some(bytes.ok_or(problem)?);
             }
             "except" => {
                 let is_allowed = item.get_ref().as_bool();
@@ -260,6 +280,13 @@ fn event_names(item: &Item<'_>) -> Result<Vec<String>, &'static str> {
     let items = item.get_ref().as_array().filter(|items| !items.is_empty());
     let names = items.and_then(|items| items.iter().map(name).collect());
     names.ok_or("needs a list of names in `events`, for example [\"chat\", \"cursor:*\"]")
+}
+
+fn size(value: &DeValue<'_>) -> Option<usize> {
+    match value.as_str() {
+        Some(text) => units::bytes(text)?.try_into().ok(),
+        None => integer(value)?.try_into().ok(),
+    }
 }
 
 fn integer(value: &DeValue<'_>) -> Option<i64> {

@@ -34,17 +34,25 @@ pub(super) struct Rule {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ClientRule {
     pub(super) line: usize,
-    pub(super) is_allowed: bool,
-    pub(super) when: Conditions,
+    /// A token must meet one of these. `false` has none, and `true` has one without conditions.
+    pub(super) alternatives: Vec<Conditions>,
 }
 
 impl ClientRule {
+    /// Whether the rule rejects some tokens.
+    pub(super) fn restricts(&self) -> bool {
+        self.alternatives.iter().all(|when| !when.0.is_empty())
+    }
+
     /// Says why the rule rejects a token.
     pub(super) fn problem(&self, claims: &Claims) -> Option<String> {
-        match self.is_allowed {
-            true => self.when.unmet(claims).map(ToString::to_string),
-            false => Some("it is false".to_owned()),
+        if self.alternatives.is_empty() {
+            return Some("it is false".to_owned());
         }
+        let unmet = self.alternatives.iter().map(|when| when.unmet(claims));
+        let unmet: Vec<_> = unmet.collect::<Option<_>>()?;
+        let texts: Vec<_> = unmet.iter().map(ToString::to_string).collect();
+        Some(texts.join(", or "))
     }
 }
 

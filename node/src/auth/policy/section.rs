@@ -44,8 +44,7 @@ impl Section {
 
     /// Whether some tokens may not connect.
     pub(super) fn is_restricted(&self) -> bool {
-        let restricts = |rule: &ClientRule| !rule.is_allowed || !rule.when.0.is_empty();
-        self.binding.is_some() || self.connect.as_ref().is_some_and(restricts)
+        self.binding.is_some() || self.connect.as_ref().is_some_and(ClientRule::restricts)
     }
 
     pub(super) fn checks(&self, namespace: &str, claims: &Claims) -> Vec<Check<'_>> {

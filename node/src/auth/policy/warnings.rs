@@ -43,7 +43,8 @@ impl Permissions {
                 all.extend(texts.filter_map(|text| of_literal(text, rule.line)));
             }
             for rule in rules.subscribers.iter().chain(&rules.connect) {
-                all.extend(values(&rule.when).filter_map(|text| of_literal(text, rule.line)));
+                let texts = rule.alternatives.iter().flat_map(values);
+                all.extend(texts.filter_map(|text| of_literal(text, rule.line)));
             }
         }
         all.sort_unstable();
@@ -73,7 +74,7 @@ impl Permissions {
     }
 }
 
-fn of_header(section: &Section) -> Option<Mistake> {
+pub(super) fn of_header(section: &Section) -> Option<Mistake> {
     let why = match &section.binding {
         Some(binding) => mistyped(&binding.parts),
         None => has_placeholder(section.header.as_str()).then_some(DOUBLED),
@@ -102,7 +103,7 @@ fn of_admission(section: &Section) -> Option<Mistake> {
     Some((why, CONNECT_FORM))
 }
 
-fn values(when: &Conditions) -> impl Iterator<Item = &String> {
+pub(super) fn values(when: &Conditions) -> impl Iterator<Item = &String> {
     when.0.iter().flat_map(|condition| &condition.values)
 }
 
@@ -149,6 +150,7 @@ mod tests {
             ("guests.'{{org}}' = 'join'", "(line 2)"),
             ("['/org-{{org}}']", "doubled braces"),
             ("['/org-${org}']", "whose $"),
+            ("connect = [{ when.a = 1 }, { when.b = '{b}' }]", "`{b}`"),
             ("connect.when.org = '{org}'", "`{org}`"),
             (
                 "a = ['join', { allow = 'join', when.org = '{org}' }]",

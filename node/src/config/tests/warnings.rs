@@ -48,3 +48,105 @@ fn dev_names_the_settings_that_it_ignores() {
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert_eq!(read("on").unwrap_err().0[0].key, "policy_file");
 }
+
+/// What a node with `strict` does with a setting.
+#[derive(Debug, PartialEq)]
+enum Outcome {
+    Accepts,
+    Warns,
+    Rejects,
+}
+use Outcome::{Accepts, Rejects, Warns};
+
+fn outcome(flag: &'static str, value: &str, policy: &Permissions) -> Outcome {
+    let mut flags = with(&[KEYS, ("jwt-audience", "a")]);
+    flags.extend((flag == "api-token-file").then_some(("api-open", "none")));
+    let read = |strict: &str| {
+        let all = flags
+            .iter()
+            .copied()
+            .chain([(flag, value), ("strict", strict)]);
+        let all: Vec<_> = all.map(|(flag, text)| (flag, text.to_owned())).collect();
+        NodeConfig::check(Sources::collect(&all, &|_| None))
+    };
+    let mut config = read("off").unwrap();
+    config.is_strict = true;
+    assert_eq!(config.enforce_strict(policy).is_ok(), read("on").is_ok());
+    match read("on") {
+        Err(_) => Rejects,
+        Ok(_) if config.warnings(policy).is_empty() => Accepts,
+        Ok(_) => Warns,
+    }
+}
+
+fn outcome_of_file(flag: &'static str, text: &str) -> Outcome {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, text).unwrap();
+    outcome(
+        flag,
+        file.path().to_str().unwrap(),
+        &Permissions::parse(text).unwrap_or_default(),
+    )
+}
+
+#[test]
+fn an_improbable_size_stops_no_node() {
+    let outcome = |flag, value| outcome(flag, value, &Permissions::default());
+    assert_eq!(outcome("retention-bytes", "2048"), Warns);
+    assert_eq!(outcome("retention-bytes", "1.5GiB"), Accepts);
+    let is_memory_known = roomcast_platform::process::memory_max_bytes() < u64::MAX;
+    let expected = if is_memory_known { Warns } else { Accepts };
+    assert_eq!(outcome("memory-limit", "512TiB"), expected);
+    assert_eq!(outcome("memory-limit", "128MiB"), Accepts);
+}
+
+#[test]
+fn strict_rejects_only_the_near_misses_that_admit_strangers() {
+    for (lines, expected) in [
+        ("connect = { allow = 'join', when.a = 1 }", Rejects),
+        (
+            "connect = ['join', { allow = 'join', when.a = 1 }]",
+            Rejects,
+        ),
+        ("connect = ''", Rejects),
+        ("['/org-{org']", Rejects),
+        ("['/org-{org} ']", Rejects),
+        ("['/org-<org>']\n['/*']", Rejects),
+        ("connect = 'join'", Warns),
+        ("connect.when.a = ''", Warns),
+        ("durable_subscriber = { allow = '', when.a = 1 }", Warns),
+        ("'news ' = 'join'", Warns),
+        ("['/chat ']", Warns),
+        ("['/Acme (EU)']\nconnect.when.a = 1", Warns),
+        ("['/$SYS']\nconnect = false\n['/*']", Warns),
+        ("['/Acme Café']\nconnect.when.a = 1\n['/*']", Accepts),
+        ("content = { allow = 'join', when.a = 1 }", Accepts),
+        ("'connect*' = ''\nconnects = 'join'", Accepts),
+        ("connects = ''\nconnect = true", Accepts),
+    ] {
+        let text = format!("['/']\nlobby = 'join'\n{lines}");
+        assert_eq!(outcome_of_file("policy-file", &text), expected, "{lines}");
+    }
+}
+
+#[test]
+fn strict_rejects_only_the_token_lines_that_can_be_guessed() {
+    for (line, expected) in [
+        ("acme,read,/org-acme,HEX", Rejects),
+        ("acme read /org-acme-holdings", Rejects),
+        ("acme read /customers/AcmeHoldings", Rejects),
+        ("acme read ${ACME_API_TOKEN}", Rejects),
+        ("HEX read billing-service-eu", Rejects),
+        ("acme read,/org-{org} HEX", Warns),
+        ("acme:read:HEX", Warns),
+        ("acme read HEX\n0HEX", Warns),
+        ("acme read HEX\n\n0HEX", Accepts),
+        ("acme read /k3Vq9ZxT0bLw7RmYc2HdE8u", Accepts),
+        ("acme read /HEX", Accepts),
+        ("$x7,Qp;{2v-Lw:9|Zr", Accepts),
+        ("backend-read-HEX", Accepts),
+    ] {
+        let text = line.replace("HEX", &"0123456789abcdef".repeat(2));
+        assert_eq!(outcome_of_file("api-token-file", &text), expected, "{line}");
+    }
+}

@@ -134,3 +134,47 @@ fn an_ambiguous_header_or_an_invalid_condition_is_rejected() {
         assert!(error.contains(problem), "{error}");
     }
 }
+
+#[test]
+fn one_condition_of_a_list_admits_a_token() {
+    let list = "[{ when = { org = 'a', paid = true } }, { when.role = 'support' }]";
+    for (key, action) in [
+        ("connect", Action::Connect),
+        ("durable_subscribers", Action::Subscribe),
+    ] {
+        let policy = Permissions::parse(&format!("['/']\n{key} = {list}")).unwrap();
+        let explain = |token| policy.explain("/", Some(&claims(token)), action).unwrap();
+        assert!(explain(json!({ "org": "a", "paid": true })).is_allowed);
+        assert!(explain(json!({ "org": "b", "role": "support" })).is_allowed);
+        let denied = explain(json!({ "org": "a" }));
+        let reason = r#"`paid` must be "true", or the claim `role` must be "support""#;
+        assert!(
+            !denied.is_allowed && denied.reasons[0].ends_with(reason),
+            "{denied:?}"
+        );
+        assert_eq!(policy.excludes("/", None), key == "connect");
+    }
+}
+
+#[test]
+fn the_error_for_a_restriction_never_suggests_rights() {
+    for line in [
+        "connect = []",
+        "connect = 1",
+        "connect = 'false'",
+        "connect = [true, { when.a = 1 }]",
+        "connect = [{ wehn.a = 1 }]",
+        "connect = [{ when.a = 1 }, { allow = 'join', when.a = 2 }]",
+        "connect = { allow = true, when.a = 1 }",
+        "conect = { when.a = 1 }",
+        "Connect = false",
+        "guests.connect = false",
+        "durable-subscribers = false",
+    ] {
+        let error = Permissions::parse(&format!("['/']\n{line}")).unwrap_err();
+        assert!(
+            !error.contains("publish") && error.ends_with("(line 2)"),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,169 @@
+//! Finds restrictions that a typing mistake has turned into something else that is valid.
+
+use std::collections::BTreeSet;
+
+use super::parse::{CONNECT, SUBSCRIBERS};
+use super::rule::Rule;
+use super::warnings::{of_header, values};
+use super::{Permissions, Rights, Section};
+
+/// Other languages begin placeholders with these.
+const OPENING_BRACKETS: [char; 3] = ['[', '(', '<'];
+/// These are left over from TOML or from a regular expression.
+const LEFTOVERS: [char; 5] = [']', ')', '>', '"', '\\'];
+
+/// A line that probably does not restrict what its author meant to restrict.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct NearMiss {
+    /// Worded to follow the file's name.
+    pub(crate) problem: String,
+    pub(crate) expected: &'static str,
+    /// Whether clients can connect whom the line was meant to keep out.
+    pub(crate) admits_strangers: bool,
+}
+
+impl Permissions {
+    pub(crate) fn near_misses(&self) -> Vec<NearMiss> {
+        let mut all = Vec::new();
+        for section in &self.sections {
+            // A mistyped placeholder has its own warning.
+            if of_header(section).is_none() {
+                all.extend(self.of_namespace(section));
+            }
+            for rule in section.all() {
+                let found = of_key(rule, section).or_else(|| of_room(rule));
+                all.extend(found.or_else(|| of_values(values(&rule.when), rule.line)));
+            }
+            for rule in section.connect.iter().chain(&section.subscribers) {
+                all.extend(of_values(
+                    rule.alternatives.iter().flat_map(values),
+                    rule.line,
+                ));
+            }
+        }
+        // One line can yield several rules. The most harmful represents the line.
+        all.sort_by_key(|miss| !miss.admits_strangers);
+        let mut seen = BTreeSet::new();
+        all.retain(|miss| seen.insert(miss.problem.clone()));
+        all
+    }
+
+    /// Finds a header that misses its namespaces. A backend or a broader table then serves them
+    /// without the restriction.
+    fn of_namespace(&self, section: &Section) -> Option<NearMiss> {
+        let (name, line) = (section.header.as_str(), section.line);
+        let is_restricted = section.is_restricted();
+        // A name that could be intended counts as harmful only if the file shows the harm.
+        let falls_back = || {
+            let mut others = self
+                .sections
+                .iter()
+                .filter(|other| other.header != section.header);
+            others.any(|other| other.header.as_str().contains('*') && other.matches(name))
+        };
+        let (what, admits_strangers) = if section.binding.is_none() && name.contains(['{', '}']) {
+            ("brace", true)
+        } else if has_invisible_space(name) {
+            ("space", is_restricted)
+        } else if name.contains(OPENING_BRACKETS) {
+            ("bracket", falls_back())
+        } else if name.contains(LEFTOVERS) || has_loose_separator(name) {
+            ("stray character", is_restricted && falls_back())
+        } else if name.contains('$') {
+            ("$", false)
+        } else {
+            return None;
+        };
+        Some(NearMiss {
+            problem: format!(
+                "has the namespace {name:?}, whose {what} is part of the name (line {line})"
+            ),
+            expected: "a header such as [\"/chat\"], [\"/game-*\"] or [\"/org-{org}\"]",
+            admits_strangers,
+        })
+    }
+}
+
+/// Whether a name has a space at either end, or a special space that pasting has left.
+fn has_invisible_space(name: &str) -> bool {
+    name.trim() != name || name.contains(['\t', '\u{a0}', '\u{200b}', '\u{feff}'])
+}
+
+/// Whether a namespace has an extra slash, or a space or apostrophe that joins no two words.
+fn has_loose_separator(name: &str) -> bool {
+    let is_loose = |(at, _): (usize, &str)| {
+        !name[..at].ends_with(char::is_alphanumeric)
+            || !name[at + 1..].starts_with(char::is_alphanumeric)
+    };
+    name.contains("//")
+        || (name != "/" && name.ends_with('/'))
+        || name.match_indices([' ', '\'']).any(is_loose)
+}
+
+/// Returns the restricting key from which a room's name differs by at most one keystroke. Two would
+/// include real names, such as `content`.
+pub(super) fn resembled_key(room: &str) -> Option<&'static str> {
+    let room = room.trim().to_lowercase();
+    let is_close = |key: &&str| {
+        let pairs = room.bytes().zip(key.bytes());
+        let same = pairs.take_while(|(typed, meant)| typed == meant).count();
+        match (&room.as_bytes()[same..], &key.as_bytes()[same..]) {
+            ([a, b, typed @ ..], [c, d, meant @ ..]) if (a, b, typed) == (d, c, meant) => true,
+            (typed, meant) => [(0, 0), (1, 0), (0, 1), (1, 1)]
+                .iter()
+                .any(|&(extra, missing)| {
+                    typed
+                        .get(extra..)
+                        .is_some_and(|rest| Some(rest) == meant.get(missing..))
+                }),
+        }
+    };
+    [CONNECT, SUBSCRIBERS]
+        .into_iter()
+        .find(is_close)
+        .filter(|_| !room.ends_with('*'))
+}
+
+/// Finds a restriction that is read as a room, because it has rights.
+fn of_key(rule: &Rule, section: &Section) -> Option<NearMiss> {
+    let (key, line) = (&rule.key, rule.line);
+    let meant = resembled_key(key)?;
+    let (restriction, expected) = match meant {
+        CONNECT => (
+            &section.connect,
+            "connect = { when = { org = \"acme\" } } or a list of conditions, without `allow`",
+        ),
+        _ => (
+            &section.subscribers,
+            "durable_subscribers = { when = { role = \"worker\" } }, without `allow`",
+        ),
+    };
+    let excludes_clients = !rule.when.0.is_empty() || rule.rights == Rights::default();
+    (restriction.is_none() && (excludes_clients || key == meant)).then(|| NearMiss {
+        problem: format!(
+            "has `{key}` with rights, so it names a room and keeps no client out (line {line})"
+        ),
+        expected,
+        admits_strangers: meant == CONNECT && excludes_clients,
+    })
+}
+
+/// Finds a line that misses the rooms that it should reserve or limit.
+fn of_room(rule: &Rule) -> Option<NearMiss> {
+    let (key, line) = (&rule.key, rule.line);
+    has_invisible_space(key).then(|| NearMiss {
+        problem: format!("has the room {key:?}, whose space is part of the name (line {line})"),
+        expected: "a name without that space",
+        admits_strangers: false,
+    })
+}
+
+fn of_values<'a>(mut values: impl Iterator<Item = &'a String>, line: usize) -> Option<NearMiss> {
+    values.any(String::is_empty).then(|| NearMiss {
+        problem: format!(
+            "has a condition that every token with an empty claim meets (line {line})"
+        ),
+        expected: "a value that is not empty",
+        admits_strangers: false,
+    })
+}
