@@ -2,7 +2,7 @@ import { guard, hasCode, type Report, RoomcastError } from "./errors.js";
 import { Link, SILENT } from "./link.js";
 import { request } from "./request.js";
 import { backoff, CLOSED, ignore, Scope } from "./scope.js";
-import { fetchToken, retryStale, type Token } from "./tokens.js";
+import { fetchToken, haveSameClaims, retryStale, type Token } from "./tokens.js";
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
 import { type Entry, type Session, snapshot, toEvent } from "./wire.js";
 
@@ -106,8 +106,13 @@ export class Connection {
   /** Whether the connection works and belongs to the user who is signed in now. */
   async hasCurrentUser(failed: Report): Promise<boolean> {
     try {
-      if (this.#claim !== undefined) return await this.hasCurrentClaim(this.scope, failed);
-      // Only a connect shows the user of a cookie. It would leave the outcome of an unfinished call unknown.
+      if (this.#claim !== undefined) {
+        const token = await fetchToken(this.options, this.scope, failed);
+        if (this.#claimOf(token) !== this.#claim) return false;
+        if (haveSameClaims(token, this.token)) return true;
+      }
+      // Only a connect shows the user of a cookie, or what changed claims allow.
+      // It would leave the outcome of an unfinished call unknown.
       for (const write of this.writes) await new Promise((resolve) => write.onEnd(resolve));
       this.#isRechecking = true;
       await this.until(this.scope, () => this.link);

@@ -20,6 +20,12 @@ function parse(text: string): Token {
   return { ...(JSON.parse(atob(payload.replaceAll("-", "+").replaceAll("_", "/"))) as Token), text };
 }
 
+/** Whether two tokens differ at most in the claims that every new token changes. */
+export function haveSameClaims(first: Token | undefined, second: Token | undefined): boolean {
+  const lasting = (token?: Token) => JSON.stringify({ ...token, text: 0, exp: 0, iat: 0, nbf: 0, jti: 0 });
+  return lasting(first) === lasting(second);
+}
+
 /** Calls `getToken` until it returns a token or nothing. */
 export async function fetchToken({ getToken }: ClientOptions, scope: Scope, report: Report, room?: string): Promise<Token | undefined> {
   for (let attempt = 0; ; attempt++) {

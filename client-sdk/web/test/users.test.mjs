@@ -12,8 +12,8 @@ const ignore = () => {};
 async function page(t, credentials, options) {
   const [first, second, extraHeaders] = [unique("first"), unique("second"), {}];
   const login = { isDown: false };
-  const signIn = (sub) => {
-    login.token = sub && cluster.token({ sub, teams: [sub] });
+  const signIn = (sub, team = sub) => {
+    login.token = sub && cluster.token({ sub, teams: [team] });
     extraHeaders.cookie = sub ? `jwt=${login.token}` : "other=1";
   };
   const getToken = () => (login.isDown ? fail() : login.token);
@@ -73,6 +73,15 @@ for (const credentials of ["token", "cookie"]) {
         });
       }
     }
+
+    it("a user who signs in to another organization keeps no permission of the previous one", async (t) => {
+      const { client, signIn, first, secret } = await page(t, credentials);
+      client.close();
+      await client.call("join", secret);
+      signIn(first, "other");
+      await failsWith(client.call("history", secret), "forbidden");
+      await client.call("join", "team:other");
+    });
 
     it("a late write that cannot be sent is never sent as the next user", async (t) => {
       const [tab, room] = [await page(t, credentials), unique()];
