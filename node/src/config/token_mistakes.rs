@@ -57,7 +57,7 @@ fn mistaken_for_token(entry: &ApiToken) -> Option<&'static str> {
     } else if is_namespace(after_word.map_or(token, |(_, rest)| rest)) {
         Some("a namespace")
     } else if is_placeholder(token) {
-        Some("a placeholder")
+        Some("a placeholder or a heading")
     } else if token
         .split_once("://")
         .is_some_and(|(_, rest)| rest.contains('.') && has_only(rest, "/-_.:?=&#%"))
@@ -94,10 +94,19 @@ fn is_namespace(token: &str) -> bool {
     has_only(name, "/-_.:*,{}") && !is_generated
 }
 
-/// Recognizes `$NAME`, `${NAME}`, `$(NAME)`, `{{.name}}` and `<name>`.
+/// Recognizes a name with the punctuation of a template or a heading, as in `${NAME}`, `%NAME%`,
+/// `[name]` and `name:`, and a bare variable such as `YOUR_API_TOKEN`.
 fn is_placeholder(token: &str) -> bool {
-    let name = token.trim_start_matches(['$', '{', '(', '<']);
-    name != token && is_words(name.trim_end_matches(['}', ')', '>']))
+    let name = token.trim_start_matches(['$', '%', '@', '{', '(', '<', '[']);
+    let is_marked = name != token || token.ends_with(':');
+    let name = name.trim_end_matches(['%', '@', '}', ')', '>', ']', ':']);
+    // Camel case has few capitals, whereas half of a generated secret's letters are capitals.
+    let capitals = name.bytes().filter(u8::is_ascii_uppercase).count();
+    let is_camel_case = capitals * 4 <= name.len() && is_words(&name.to_lowercase());
+    let is_variable = name
+        .split(['_', '-'])
+        .any(|word| ["TOKEN", "SECRET", "KEY"].contains(&word));
+    (is_marked || is_variable) && (is_words(name) || is_camel_case)
 }
 
 /// Whether a text consists of words in the same case.

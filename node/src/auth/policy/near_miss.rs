@@ -67,6 +67,8 @@ impl Permissions {
             ("space", is_restricted)
         } else if name.contains(OPENING_BRACKETS) {
             ("bracket", falls_back())
+        } else if has_foreign_placeholder(name) {
+            ("placeholder syntax", falls_back())
         } else if name.contains(LEFTOVERS) || has_loose_separator(name) {
             ("stray character", is_restricted && falls_back())
         } else if name.contains('$') {
@@ -82,6 +84,14 @@ impl Permissions {
             admits_strangers,
         })
     }
+}
+
+/// Whether a name has the placeholder of a router, a shell or a template, such as `/:org`.
+fn has_foreign_placeholder(name: &str) -> bool {
+    ["/:", "-:", "_:", "$", "#{", "%{"].iter().any(|start| {
+        let mut rests = name.split(start).skip(1);
+        rests.any(|rest| rest.starts_with(char::is_lowercase))
+    })
 }
 
 /// Whether a name has a space at either end, or a special space that pasting has left.
