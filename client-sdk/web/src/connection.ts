@@ -98,12 +98,7 @@ export class Connection {
     });
   }
 
-  /** Whether new credentials name the same user. `failed` gets each failure of `getToken`. */
-  async hasCurrentClaim(scope: Scope, failed: Report): Promise<boolean> {
-    return this.#claimOf(await fetchToken(this.options, scope, failed)) === this.#claim;
-  }
-
-  /** Whether the connection works and belongs to the user who is signed in now. */
+  /** Whether the connection works and belongs to the user who is signed in now. `failed` gets each failure of `getToken`. */
   async hasCurrentUser(failed: Report): Promise<boolean> {
     try {
       if (this.#claim !== undefined) {

@@ -33,6 +33,8 @@ export class Gate {
   /** It exists while uses wait for a check. */
   #checking?: Scope;
   #checkedAt = 0;
+  /** Whether a check is due although no use may be waiting. */
+  #isCheckDue = false;
   readonly #waiting = new Set<Use>();
 
   constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, readonly setState: (state: ConnectionState) => void) {}
@@ -45,10 +47,7 @@ export class Gate {
       return scope.end(new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} requests are already pending`));
     }
     scope.add(this.#waiting, { scope, start, isWrite });
-    if (this.#checking) return;
-    const checking = (this.#checking = new Scope());
-    // The uses of one task share a check. Only `close` makes it fail.
-    Promise.resolve().then(() => this.#admit(checking)).catch(ignore);
+    this.#startChecking();
   }
 
   /** Like `enter`, but drops the signal without a connection or during a check. */
@@ -65,6 +64,7 @@ export class Gate {
     this.#signOut = { deadline: performance.now() + SIGN_OUT_MS, user: this.#parts?.connection.user };
     this.#checking?.end();
     this.#checking = undefined;
+    this.#isCheckDue = false;
     this.#discard(CLOSED);
     for (const { scope } of waiting) scope.end();
   }
@@ -73,13 +73,25 @@ export class Gate {
     return performance.now() >= (this.#signOut?.deadline ?? 0);
   }
 
+  #startChecking(): void {
+    if (this.#checking) return;
+    const checking = (this.#checking = new Scope());
+    // The uses of one task share a check. Only `close` makes it fail.
+    Promise.resolve().then(() => this.#admit(checking)).catch(ignore);
+  }
+
   async #admit(checking: Scope): Promise<void> {
     checking.check();
-    while (this.#waiting.size) {
+    while (this.#waiting.size || (this.#isCheckDue && this.#signOut)) {
       const uses = [...this.#waiting];
       const isLast = this.#isSignOutOver();
+      this.#isCheckDue = false;
       this.#checkedAt = performance.now();
-      const parts = await this.#currentParts(checking);
+      await this.#discardOtherUser(checking);
+      checking.check();
+      // A check without a use opens no session, and is never the last one.
+      if (!uses.length) continue;
+      const parts = this.#parts ?? (await this.#openProvisional());
       for (const use of isLast ? this.#waiting : uses) {
         checking.check();
         if (this.#waiting.delete(use)) this.#start(use, parts);
@@ -90,19 +102,26 @@ export class Gate {
     this.#checking = undefined;
   }
 
-  /** Keeps the parts if they work and belong to the current user, and otherwise replaces them. */
-  async #currentParts(checking: Scope): Promise<Parts> {
+  /** Keeps the parts only if they work and belong to the current user. */
+  async #discardOtherUser(checking: Scope): Promise<void> {
     const isCurrent = await this.#parts?.connection.hasCurrentUser((error) => {
       this.#noteDelay();
       this.report(error);
     });
     checking.check();
-    if (this.#parts && isCurrent) return this.#parts;
-    if (this.#parts) this.#discard(SIGNED_OUT);
-    checking.check();
+    if (this.#parts && !isCurrent) this.#discard(SIGNED_OUT);
+  }
+
+  /** Also schedules checks, so that the page stops receiving a user's events after that user has signed out. */
+  async #openProvisional(): Promise<Parts> {
     const parts = this.#open();
     await parts.connection.identified();
-    this.#watch(parts.connection);
+    const check = () => {
+      if (!this.#signOut) return;
+      this.#isCheckDue = true;
+      this.#startChecking();
+    };
+    for (const ms of IDLE_CHECKS_MS) parts.connection.scope.after(ms, check);
     return parts;
   }
 
@@ -121,17 +140,6 @@ export class Gate {
 
   #noteDelay(): void {
     for (const use of this.#waiting) use.isDelayed = true;
-  }
-
-  /** Ends a provisional session after its user has signed out, so that the page stops receiving that user's events. */
-  #watch(connection: Connection): void {
-    const check = async () => {
-      if (!this.#signOut) return;
-      const attempt = new Scope(connection.scope);
-      const isCurrent = await connection.hasCurrentClaim(attempt, attempt.end).finally(attempt.end);
-      if (!isCurrent && connection === this.#parts?.connection) this.#discard(SIGNED_OUT);
-    };
-    for (const ms of IDLE_CHECKS_MS) connection.scope.after(ms, () => void check().catch(ignore));
   }
 
   #open(): Parts {

@@ -83,6 +83,18 @@ for (const credentials of ["token", "cookie"]) {
       await client.call("join", "team:other");
     });
 
+    for (const [change, next] of Object.entries({ user: ({ second }) => [second], organization: ({ first }) => [first, "other"] })) {
+      it(`a clean-up's store loses the previous rooms after a change of the ${change}, without a further use`, async (t) => {
+        const tab = await page(t, credentials);
+        await fill(tab.secret, [1]);
+        tab.client.close();
+        const list = await watch(tab.client.room(tab.secret, { last: 1 }));
+        tab.signIn(...next(tab));
+        await becomes(() => list.get().error?.code, change === "user" ? "user_changed" : "forbidden");
+        assert.deepEqual(dataOf(list.get()), change === "user" ? [] : [1]);
+      });
+    }
+
     it("a late write that cannot be sent is never sent as the next user", async (t) => {
       const [tab, room] = [await page(t, credentials), unique()];
       const { client, login, proxy } = tab;
@@ -142,6 +154,18 @@ concurrently("close", () => {
     signIn(null);
     await reaches("idle");
     assert.deepEqual([list.get().events, list.get().error.code, errors], [[], "user_changed", []]);
+  });
+
+  it("repeats a check without a use until getToken succeeds", async (t) => {
+    const tab = await page(t, "token");
+    tab.client.close();
+    const list = await watch(tab.client.room(tab.secret));
+    tab.login.isDown = true;
+    await until(() => codesOf(tab).includes("callback_failed"));
+    tab.signIn(tab.second);
+    tab.login.isDown = false;
+    await tab.reaches("idle");
+    assert.equal(list.get().error.code, "user_changed");
   });
 
   it("keeps the users' stored positions apart", async (t) => {
