@@ -2,7 +2,7 @@
 //!
 //! A warning quotes no part of its line, because a mistake can move the secret into any field.
 
-use super::scopes::{Scope, Scopes, TokenNamespaces};
+use super::scopes::{Scope, TokenNamespaces};
 use super::tokens::ApiToken;
 use super::warnings::Warning;
 
@@ -23,6 +23,11 @@ pub(super) fn of_line(entry: &ApiToken) -> Option<Warning> {
         let problem = format!("has no spaces in line {line}, so it is one token with all scopes");
         return Some(Warning::advice(FLAG, problem, FORM));
     }
+    if entry.may_be_wrapped {
+        let problem =
+            format!("gives all scopes to line {line}, which may be the end of the previous line");
+        return Some(Warning::advice(FLAG, problem, FORM));
+    }
     let mut patterns = entry
         .principal
         .namespaces
@@ -34,18 +39,6 @@ pub(super) fn of_line(entry: &ApiToken) -> Option<Warning> {
             let problem = format!("has a namespace in line {line} whose braces are literal text");
             Warning::advice(FLAG, problem, "a name, or a prefix followed by *")
         })
-}
-
-/// Finds a line break inside a restricted token, whose end then is a token with all scopes.
-pub(super) fn of_pair(first: &ApiToken, second: &ApiToken) -> Option<Warning> {
-    let is_restricted = first.principal.is_limited() || first.principal.scopes != Scopes::ALL;
-    (is_restricted && second.is_plain && first.line + 1 == second.line).then(|| {
-        let problem = format!(
-            "gives all scopes to line {}, which may be the end of the previous line's token",
-            second.line
-        );
-        Warning::advice(FLAG, problem, FORM)
-    })
 }
 
 /// Names the text that is read as the token, if strangers or a limited customer could guess it.

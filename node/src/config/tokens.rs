@@ -45,6 +45,8 @@ pub(super) struct ApiToken {
     pub(super) token: String,
     /// The line has no name and no scopes, so the token has all scopes.
     pub(super) is_plain: bool,
+    /// The line is plain, and may be the second half of a wrapped line with limited access.
+    pub(super) may_be_wrapped: bool,
     pub(super) principal: Arc<Principal>,
     pub(super) line: u32,
 }
@@ -144,12 +146,15 @@ impl ApiTokens {
         }
         let mut known: Vec<ApiToken> = Vec::new();
         let mut by_digest = BTreeMap::new();
+        let with_comments: Vec<&str> = text.lines().collect();
         for (line, number) in lines.iter().copied() {
-            let next =
+            let mut next =
                 read_line(line, number).map_err(|problem| match wrapped_credential(&lines) {
                     Some(wrapped) => format!("{problem}; {wrapped}"),
                     None => problem,
                 })?;
+            let previous = with_comments[..number as usize - 1].last();
+            next.may_be_wrapped = next.is_plain && previous.is_some_and(|line| limits_access(line));
             // Duplicate plain lines are harmless. If either has a name, the token is ambiguous.
             let same = by_digest.insert(sha256(&next.token), known.len());
             if same.is_some_and(|index| !(known[index].is_plain && next.is_plain)) {
@@ -198,12 +203,7 @@ impl ApiTokens {
 
     /// Returns the probable mistakes. They name lines only by number.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
-        let pairs = self.known.iter().zip(self.known.iter().skip(1));
-        let wrapped = pairs.filter_map(|(first, second)| token_mistakes::of_pair(first, second));
-        self.known
-            .iter()
-            .filter_map(token_mistakes::of_line)
-            .chain(wrapped)
+        self.known.iter().filter_map(token_mistakes::of_line)
     }
 
     /// Removes the lines that `strict` rejects.
@@ -224,6 +224,19 @@ impl ApiTokens {
     pub(crate) fn file(&self) -> Option<&str> {
         self.file.as_deref()
     }
+}
+
+/// Whether a line has a name and limited scopes or namespaces. It may be commented out, because an
+/// operator who revokes a wrapped token can overlook its second half.
+fn limits_access(line: &str) -> bool {
+    let rule = line.trim_start_matches(|first: char| !first.is_alphanumeric());
+    let scopes = match rule.split_whitespace().collect::<Vec<_>>()[..] {
+        [_, scopes] => scopes,
+        [_, scopes, token] if token.len() >= TOKEN_BYTES_MIN => scopes,
+        _ => return false,
+    };
+    read_scopes(scopes, 0)
+        .is_ok_and(|(scopes, namespaces)| scopes != Scopes::ALL || namespaces.is_some())
 }
 
 fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
@@ -251,6 +264,7 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     Ok(ApiToken {
         token: token.to_owned(),
         is_plain: fields.len() == 1,
+        may_be_wrapped: false,
         principal: Arc::new(Principal {
             name,
             scopes,
