@@ -112,8 +112,7 @@ pub(super) enum Material {
 }
 
 impl Material {
-    /// Identifies the key on every node, whatever its `kid` and its file format.
-    pub(super) fn fingerprint(&self) -> u64 {
+    fn fingerprint(&self) -> u64 {
         let (Self::Secret(bytes) | Self::Rsa { n: bytes, .. } | Self::Point(_, bytes)) = self;
         let hash = digest(&SHA256, bytes);
         u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
@@ -175,6 +174,8 @@ pub(super) struct Key {
     pub(super) id: Option<String>,
     /// The only algorithm that the key may be used with, if its owner named one.
     pub(super) algorithm: Option<Algorithm>,
+    /// Identifies the key on every node, whatever its `kid` and its file format.
+    pub(super) fingerprint: u64,
     pub(super) material: Material,
 }
 
@@ -183,6 +184,7 @@ impl From<Material> for Key {
         Self {
             id: None,
             algorithm: None,
+            fingerprint: material.fingerprint(),
             material,
         }
     }

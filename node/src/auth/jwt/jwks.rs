@@ -64,7 +64,7 @@ pub(super) fn key(entry: &Value) -> Result<Key, &'static str> {
     Ok(Key {
         id: metadata.kid,
         algorithm: algorithm.transpose()?,
-        material,
+        ..material.into()
     })
 }
 

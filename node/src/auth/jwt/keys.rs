@@ -118,9 +118,7 @@ impl Keys {
 
     /// Whether a key has this fingerprint.
     pub(crate) fn contains(&self, fingerprint: u64) -> bool {
-        self.all
-            .iter()
-            .any(|key| key.material.fingerprint() == fingerprint)
+        self.all.iter().any(|key| key.fingerprint == fingerprint)
     }
 
     /// Whether a key has this `kid`.

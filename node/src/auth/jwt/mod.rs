@@ -233,8 +233,7 @@ impl<'a> UnverifiedToken<'a> {
         if let Ok(signature) = BASE64_URL_SAFE_NO_PAD.decode(self.signature)
             && let Some(key) =
                 candidates.find(|key| key.material.verifies(self.algorithm, message, &signature))
-            && let Some(verified) =
-                VerifiedToken::read(self.claims.clone(), key.material.fingerprint())
+            && let Some(verified) = VerifiedToken::read(self.claims.clone(), key.fingerprint)
         {
             return SignatureCheck::Valid(verified);
         }
