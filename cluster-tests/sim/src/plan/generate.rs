@@ -15,9 +15,9 @@ use super::{
 pub(crate) fn generate(seed: u64) -> Plan {
     match seed % 8 {
         3 | 7 => generate_scarce(seed),
-        5 => add_fences(add_long_retention(add_upgrade(generate_ample(seed)))),
+        5 => add_fences(generate_ordinary(seed)),
         6 => generate_damaged(seed),
-        _ => add_long_retention(add_upgrade(generate_ample(seed))),
+        _ => generate_ordinary(seed),
     }
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn generate_damaged(seed: u64) -> Plan {
         AddNode, ChangeSettings, Drain, MoveNode, Snapshot, StartGateway, StopGateway,
         TransferLeader, Upgrade,
     };
-    let mut plan = add_long_retention(add_upgrade(generate_ample(seed)));
+    let mut plan = generate_ordinary(seed);
     let rng = &mut StdRng::seed_from_u64(seed ^ 0x666c_6970);
     plan.setup.founders = plan.setup.founders.max(3);
     // The other operations remove copies, so the damaged one could be the last.
@@ -99,6 +99,10 @@ fn generate_ample(seed: u64) -> Plan {
         setup,
         steps,
     }
+}
+
+fn generate_ordinary(seed: u64) -> Plan {
+    add_long_retention(add_upgrade(generate_ample(seed)))
 }
 
 /// Upgrades most clusters that start at an earlier level. The others hold their level.
