@@ -98,15 +98,15 @@ export class Connection {
     });
   }
 
-  /** Whether the connection works and belongs to the user who is signed in now. `failed` gets each failure of `getToken`. */
+  /** Whether the connection works and belongs to the user who is signed in now. `failed` gets a failure of `getToken`. */
   async hasCurrentUser(failed: Report): Promise<boolean> {
     try {
-      if (this.#claim !== undefined) {
-        const token = await fetchToken(this.options, this.scope, failed);
+      const token = this.#claim === undefined ? null : await this.#tryToken(failed);
+      if (token !== null) {
         if (this.#claimOf(token) !== this.#claim) return false;
         if (haveSameClaims(token, this.token)) return true;
       }
-      // Only a connect shows the user of a cookie, or what changed claims allow.
+      // Only a connect shows the user of a cookie, or what changed claims allow. It also holds back events while `getToken` fails.
       // It would leave the outcome of an unfinished call unknown.
       for (const write of this.writes) await new Promise((resolve) => write.onEnd(resolve));
       this.#isRechecking = true;
@@ -119,6 +119,16 @@ export class Connection {
     } finally {
       this.#isRechecking = false;
     }
+  }
+
+  /** Calls `getToken` once. Returns `null` after a failure. */
+  #tryToken(failed: Report): Promise<Token | undefined | null> {
+    const attempt = new Scope(this.scope);
+    const stop: Report = (error) => {
+      failed(error);
+      attempt.end();
+    };
+    return fetchToken(this.options, attempt, stop).catch(() => null).finally(attempt.end);
   }
 
   #claimOf(token: Token | undefined): unknown {

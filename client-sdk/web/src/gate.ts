@@ -16,6 +16,8 @@ interface Use {
   scope: Scope;
   start: (parts: Parts) => void;
   isWrite: boolean;
+  /** The latest user who was known at the call. */
+  user: Connection["user"];
   /** Whether an attempt to identify the user has failed since the call. */
   isDelayed?: boolean;
 }
@@ -29,7 +31,9 @@ interface Use {
 export class Gate {
   #parts?: Parts;
   /** It exists from `close` until the last check. */
-  #signOut?: { deadline: number; user: Connection["user"] };
+  #signOut?: { deadline: number };
+  /** The latest known user of the parts that were discarded. */
+  #previousUser: Connection["user"];
   /** It exists while uses wait for a check. */
   #checking?: Scope;
   #checkedAt = 0;
@@ -39,6 +43,11 @@ export class Gate {
 
   constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, readonly setState: (state: ConnectionState) => void) {}
 
+  /** Whether the session may still be the previous user's. */
+  get isProvisional(): boolean {
+    return !!this.#signOut;
+  }
+
   /** Calls `start` unless the scope ends first. Uses start in the order of their calls. A rejection ends the scope. */
   enter(scope: Scope, start: Use["start"], { isWrite = false } = {}): void {
     if (!this.#parts && !this.#checking && this.#isSignOutOver()) this.#signOut = undefined;
@@ -46,7 +55,7 @@ export class Gate {
     if (isWrite && this.#waiting.size >= PENDING_PUBLISHES_MAX) {
       return scope.end(new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} requests are already pending`));
     }
-    scope.add(this.#waiting, { scope, start, isWrite });
+    scope.add(this.#waiting, { scope, start, isWrite, user: this.#latestUser() });
     this.#startChecking();
   }
 
@@ -61,7 +70,7 @@ export class Gate {
 
   close(): void {
     const waiting = [...this.#waiting];
-    this.#signOut = { deadline: performance.now() + SIGN_OUT_MS, user: this.#parts?.connection.user };
+    this.#signOut = { deadline: performance.now() + SIGN_OUT_MS };
     this.#checking?.end();
     this.#checking = undefined;
     this.#isCheckDue = false;
@@ -71,6 +80,11 @@ export class Gate {
 
   #isSignOutOver(): boolean {
     return performance.now() >= (this.#signOut?.deadline ?? 0);
+  }
+
+  #latestUser(): Connection["user"] {
+    const user = this.#parts?.connection.user;
+    return user === undefined ? this.#previousUser : user;
   }
 
   #startChecking(): void {
@@ -125,10 +139,10 @@ export class Gate {
     return parts;
   }
 
-  #start({ scope, start, isWrite, isDelayed }: Use, parts: Parts): void {
+  #start({ scope, start, isWrite, user, isDelayed }: Use, parts: Parts): void {
     const { connection } = parts;
     // The previous user may have made this call, and the next one may have signed in during the retries.
-    if (isWrite && isDelayed && !connection.scope.reason && connection.user !== this.#signOut?.user) {
+    if (isWrite && isDelayed && !connection.scope.reason && connection.user !== user) {
       return scope.end(new RoomcastError("user_changed", "the user may have changed since the call"));
     }
     try {
@@ -151,6 +165,7 @@ export class Gate {
 
   #discard(reason: RoomcastError): void {
     const parts = this.#parts;
+    this.#previousUser = this.#latestUser();
     this.#parts = undefined;
     parts?.scope.end(reason);
     this.setState(IDLE);

@@ -1,4 +1,4 @@
-import { checkCount, type Report, type RoomcastError } from "./errors.js";
+import { checkCount, hasCode, type Report, type RoomcastError } from "./errors.js";
 import { openFeed } from "./feed.js";
 import type { Gate } from "./gate.js";
 import type { Memberships } from "./membership.js";
@@ -22,6 +22,7 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
   const update = (fields: Partial<RoomState>) => set({ ...store.get(), ...fields });
   let started: Promise<void> | undefined;
   let loadOlder: RoomStore["loadOlder"] | undefined;
+  let isProvisional = false;
 
   function start(listening: Scope): void {
     const scope = new Scope(listening);
@@ -30,6 +31,7 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
     scope.onEnd((error) => listening.reason ?? set({ ...EMPTY_ROOM, error }));
     started = scope.wait((resolve) => gate.enter(scope, (parts) => {
       scope.onEnd(parts.scope.onEnd(scope.end));
+      isProvisional = gate.isProvisional;
       load(parts.memberships, scope);
       resolve();
     })).catch(ignore);
@@ -85,7 +87,9 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
     feed.scope.onEnd((error) => {
       if (scope.reason) return;
       scope.end();
-      update({ error, ready: false, hasOlder: false, loadingOlder: false });
+      // The events may belong to the organization that the user has signed out of.
+      if (isProvisional && hasCode(error, "forbidden")) set({ ...EMPTY_ROOM, error });
+      else update({ error, ready: false, hasOlder: false, loadingOlder: false });
     });
     feed.ready.then(() => {
       isReady = true;

@@ -9,7 +9,7 @@ const { cluster, user, fill, history, hasMembers } = await startFixture({ policy
 const ignore = () => {};
 
 /** Creates a client whose first user is signed in. Only that user may read the room `secret`. */
-async function page(t, credentials, options) {
+async function page(t, credentials, { connects = true, ...options } = {}) {
   const [first, second, extraHeaders] = [unique("first"), unique("second"), {}];
   const login = { isDown: false };
   const signIn = (sub, team = sub) => {
@@ -20,7 +20,7 @@ async function page(t, credentials, options) {
   signIn(first);
   const own = credentials === "cookie" ? { getToken: undefined, socket: { extraHeaders } } : { getToken };
   const tab = await user(t, { ...own, ...options });
-  await tab.connect();
+  if (connects) await tab.connect();
   return { ...tab, first, second, secret: `team:${first}`, signIn, login };
 }
 
@@ -91,7 +91,7 @@ for (const credentials of ["token", "cookie"]) {
         const list = await watch(tab.client.room(tab.secret, { last: 1 }));
         tab.signIn(...next(tab));
         await becomes(() => list.get().error?.code, change === "user" ? "user_changed" : "forbidden");
-        assert.deepEqual(dataOf(list.get()), change === "user" ? [] : [1]);
+        assert.deepEqual(list.get().events, []);
       });
     }
 
@@ -111,6 +111,23 @@ for (const credentials of ["token", "cookie"]) {
       await Promise.all(writes);
       await client.publish(room, "n", 2);
       assert.deepEqual([await history(room), tab.sent("status"), codesOf(tab).at(-1)], [[2], [], "user_changed"]);
+    });
+
+    it("the same user's writes wait for a check that needs retries, even if close preceded the first connect", async (t) => {
+      const [{ client, login, proxy, wire }, room] = [await page(t, credentials, { connects: false }), unique()];
+      client.connect();
+      client.close();
+      await follow(client, room);
+      const { connections } = wire;
+      login.isDown = proxy.isOffline = true;
+      const published = client.publish(room, "n", 1);
+      client.setStatus("here");
+      await until(() => client.state.get().error && (credentials === "token" || wire.connections > connections));
+      login.isDown = proxy.isOffline = false;
+      await published;
+      const presence = await watch(client.presence(room));
+      await becomes(() => presence.get().users[0]?.status, "here");
+      assert.deepEqual(await history(room), [1]);
     });
 
     it("the same user keeps one session, and its events keep their order", async (t) => {
@@ -156,17 +173,19 @@ concurrently("close", () => {
     assert.deepEqual([list.get().events, list.get().error.code, errors], [[], "user_changed", []]);
   });
 
-  it("repeats a check without a use until getToken succeeds", async (t) => {
-    const tab = await page(t, "token");
-    tab.client.close();
-    const list = await watch(tab.client.room(tab.secret));
-    tab.login.isDown = true;
-    await until(() => codesOf(tab).includes("callback_failed"));
-    tab.signIn(tab.second);
-    tab.login.isDown = false;
-    await tab.reaches("idle");
-    assert.equal(list.get().error.code, "user_changed");
-  });
+  for (const next of ["first", "second"]) {
+    it(`holds back events while getToken fails, until the ${next} user signs in`, async (t) => {
+      const tab = await page(t, "token");
+      tab.client.close();
+      const { log, errors } = await follow(tab.client, tab.secret);
+      tab.login.isDown = true;
+      await tab.reaches("reconnecting");
+      await fill(tab.secret, [1]);
+      tab.signIn(tab[next]);
+      tab.login.isDown = false;
+      await becomes(() => [log, codesOf({ errors })], next === "first" ? [[1], []] : [[], ["user_changed"]]);
+    });
+  }
 
   it("keeps the users' stored positions apart", async (t) => {
     const [{ client, signIn, second }, room] = [await page(t, "token", { storage: memoryStorage() }), unique()];
