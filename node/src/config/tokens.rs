@@ -226,17 +226,18 @@ impl ApiTokens {
     }
 }
 
-/// Whether a line has a name and limited scopes or namespaces. It may be commented out, because an
-/// operator who revokes a wrapped token can overlook its second half.
+/// Whether a line has limited scopes or namespaces. It may be commented out, because an operator
+/// who revokes a wrapped token can overlook its second half.
 fn limits_access(line: &str) -> bool {
-    let rule = line.trim_start_matches(|first: char| !first.is_alphanumeric());
-    let scopes = match rule.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, scopes] => scopes,
-        [_, scopes, token] if token.len() >= TOKEN_BYTES_MIN => scopes,
-        _ => return false,
-    };
-    read_scopes(scopes, 0)
-        .is_ok_and(|(scopes, namespaces)| scopes != Scopes::ALL || namespaces.is_some())
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let is_token = |word: &&str| word.len() >= TOKEN_BYTES_MIN;
+    words.iter().enumerate().skip(1).any(|(at, word)| {
+        // In a sentence, `read` is an ordinary word.
+        let is_rule = word.contains(',') || words.get(at + 1).is_none_or(is_token);
+        is_rule
+            && read_scopes(word, 0)
+                .is_ok_and(|(scopes, namespaces)| scopes != Scopes::ALL || namespaces.is_some())
+    })
 }
 
 fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {

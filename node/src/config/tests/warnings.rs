@@ -155,6 +155,8 @@ fn strict_rejects_only_the_token_lines_that_can_be_guessed() {
         ("# acme read HEX\n0HEX", Warns),
         ("// acme all,/org-acme HEX\n0HEX", Warns),
         ("#acme read,/org-acme\nHEX", Warns),
+        ("# revoked: acme read,/org-acme \\\nHEX", Warns),
+        ("# acme read,/org-acme  # left in May\nHEX", Warns),
         ("# acme all HEX\n0HEX", Accepts),
         ("# services read this\nHEX", Accepts),
         ("acme read HEX\n\n0HEX", Accepts),
