@@ -121,6 +121,27 @@ async fn start(folder: &Path) -> (Cluster, PathBuf) {
 }
 
 #[tokio::test]
+async fn the_problems_have_the_warnings_of_a_reloaded_token_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let (cluster, tokens) = start(folder.path()).await;
+    let api = cluster.addrs[0].api;
+    let wrapped = format!("{TOKENS}# acme read,/org-acme\nacme-0123456789abcdef\n");
+    for (text, is_expected) in [(wrapped.as_str(), true), (TOKENS, false)] {
+        std::fs::write(&tokens, text).unwrap();
+        let is_shown = async || {
+            let (_, problems) = ask(api, "GET /v1/problems", "viewer", "").await;
+            problems.contains("gives all scopes to line 6")
+        };
+        let reloaded = async {
+            while is_shown().await != is_expected {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(SOON, reloaded).await.expect(text);
+    }
+}
+
+#[tokio::test]
 async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
     let folder = tempfile::tempdir().unwrap();
     let (cluster, tokens) = start(folder.path()).await;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::config::{ConfigErrors, NodeConfig, Permissions, Warning};
+use crate::config::{ApiTokens, ConfigErrors, NodeConfig, Permissions, Warning};
 use crate::diagnostics::Diagnostics;
 
 /// A generated policy can repeat one mistake in every line. `roomcast config check` lists them all.
-pub(super) const WARNINGS_MAX: usize = 20;
+const WARNINGS_MAX: usize = 20;
 
 /// Keeps the server log and the diagnostics up to date across reloads.
 pub(super) struct ConfigReport {
@@ -38,6 +38,15 @@ impl ConfigReport {
         self.publish(&in_effect.0, policy);
     }
 
+    pub(super) fn api_tokens_reloaded(&self, tokens: &ApiTokens) {
+        let (config, policy) = &mut *self.in_effect.lock();
+        let before = config.warnings(policy);
+        config.api.tokens = Some(tokens.clone());
+        if config.warnings(policy) != before {
+            self.publish(config, policy);
+        }
+    }
+
     /// Accepts a reloaded configuration, of which only the cluster settings take effect.
     ///
     /// # Errors
@@ -45,12 +54,14 @@ impl ConfigReport {
     pub(super) fn accept_reload(&self, new: &NodeConfig) -> Result<(), ConfigErrors> {
         let mut in_effect = self.in_effect.lock();
         let (config, policy) = &mut *in_effect;
-        let next = NodeConfig {
+        let mut checked = NodeConfig {
             cluster: new.cluster.clone(),
             ..config.clone()
         };
-        next.enforce_strict(policy)?;
-        *config = next;
+        // A reloaded token file is in effect despite its mistakes, so they block no other change.
+        checked.api.tokens = None;
+        checked.enforce_strict(policy)?;
+        config.cluster = checked.cluster;
         self.publish(config, policy);
         Ok(())
     }

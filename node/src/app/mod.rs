@@ -136,7 +136,7 @@ fn serve_api(
     let tasks = tasks.child();
     let looking = Arc::clone(&node.diagnostics).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
-    let auth = api_port::auth(config, &tasks)?.with_memory(&node.memory);
+    let auth = api_port::auth(config, node, &tasks)?.with_memory(&node.memory);
     let router = api_port::services(node).with_auth(auth.clone());
     let listener = ApiListener::new(listener, http::CONNECTIONS_MAX);
     let listener = listener.secured(node.tls.api_port.clone());

@@ -8,36 +8,23 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::shutdown::Tasks;
 use tokio::sync::watch;
 
-use super::config_report::WARNINGS_MAX;
-use crate::config::{self, ApiOpen, ApiTokens, NodeConfig, Warning, WebhookSecret};
+use crate::config::{self, ApiTokens, NodeConfig, WebhookSecret};
 
-/// Watches the API port's tokens.
+/// Watches the API port's tokens. `report` gets each valid version of the file, with all its lines.
 pub(super) fn of_api(
     tokens: &ApiTokens,
-    endpoints: ApiOpen,
     is_strict: bool,
     tasks: &Tasks,
+    report: impl Fn(&ApiTokens) + Send + Sync + 'static,
 ) -> io::Result<watch::Receiver<ApiTokens>> {
     let Some(file) = tokens.file().map(str::to_owned) else {
         return Ok(watch::channel(tokens.clone()).1);
     };
     let read = {
         let file = file.clone();
-        let warnings = move |tokens: &ApiTokens| {
-            let mut all: Vec<_> = tokens.warnings().collect();
-            all.extend(Warning::of_api(tokens, endpoints));
-            all.sort_by_key(|warning| !warning.is_strict_error());
-            all.truncate(WARNINGS_MAX);
-            all
-        };
-        let logged_at_start = warnings(tokens);
         move || -> Result<ApiTokens, String> {
             let tokens = ApiTokens::reload(&file).map_err(|(wrong, _)| wrong)?;
-            for warning in warnings(&tokens) {
-                if !logged_at_start.contains(&warning) {
-                    warning.log();
-                }
-            }
+            report(&tokens);
             // Even `strict` accepts the rest of the file, because it may also withdraw a token.
             Ok(match is_strict {
                 true => tokens.without_strict_errors(),
@@ -121,8 +108,10 @@ mod tests {
             let tokens = ApiTokens::read(file.path().to_str().unwrap()).unwrap();
             std::fs::write(&file, format!("a read {guessable}\nb read,/{{b}} {new}")).unwrap();
             let tasks = Tasks::new();
-            let tokens =
-                of_api(&tokens, NodeConfig::defaults().api.open, is_strict, &tasks).unwrap();
+            let (report, reports) = std::sync::mpsc::channel();
+            let count = move |all: &ApiTokens| report.send(all.warnings().count()).unwrap();
+            let tokens = of_api(&tokens, is_strict, &tasks, count).unwrap();
+            assert_eq!(reports.try_recv(), Ok(2), "an ignored line is reported too");
             let tokens = tokens.borrow();
             assert_eq!(tokens.principal(old), None);
             assert_eq!(tokens.principal(guessable).is_none(), is_strict);
