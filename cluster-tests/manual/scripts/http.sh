@@ -81,9 +81,9 @@ eventually grep -q 'node 3 .*exited' dev.log
 ### status-and-admin-routes
 await_text '"namespace":{"name":"/chat","group":'
 grep -P '"hash":"[0-9a-f]{32}"' "$OUTPUT"
-stop_dev
 
 ### tokens
+stop_dev
 dev --nodes 1 --data-dir one --api-token-file tokens
 await_ready 3001
 test "$(curl -s -o /dev/null -w '%{http_code}' $api/v1/rooms)" = 401
