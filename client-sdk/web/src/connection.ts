@@ -2,7 +2,7 @@ import { guard, hasCode, type Report, RoomcastError } from "./errors.js";
 import { Link, SILENT } from "./link.js";
 import { request } from "./request.js";
 import { backoff, CLOSED, ignore, Scope } from "./scope.js";
-import { fetchToken, haveSameClaims, retryStale, type Token } from "./tokens.js";
+import { fetchToken, haveSameClaims, retryStale, type Token, tryToken } from "./tokens.js";
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
 import { type Entry, type Session, snapshot, toEvent } from "./wire.js";
 
@@ -101,7 +101,7 @@ export class Connection {
   /** Whether the connection works and belongs to the user who is signed in now. `failed` gets a failure of `getToken`. */
   async hasCurrentUser(failed: Report): Promise<boolean> {
     try {
-      const token = this.#claim === undefined ? null : await this.#tryToken(failed);
+      const token = this.#claim === undefined ? null : await tryToken(this.options, this.scope, failed);
       if (token !== null) {
         if (this.#claimOf(token) !== this.#claim) return false;
         if (haveSameClaims(token, this.token)) return true;
@@ -119,16 +119,6 @@ export class Connection {
     } finally {
       this.#isRechecking = false;
     }
-  }
-
-  /** Calls `getToken` once. Returns `null` after a failure. */
-  #tryToken(failed: Report): Promise<Token | undefined | null> {
-    const attempt = new Scope(this.scope);
-    const stop: Report = (error) => {
-      failed(error);
-      attempt.end();
-    };
-    return fetchToken(this.options, attempt, stop).catch(() => null).finally(attempt.end);
   }
 
   #claimOf(token: Token | undefined): unknown {

@@ -30,8 +30,8 @@ interface Use {
  */
 export class Gate {
   #parts?: Parts;
-  /** It exists from `close` until the last check. */
-  #signOut?: { deadline: number };
+  /** It is set from `close` until the last check. */
+  #signOutDeadline?: number;
   /** The latest known user of the parts that were discarded. */
   #previousUser: Connection["user"];
   /** It exists while uses wait for a check. */
@@ -45,13 +45,13 @@ export class Gate {
 
   /** Whether the session may still be the previous user's. */
   get isProvisional(): boolean {
-    return !!this.#signOut;
+    return this.#signOutDeadline !== undefined;
   }
 
   /** Calls `start` unless the scope ends first. Uses start in the order of their calls. A rejection ends the scope. */
   enter(scope: Scope, start: Use["start"], { isWrite = false } = {}): void {
-    if (!this.#parts && !this.#checking && this.#isSignOutOver()) this.#signOut = undefined;
-    if (!this.#signOut) return start(this.#parts ?? this.#open());
+    if (!this.#parts && !this.#checking && this.#isSignOutOver()) this.#signOutDeadline = undefined;
+    if (!this.isProvisional) return start(this.#parts ?? this.#open());
     if (isWrite && this.#waiting.size >= PENDING_PUBLISHES_MAX) {
       return scope.end(new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} requests are already pending`));
     }
@@ -62,7 +62,7 @@ export class Gate {
   /** Like `enter`, but drops the signal without a connection or during a check. */
   signal(send: Use["start"]): void {
     if (!this.#parts || this.#checking) return;
-    if (!this.#signOut || !this.#parts.connection.link || performance.now() - this.#checkedAt < SIGNAL_CHECK_MS) return send(this.#parts);
+    if (!this.isProvisional || !this.#parts.connection.link || performance.now() - this.#checkedAt < SIGNAL_CHECK_MS) return send(this.#parts);
     const scope = new Scope(this.#parts.scope);
     scope.after(SIGNAL_CHECK_MS, scope.end);
     this.enter(scope, send);
@@ -70,7 +70,7 @@ export class Gate {
 
   close(): void {
     const waiting = [...this.#waiting];
-    this.#signOut = { deadline: performance.now() + SIGN_OUT_MS };
+    this.#signOutDeadline = performance.now() + SIGN_OUT_MS;
     this.#checking?.end();
     this.#checking = undefined;
     this.#isCheckDue = false;
@@ -79,7 +79,7 @@ export class Gate {
   }
 
   #isSignOutOver(): boolean {
-    return performance.now() >= (this.#signOut?.deadline ?? 0);
+    return performance.now() >= (this.#signOutDeadline ?? 0);
   }
 
   #latestUser(): Connection["user"] {
@@ -96,7 +96,7 @@ export class Gate {
 
   async #admit(checking: Scope): Promise<void> {
     checking.check();
-    while (this.#waiting.size || (this.#isCheckDue && this.#signOut)) {
+    while (this.#waiting.size || (this.#isCheckDue && this.isProvisional)) {
       const uses = [...this.#waiting];
       const isLast = this.#isSignOutOver();
       this.#isCheckDue = false;
@@ -111,7 +111,7 @@ export class Gate {
         if (this.#waiting.delete(use)) this.#start(use, parts);
       }
       checking.check();
-      if (isLast) this.#signOut = undefined;
+      if (isLast) this.#signOutDeadline = undefined;
     }
     this.#checking = undefined;
   }
@@ -131,7 +131,7 @@ export class Gate {
     const parts = this.#open();
     await parts.connection.identified();
     const check = () => {
-      if (!this.#signOut) return;
+      if (!this.isProvisional) return;
       this.#isCheckDue = true;
       this.#startChecking();
     };

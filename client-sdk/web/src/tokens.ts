@@ -26,26 +26,33 @@ export function haveSameClaims(first: Token | undefined, second: Token | undefin
   return lasting(first) === lasting(second);
 }
 
+/** Calls `getToken` once. Reports a failure, and then returns `null`. */
+export async function tryToken({ getToken }: ClientOptions, scope: Scope, report: Report, room?: string): Promise<Token | undefined | null> {
+  const controller = new AbortController();
+  try {
+    return await scope.wait(async (resolve, call) => {
+      call.after(CALLBACK_TIMEOUT_MS, () => call.end(new RoomcastError("callback_failed", "getToken timed out")));
+      try {
+        const text = (await getToken?.({ room, signal: controller.signal }))?.trim();
+        resolve(text === undefined ? text : parse(text));
+      } catch (cause) {
+        call.end(callbackFailed("getToken", cause));
+      }
+    });
+  } catch (error) {
+    controller.abort();
+    scope.check();
+    report(error as RoomcastError);
+    return null;
+  }
+}
+
 /** Calls `getToken` until it returns a token or nothing. */
-export async function fetchToken({ getToken }: ClientOptions, scope: Scope, report: Report, room?: string): Promise<Token | undefined> {
+export async function fetchToken(options: ClientOptions, scope: Scope, report: Report, room?: string): Promise<Token | undefined> {
   for (let attempt = 0; ; attempt++) {
-    const controller = new AbortController();
-    try {
-      return await scope.wait(async (resolve, call) => {
-        call.after(CALLBACK_TIMEOUT_MS, () => call.end(new RoomcastError("callback_failed", "getToken timed out")));
-        try {
-          const text = (await getToken?.({ room, signal: controller.signal }))?.trim();
-          resolve(text === undefined ? text : parse(text));
-        } catch (cause) {
-          call.end(callbackFailed("getToken", cause));
-        }
-      });
-    } catch (error) {
-      controller.abort();
-      scope.check();
-      report(error as RoomcastError);
-      await scope.sleep(backoff(attempt));
-    }
+    const token = await tryToken(options, scope, report, room);
+    if (token !== null) return token;
+    await scope.sleep(backoff(attempt));
   }
 }
 
