@@ -134,7 +134,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
 
   /**
    * Ends the session, all subscriptions and all requests, and empties the stores. A later use connects again, possibly as another
-   * user. If that happens within ten seconds, further uses first check that the user is still the same.
+   * user. For at least ten seconds after that use, further uses first check that the user is still the same.
    */
   close(): void {
     this.#gate.close();

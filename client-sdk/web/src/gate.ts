@@ -5,19 +5,20 @@ import { PENDING_PUBLISHES_MAX } from "./publisher.js";
 import { CLOSED, ignore, Scope } from "./scope.js";
 import type { ClientOptions, ConnectionState } from "./types.js";
 
-/** The time after `close` for a page's clean-up and its sign-out request. A longer time would delay more uses. */
+/** The time for a page's clean-up and its sign-out request. A longer time would delay more uses. */
 const SIGN_OUT_MS = 10_000;
 /** When a session is checked without a use. Most sign-out requests have finished at the first check. */
 const IDLE_CHECKS_MS = [1000, 3000, SIGN_OUT_MS];
 /** Signals are too frequent for one check each, so they rely on a check of this age. */
 const SIGNAL_CHECK_MS = 1000;
 
+const isSignOutOver = (start: number) => performance.now() - start >= SIGN_OUT_MS;
+
 interface Use {
   scope: Scope;
   start: (parts: Parts) => void;
-  isWrite: boolean;
-  /** The latest user who was known at the call. */
-  user: Connection["user"];
+  /** A write that may be the previous user's has the latest user who was known at the call. */
+  author?: { user: Connection["user"] };
   /** Whether an attempt to identify the user has failed since the call. */
   isDelayed?: boolean;
 }
@@ -25,13 +26,16 @@ interface Use {
 /**
  * Gives each use of a client the parts of the user who is signed in.
  *
- * A use soon after `close` can be the previous user's clean-up, and can connect with that user's credentials. Such a session is
- * provisional: each use waits for a check of the user, and another user gets new parts. A use after `SIGN_OUT_MS` has the last check.
+ * A use after `close` can be the previous user's clean-up, and can connect with that user's credentials. Such a session is
+ * provisional: each use waits for a check of the user, and another user gets new parts. The checks end after a use has found the same
+ * user in a session that is older than `SIGN_OUT_MS`.
  */
 export class Gate {
   #parts?: Parts;
-  /** It is set from `close` until the last check. */
-  #signOutDeadline?: number;
+  #isProvisional = false;
+  #closedAt = 0;
+  /** When the user of the provisional session became known. */
+  #identifiedAt = 0;
   /** The latest known user of the parts that were discarded. */
   #previousUser: Connection["user"];
   /** It exists while uses wait for a check. */
@@ -45,17 +49,18 @@ export class Gate {
 
   /** Whether the session may still be the previous user's. */
   get isProvisional(): boolean {
-    return this.#signOutDeadline !== undefined;
+    return this.#isProvisional;
   }
 
   /** Calls `start` unless the scope ends first. Uses start in the order of their calls. A rejection ends the scope. */
   enter(scope: Scope, start: Use["start"], { isWrite = false } = {}): void {
-    if (!this.#parts && !this.#checking && this.#isSignOutOver()) this.#signOutDeadline = undefined;
     if (!this.isProvisional) return start(this.#parts ?? this.#open());
     if (isWrite && this.#waiting.size >= PENDING_PUBLISHES_MAX) {
       return scope.end(new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} requests are already pending`));
     }
-    scope.add(this.#waiting, { scope, start, isWrite, user: this.#latestUser() });
+    // Long after `close`, a write without a known user is more likely the next user's first one, which must survive retries.
+    const hasAuthor = isWrite && (!isSignOutOver(this.#closedAt) || this.#parts?.connection.user !== undefined);
+    scope.add(this.#waiting, { scope, start, ...(hasAuthor && { author: { user: this.#latestUser() } }) });
     this.#startChecking();
   }
 
@@ -70,16 +75,13 @@ export class Gate {
 
   close(): void {
     const waiting = [...this.#waiting];
-    this.#signOutDeadline = performance.now() + SIGN_OUT_MS;
+    this.#isProvisional = true;
+    this.#closedAt = performance.now();
     this.#checking?.end();
     this.#checking = undefined;
     this.#isCheckDue = false;
     this.#discard(CLOSED);
     for (const { scope } of waiting) scope.end();
-  }
-
-  #isSignOutOver(): boolean {
-    return performance.now() >= (this.#signOutDeadline ?? 0);
   }
 
   #latestUser(): Connection["user"] {
@@ -98,20 +100,21 @@ export class Gate {
     checking.check();
     while (this.#waiting.size || (this.#isCheckDue && this.isProvisional)) {
       const uses = [...this.#waiting];
-      const isLast = this.#isSignOutOver();
+      const isOld = isSignOutOver(this.#identifiedAt);
       this.#isCheckDue = false;
       this.#checkedAt = performance.now();
       await this.#discardOtherUser(checking);
       checking.check();
       // A check without a use opens no session, and is never the last one.
       if (!uses.length) continue;
+      const isLast = isOld && !!this.#parts;
       const parts = this.#parts ?? (await this.#openProvisional());
       for (const use of isLast ? this.#waiting : uses) {
         checking.check();
         if (this.#waiting.delete(use)) this.#start(use, parts);
       }
       checking.check();
-      if (isLast) this.#signOutDeadline = undefined;
+      if (isLast) this.#isProvisional = false;
     }
     this.#checking = undefined;
   }
@@ -130,6 +133,7 @@ export class Gate {
   async #openProvisional(): Promise<Parts> {
     const parts = this.#open();
     await parts.connection.identified();
+    this.#identifiedAt = performance.now();
     const check = () => {
       if (!this.isProvisional) return;
       this.#isCheckDue = true;
@@ -139,10 +143,10 @@ export class Gate {
     return parts;
   }
 
-  #start({ scope, start, isWrite, user, isDelayed }: Use, parts: Parts): void {
+  #start({ scope, start, author, isDelayed }: Use, parts: Parts): void {
     const { connection } = parts;
     // The previous user may have made this call, and the next one may have signed in during the retries.
-    if (isWrite && isDelayed && !connection.scope.reason && connection.user !== user) {
+    if (author && isDelayed && !connection.scope.reason && connection.user !== author.user) {
       return scope.end(new RoomcastError("user_changed", "the user may have changed since the call"));
     }
     try {

@@ -209,19 +209,58 @@ concurrently("close", () => {
 });
 
 serially("long after close", () => {
-  async function reopened(t) {
-    const tab = await page(t, "cookie");
-    tab.client.close();
-    await tab.connect();
+  /** Returns a function that advances the client's clock by an hour. */
+  function clock(t) {
     const now = performance.now.bind(performance);
-    t.mock.method(performance, "now", () => now() + 3_600_000);
-    tab.signIn(tab.second);
-    return tab;
+    let skipped = 0;
+    t.mock.method(performance, "now", () => now() + skipped);
+    return () => (skipped += 3_600_000);
   }
 
-  it("the first use has the last check", async (t) => {
-    const { client, second, wire } = await reopened(t);
+  async function reopened(t) {
+    const [tab, skipHour] = [await page(t, "cookie"), clock(t)];
+    tab.client.close();
+    await tab.connect();
+    skipHour();
+    tab.signIn(tab.second);
+    return { ...tab, skipHour };
+  }
+
+  for (const credentials of ["token", "cookie"]) {
+    for (const isSignedOut of [false, true]) {
+      it(`the next user inherits nothing from a clean-up ${isSignedOut ? "without" : "with"} the previous ${credentials}`, async (t) => {
+        const [{ client, signIn, second, secret, reaches }, skipHour] = [await page(t, credentials), clock(t)];
+        client.close();
+        skipHour();
+        if (isSignedOut) signIn(null);
+        client.setStatus(null);
+        await reaches("connected");
+        skipHour();
+        signIn(second);
+        await failsWith(client.call("history", secret), "forbidden");
+        assert.equal((await watch(client.presence(unique()))).get().users[0].identity, second);
+      });
+    }
+
+    it(`the next user's first write waits for a ${credentials} that needs retries`, async (t) => {
+      const [{ client, signIn, second, login, proxy }, skipHour, room] = [await page(t, credentials), clock(t), unique()];
+      client.close();
+      skipHour();
+      signIn(second);
+      login.isDown = proxy.isOffline = true;
+      const published = client.publish(room, "n", 1);
+      await until(() => client.state.get().error);
+      login.isDown = proxy.isOffline = false;
+      await published;
+      assert.deepEqual(await history(room), [1]);
+    });
+  }
+
+  it("the checks end after a use has found the same user in an old session", async (t) => {
+    const { client, second, wire, skipHour } = await reopened(t);
     assert.equal((await watch(client.presence(unique()))).get().users[0].identity, second);
+    skipHour();
+    await client.publish(unique(), "n");
     const { connections } = wire;
     await client.publish(unique(), "n");
     assert.equal(wire.connections, connections);
