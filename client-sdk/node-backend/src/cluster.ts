@@ -4,7 +4,7 @@ import { bridged, type BridgeOptions } from "./bridge.js";
 import { NamespaceAdapter } from "./cluster/adapter.js";
 import type { BacklogOptions } from "./cluster/backlog.js";
 import { Hub } from "./cluster/hub.js";
-import { defaultChannel } from "./cluster/records.js";
+import { channelOf } from "./cluster/records.js";
 import { Emitter } from "./emitter.js";
 import type { NodesOptions } from "./nodes.js";
 
@@ -32,8 +32,10 @@ export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOpti
  * - A starting server's clients wait until it has reached a node. In dynamic namespaces, this requires Socket.IO 4.8.
  * - Early versions of Socket.IO 4.7 do not close adapters in `io.close()`. Call `adapter.close()` for each namespace.
  */
-export function createAdapter(options: AdapterOptions): typeof Adapter {
-  const { channel = defaultChannel(options), heartbeatInterval = 5000, heartbeatTimeout = 10_000 } = options;
+export function createAdapter(options: AdapterOptions, ...redisOptions: never[]): typeof Adapter {
+  // The Redis adapters take their options last, and JavaScript accepts such a leftover argument.
+  const channel = channelOf(Object.assign({}, ...redisOptions, options) as object);
+  const { heartbeatInterval = 5000, heartbeatTimeout = 10_000 } = options;
   const settings = { ...options, channel, heartbeatInterval, heartbeatTimeout };
   const hubs = new WeakMap<Server, Hub>();
   const hubOf = (server: Server) => {

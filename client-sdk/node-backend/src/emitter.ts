@@ -1,7 +1,7 @@
 import { MessageType } from "socket.io-adapter";
 import { Backlog, type BacklogOptions } from "./cluster/backlog.js";
 import { naming, type Call } from "./cluster/caller.js";
-import { defaultChannel, type Message } from "./cluster/records.js";
+import { channelOf, type Message } from "./cluster/records.js";
 import { Relay } from "./cluster/relay.js";
 import { report, RoomcastError } from "./errors.js";
 import type { NodesOptions } from "./nodes.js";
@@ -39,7 +39,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   constructor(private readonly options: EmitterOptions, namespace = "/") {
     this.outbox = new Outbox(options);
     this.backlog = new Backlog(options, this.outbox.caller);
-    if (options.channel !== false) this.relay = new Relay(this.outbox, options.channel ?? defaultChannel(options), options);
+    if (options.channel !== false) this.relay = new Relay(this.outbox, channelOf(options), options);
     this.scope = { namespace: namespace || "/", target: { rooms: [], except: [] }, class: "LOGGED" };
   }
 

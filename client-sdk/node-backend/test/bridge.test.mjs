@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AdapterEmitter } from "../dist/esm/bridge.js";
-import { Emitter } from "../dist/esm/index.js";
+import { createAdapter, Emitter } from "../dist/esm/index.js";
 import { newChannel, RECOVERY, server, visitor } from "./adapters.mjs";
 import { application, nodes, ports, until } from "./world.mjs";
 
@@ -45,10 +45,13 @@ for (const hasServer of [true, false]) {
   });
 }
 
-for (const option of ["key", "channelPrefix", "streamName"]) {
-  test(`the Redis option \`${option}\` still keeps applications apart`, async (t) => {
+const REDIS_OPTIONS = [
+  ["key"], ["channelPrefix"], ["streamName"], ["streamName", { channelPrefix: "shared" }], ["key", { channel: "" }], ["key", { channel: null }],
+];
+for (const [option, others = {}] of REDIS_OPTIONS) {
+  test(`the Redis option \`${option}\` still keeps applications apart beside ${JSON.stringify(others)}`, async (t) => {
     const names = [newChannel(), newChannel()], clients = [];
-    for (const name of names) clients.push(await visitor(t, await server(t, { [option]: name })));
+    for (const name of names) clients.push(await visitor(t, await server(t, { ...others, [option]: name })));
     for (const [index, name] of names.entries()) {
       const emitter = new AdapterEmitter({ nodes, [option]: name });
       emitter.emit("news", index);
@@ -58,3 +61,11 @@ for (const option of ["key", "channelPrefix", "streamName"]) {
     assert.deepEqual(clients.map(({ values }) => values), [[0], [1]]);
   });
 }
+
+test("Redis options in a trailing argument still select the channel", async (t) => {
+  const key = newChannel(), emitter = new AdapterEmitter({ nodes, key });
+  const client = await visitor(t, await server(t, undefined, { adapter: createAdapter({ nodes }, { key }) }));
+  emitter.emit("news", 1);
+  await emitter.close();
+  await until(() => client.values.includes(1));
+});

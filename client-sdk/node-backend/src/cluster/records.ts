@@ -6,11 +6,12 @@ import { privateRoom } from "../rooms.js";
 const DEFAULT_CHANNEL = "/socket.io-adapter";
 const REDIS_DEFAULT_NAME = "socket.io";
 
-/** Returns the channel for options without one. Ignoring a name that is left from a Redis adapter would join separate applications. */
-export function defaultChannel(options: object): string {
-  const { key, channelPrefix, streamName } = options as Record<string, string | undefined>;
-  const name = [key, channelPrefix, streamName].find((value) => value && value !== REDIS_DEFAULT_NAME);
-  return name ? `${DEFAULT_CHANNEL}/${encodeURIComponent(name)}` : DEFAULT_CHANNEL;
+/** Returns the channel that the options select. Ignoring a name that is left from a Redis adapter would join separate applications. */
+export function channelOf(options: object): string {
+  const { channel, key, streamName, channelPrefix } = options as Record<string, string | undefined>;
+  // The Redis Streams adapter has both of the last two, and its stream carries the broadcasts.
+  const name = [key, streamName, channelPrefix].find((value) => value && value !== REDIS_DEFAULT_NAME);
+  return name && !channel ? `${DEFAULT_CHANNEL}/${encodeURIComponent(name)}` : (channel ?? DEFAULT_CHANNEL);
 }
 
 /** Records are published to rooms that no socket can join. Otherwise a client of the channel's namespace would get them. */
