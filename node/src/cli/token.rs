@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use roomcast_platform::clock::unix_time;
+use roomcast_proto::socketio::tree::Literal;
 use serde_json::{Map, Value, json};
 
 use crate::auth::jwt;
@@ -122,6 +123,7 @@ fn claims(args: &Args, now: Duration) -> Result<Map<String, Value>, TokenError> 
             let value = match flag {
                 CLAIM => text_or_list(value),
                 _ => serde_json::from_str(value)
+                    .map(|Literal(value)| value)
                     .map_err(|_| invalid_flag(flag, problem("is not valid JSON")))?,
             };
             claims.insert(name.to_owned(), value);
@@ -179,6 +181,7 @@ mod tests {
             "--claim=tags=one,",
             "--claim-json",
             r#"data={"name":"Ada"}"#,
+            r#"--claim-json=odd={"$serde_json::private::RawValue":"[1]"}"#,
         ])
         .unwrap();
         let proof = UnverifiedToken::read(&text)
@@ -193,6 +196,7 @@ mod tests {
         let expected = json!({
             "sub": "u42", "aud": "rooms", "teams": ["red", "blue"], "plan": "free", "tags": ["one"],
             "data": { "name": "Ada" }, "uid": "u42",
+            "odd": { "$serde_json::private::RawValue": "[1]" },
         });
         assert_eq!(Value::Object(claims), expected);
     }
