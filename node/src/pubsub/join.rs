@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use roomcast_proto::command::ReplayRequest;
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
 use super::authorizer::Authorizer;
@@ -21,8 +21,9 @@ use crate::spelling;
 #[derive(Deserialize, Default)]
 #[serde(default, deny_unknown_fields)]
 struct JoinOptions {
+    /// Any JSON is accepted without a policy. It stays text, because its tree could be huge.
     #[serde(deserialize_with = "spelling::optional")]
-    token: Option<Value>,
+    token: Option<Box<RawValue>>,
     /// `null` is read as an empty text, so that the acknowledgement still has `complete`.
     #[serde(deserialize_with = "null_as_empty")]
     after: Option<String>,
@@ -172,7 +173,7 @@ async fn authorize(
         .try_for_each(|room| request::check_not_private(socket, room))?;
     request::check_lengths(socket, rooms)?;
     let options: JoinOptions = request::options(event)?;
-    let (replay, token) = (options.replay()?, grants.and(options.token.as_ref()));
+    let (replay, token) = (options.replay()?, grants.and(options.token.as_deref()));
     let (operation, rights) = match token {
         Some(token) => Box::pin(with_room_token(socket, rooms, token)).await?,
         None => {
@@ -193,13 +194,13 @@ async fn authorize(
 async fn with_room_token(
     socket: &Socket,
     rooms: &[String],
-    token: &Value,
+    token: &RawValue,
 ) -> Result<(Operation, Rights), Refusal> {
-    match (rooms, token) {
+    match (rooms, String::deserialize(token)) {
         _ if !Authorizer::is_tracked(socket) => Err(Refusal::forbidden(
             "room tokens cannot be used in a namespace that a backend serves",
         )),
-        ([room], Value::String(token)) => socket.join_with_token(room.clone(), token).await,
+        ([room], Ok(token)) => socket.join_with_token(room.clone(), &token).await,
         ([_], _) => Err(Refusal::invalid("the room token is not a string")),
         _ => Err(Refusal::invalid(
             "a join with a room token must name exactly one room",

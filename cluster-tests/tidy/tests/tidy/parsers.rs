@@ -43,7 +43,7 @@ const REVIEWED: &[(&str, usize)] = &[
     ("node/src/socketio/socket/mod.rs", 1),
     // The application chooses the type, or has sent the body.
     ("node/src/api/http/json/object.rs", 2),
-    ("node/src/backend/webhook/message.rs", 2),
+    ("node/src/backend/webhook/message.rs", 5),
     ("node/src/backend/webhook/response.rs", 8),
     ("node/src/socketio/arguments/read.rs", 1),
     // Responses of other nodes and of identity providers.
@@ -74,7 +74,7 @@ fn parser_count(source: &Source) -> usize {
             && ["untagged", "flatten", "tag"]
                 .iter()
                 .any(|word| has_word(line, word));
-        let is_tree = has_word(line, "Value") && !previous.contains("deserialize_with");
+        let is_tree = has_word(line, "Value") && !previous.contains("tree::literal");
         let calls = line.replace("RawValue", "");
         let is_call = PARSERS.iter().any(|parser| calls.contains(parser));
         count += usize::from(is_call || is_derived && (is_buffered || is_tree));

@@ -37,6 +37,10 @@ async fn a_room_token_is_valid_only_for_its_user_room_and_namespace() {
             code
         );
     }
+    for token in [json!(7), json!(vec![json!({ "": 0 }); 10_000])] {
+        let join = json!(["join", "dm", { "token": token }]);
+        assert_eq!(ada.outcome(join).await, "invalid");
+    }
     let valid = room_token("ada", 3600, "", "dm", "publish");
     assert_eq!(ada.outcome(json!(["token", valid])).await, "token_invalid");
     let login = Client::connect(&guarded, &json!({ "token": valid })).await;
