@@ -11,8 +11,12 @@ from typing import Any
 
 from schemata import Switch, blame, make_switch, rewrite
 
-PACKAGES = {"roomcast-state": "node/state/src", "roomcast-raft": "node/raft/src"}
-MUTATED = ["node/state/src/**", "node/raft/src/{wal,storage,rules,safety}/**"]
+PACKAGES = {
+    "roomcast-state": "node/state/src",
+    "roomcast-wal": "node/wal/src",
+    "roomcast-raft": "node/raft/src",
+}
+MUTATED = ["node/state/src/**", "node/wal/src/**", "node/raft/src/{storage,rules,safety}/**"]
 # The tests of the state are CPU-bound.
 SETTINGS = ["profile.dev.package.roomcast-state.opt-level=2", "build.incremental=false"]
 

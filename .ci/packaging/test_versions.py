@@ -12,7 +12,7 @@ from support import ROOT, VERSION, attempt, run, scratch
 
 # Neither the user's configuration nor the variables of a Git hook may reach the temporary repositories.
 ENVIRONMENT = {"PATH": os.environ["PATH"], "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_NOSYSTEM": "1"}
-SEGMENT = "node/raft/src/wal/segment.rs"
+SEGMENT = "node/wal/src/segment.rs"
 # A file, a text in it and its replacement.
 CHANGES = [
     ("node/raft/src/storage/identity.rs", "const VERSION: u32 = ", "const VERSION: u32 = 1"),
@@ -89,7 +89,7 @@ class Guard(unittest.TestCase):
 
     def test_comments_tests_and_the_readme_may_change(self) -> None:
         self.replace(SEGMENT, "const VERSION", "// A comment.\nconst VERSION")
-        self.replace("node/raft/src/wal/segment_id.rs", "mod tests {", "mod tests {\n    fn new() {}")
+        self.replace("node/wal/src/segment_id.rs", "mod tests {", "mod tests {\n    fn new() {}")
         self.replace("proto/proto/command.proto", ";\n", "; // A comment.\n")
         self.replace("node/state/src/versions.rs", "pub const FEATURE", "fn new() {}\npub const FEATURE")
         self.replace("helm/README.md", "Roomcast", "roomcast")

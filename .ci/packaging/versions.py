@@ -30,10 +30,10 @@ VERSIONS = {
 # Of these files, all code counts, because an encoding can change while its format number stays.
 ENCODINGS = {
     "node/raft/src/storage/identity.rs": "the identity file",
-    "node/raft/src/wal/segment.rs": "the log segment",
-    "node/raft/src/wal/segment_id.rs": "the log segment",
-    "node/raft/src/wal/frame.rs": "the log segment",
-    "node/raft/src/wal/sync_marker.rs": "the log's sync marker",
+    "node/wal/src/segment.rs": "the log segment",
+    "node/wal/src/segment_id.rs": "the log segment",
+    "node/wal/src/frame.rs": "the log segment",
+    "node/wal/src/sync_marker.rs": "the log's sync marker",
     "node/raft/src/storage/snapshot.rs": "the snapshot",
     "node/state/src/group/snapshot.rs": "the snapshot",
     "node/state/src/encoding.rs": "the snapshot",

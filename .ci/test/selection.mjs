@@ -18,7 +18,8 @@ const SLOW = [
   /::fuzz_/,
   /^state properties::/,
   /^state thin::(a_thin_gateway_gets_exactly|a_query_gives|the_changed_rooms_include)/,
-  /^roomcast_raft (tests|rules::tests::(bootstrap|membership)|wal::tests::crashes)::/,
+  /^roomcast_raft (tests|rules::tests::(bootstrap|membership))::/,
+  /^roomcast_wal tests::crashes::/,
 ];
 /** The cluster tests of `make test`. They may need the npm packages of cluster-tests/interop, and nothing else. */
 export const MAIN_CLUSTER_TESTS = [
@@ -42,7 +43,7 @@ const PROMISES_PAGE = readFileSync(new URL("../../docs/internals/design.md", imp
 /** The tests that the design page names for its promises. `make test-ci` runs them however long they take. */
 export const PROMISE_TESTS = [...PROMISES_PAGE.matchAll(/^Tests: [^.]+/gm)].flatMap(([list]) => list.match(/\w+(?=`)/g) ?? []);
 /** The tests that reach the module `os` of roomcast-platform. */
-const PLATFORM_SUBJECTS = /^(os|process|wal::disk|storage|dev)::|^restart::sessions_/;
+const PLATFORM_SUBJECTS = /^(os|process|disk::real|storage|dev)::|^restart::sessions_/;
 
 /** @param {Test} test */
 export const startsCluster = (test) => ["cluster", "official_client"].includes(test.program);

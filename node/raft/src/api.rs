@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use roomcast_types::ids::{Entropy, GroupId, NodeId};
 use roomcast_types::limits::REGIONAL_ROUND_TRIP;
+use roomcast_wal::RECOVERY_ADVICE;
 
 use crate::peers::PeerAddress;
 
@@ -262,9 +263,6 @@ impl std::fmt::Debug for Config {
             .finish_non_exhaustive()
     }
 }
-
-/// Advice for an operator whose disk is lost or damaged.
-pub(crate) use crate::wal::RECOVERY_ADVICE;
 
 /// Why consensus did not start.
 #[derive(Debug, thiserror::Error)]

@@ -17,6 +17,7 @@ use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_wal::{Reclaimed, RetainedHistory, Space, Wal};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
 use tokio_util::sync::CancellationToken;
@@ -41,7 +42,6 @@ use crate::startup::{self, bootstrap};
 use crate::storage::identity::{self, Identity};
 use crate::storage::{small_files, space};
 use crate::ticker;
-use crate::wal::{Reclaimed, RetainedHistory, Space, Wal};
 
 /// How long a shutdown waits for unfinished writes. A hanging disk must not keep the process alive.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);

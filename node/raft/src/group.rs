@@ -19,6 +19,7 @@ use roomcast_platform::files::DirectoryWrites;
 use roomcast_platform::strand::Strand;
 use roomcast_platform::{edge, probe};
 use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_wal::{Space, Wal};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -42,7 +43,6 @@ use crate::storage::snapshot::{SnapshotFile, SnapshotStore};
 use crate::storage::state_machine::Machine;
 use crate::transfer::PartialSnapshot;
 use crate::types::{LogEntry, LogId, Proposal, StoredMembership, TypeConfig, Vote};
-use crate::wal::{Space, Wal};
 
 /// How often a snapshot request is repeated while an older snapshot is being built.
 const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);

@@ -10,6 +10,7 @@ use roomcast_platform::files::DirectoryWrites;
 use roomcast_platform::memory::Reservation;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_wal::{Record, Space, Wal};
 
 use crate::api::ReadError;
 use crate::consensus::{Consensus, Role};
@@ -21,7 +22,6 @@ use crate::settings::{
 };
 use crate::storage::log_store::to_record;
 use crate::types::{Content, LogEntry};
-use crate::wal::{Record, Space, Wal};
 
 /// The result of a backfill.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

@@ -25,7 +25,6 @@
 //! - `rules`: the pure decisions behind `startup`, `members` and `safety`.
 //! - `gateways`: replication to gateways.
 //! - `offline`: access to the data directory of a stopped node.
-//! - `wal`: the write-ahead log that all groups share.
 //! - `peers`: addresses of and connections to the other nodes.
 //! - `compat`: released items.
 //!
@@ -65,7 +64,6 @@ mod storage;
 mod ticker;
 mod transfer;
 mod types;
-mod wal;
 
 #[cfg(test)]
 mod tests;
@@ -79,6 +77,7 @@ pub use api::{
 pub use consensus::Consensus;
 pub use gateways::{StatusReports, gateway_id};
 pub use history::Backfilled;
+pub use roomcast_wal::{Part, RetainedHistory};
 pub use settings::ENTRY_BYTES_MAX;
 pub use storage::identity::stored_groups;
 
@@ -86,4 +85,3 @@ pub use crate::peers::{
     BackendStream, BackendsStream, MemberTls, Outside, PeerAddress, PeerContact, PeerHandler,
     ProposeStream, UpgradeStream, Waits,
 };
-pub use crate::wal::{Part, RetainedHistory};

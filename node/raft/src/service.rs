@@ -11,6 +11,7 @@ use roomcast_platform::edge::is_planted;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::NODE_ID_MAX;
+use roomcast_wal::Wal;
 use tonic::{Status, Streaming};
 
 use crate::convert::{
@@ -30,7 +31,6 @@ use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
 use crate::transfer::Incoming;
 use crate::types::TypeConfig;
-use crate::wal::Wal;
 
 fn in_doubt() -> Status {
     Status::unavailable("this node's disk may lack acknowledged entries")

@@ -1,7 +1,7 @@
 //! Checks that a node sends no response before what it promises is durable.
 //!
 //! The check reads the synced bytes of the disk with a parser of its own, so it trusts nothing that
-//! the node knows about its log. `node/raft/src/wal/frame.rs` describes the format.
+//! the node knows about its log. `node/wal/src/frame.rs` describes the format.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@ use super::surface::{Export, Surface};
 use super::{expect_none, root};
 
 /// The libraries of the workspace, with their folders.
-pub(super) const CRATES: [(&str, &str); 9] = [
+pub(super) const CRATES: [(&str, &str); 10] = [
     ("roomcast", "node"),
     ("roomcast_platform", "node/platform"),
     ("roomcast_client", "client-sdk"),
@@ -17,6 +17,7 @@ pub(super) const CRATES: [(&str, &str); 9] = [
     ("roomcast_proto", "proto"),
     ("roomcast_raft", "node/raft"),
     ("roomcast_state", "node/state"),
+    ("roomcast_wal", "node/wal"),
 ];
 
 /// The libraries that applications depend on.

@@ -12,7 +12,7 @@ const BASE: &str = "error,openraft=error,openraft::raft::api::management=off";
 const DEFAULT: &str = "info";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// The crates that log, or did so in a release. A directive may name one without a level.
-const CRATES: [&str; 15] = [
+const CRATES: [&str; 16] = [
     "h2",
     "hyper",
     "hyper_util",
@@ -24,6 +24,7 @@ const CRATES: [&str; 15] = [
     "roomcast_engine",
     "roomcast_platform",
     "roomcast_raft",
+    "roomcast_wal",
     "rustls",
     "tokio",
     "tonic",
@@ -148,7 +149,9 @@ mod tests {
                 "roomcast::socketio::client",
                 "roomcast::socketio::connection::client",
             ),
-            ("roomcast::wal", "roomcast_raft::wal::writer"),
+            ("roomcast::wal", "roomcast_wal::writer"),
+            ("roomcast_raft", "roomcast_wal::writer"),
+            ("roomcast_raft::wal::shortage", "roomcast_wal::ballast"),
             (
                 "roomcast::engine::polling",
                 "roomcast_engine::polling::sink",

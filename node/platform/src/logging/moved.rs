@@ -97,7 +97,7 @@ const AFTER_SECOND_RELEASE: &[(&str, &str)] = &[
     ("webhook", "roomcast::backend::webhook"),
 ];
 
-/// Moves after release 4845316: the old path, and today's path.
+/// Moves after release 4845316: the old path, and the path in 6f87ef0.
 const AFTER_THIRD_RELEASE: &[(&str, &str)] = &[
     ("roomcast::adapter", "roomcast_cluster"),
     ("roomcast::adapter::adapter", "roomcast_cluster::cluster"),
@@ -212,6 +212,9 @@ const AFTER_THIRD_RELEASE: &[(&str, &str)] = &[
     ),
 ];
 
+/// Moves after release 6f87ef0: the old path, and today's path.
+const AFTER_FOURTH_RELEASE: &[(&str, &str)] = &[("roomcast_raft::wal", "roomcast_wal")];
+
 /// Whether the main crate has or had a top-level module with this name.
 pub(super) fn is_module(name: &str) -> bool {
     let moves = AFTER_FIRST_RELEASE.iter().chain(AFTER_SECOND_RELEASE);
@@ -229,6 +232,7 @@ pub(super) fn with_current_paths(directives: &[&str]) -> Vec<String> {
         ("roomcast::", AFTER_FIRST_RELEASE),
         ("roomcast::", AFTER_SECOND_RELEASE),
         ("", AFTER_THIRD_RELEASE),
+        ("", AFTER_FOURTH_RELEASE),
     ] {
         let moved = all
             .iter()
@@ -280,12 +284,11 @@ mod tests {
             let module = folder.join("src").join(inner.replace("::", "/"));
             module.is_dir() || module.with_extension("rs").exists()
         };
-        for (_, path) in AFTER_SECOND_RELEASE {
-            let mut current = translate(path, "", AFTER_THIRD_RELEASE);
-            current.push(path.to_string());
+        for (_, path) in [AFTER_SECOND_RELEASE, AFTER_THIRD_RELEASE].concat() {
+            let current = with_current_paths(&[path]);
             assert!(current.iter().any(exists), "{path} has no current path");
         }
-        for (_, path) in AFTER_THIRD_RELEASE {
+        for (_, path) in AFTER_FOURTH_RELEASE {
             assert!(exists(&path.to_string()), "{path} does not exist");
         }
         for entry in std::fs::read_dir(node.join("src")).unwrap() {

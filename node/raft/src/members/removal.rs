@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use roomcast_platform::edge;
 use roomcast_proto::peer as pb;
+use roomcast_wal::{Wal, is_damage};
 use tokio::time::sleep;
 
 use crate::api::StartError;
@@ -21,7 +22,6 @@ use crate::storage::identity::snapshot_dir;
 use crate::storage::log_store::LogStore;
 use crate::storage::snapshot;
 use crate::types::{Content, LogId, RaftMembership};
-use crate::wal::{Wal, is_damage};
 
 /// A leader sends several heartbeats per second, so this is a long silence.
 const SILENT_AFTER: Duration = Duration::from_secs(2);

@@ -18,11 +18,10 @@ use crate::api::StartError;
 pub use crate::rules::bootstrap::canonical;
 pub use crate::startup::seeds::founders;
 use crate::storage::identity::Identity;
-use crate::wal;
 
 /// The options for opening a log offline: no disk reserve and no cache.
-fn log_options(identity: &Identity) -> wal::Options {
-    wal::Options {
+fn log_options(identity: &Identity) -> roomcast_wal::Options {
+    roomcast_wal::Options {
         groups: identity.groups,
         owner: identity.log_owner(),
         reserve_bytes: 0,

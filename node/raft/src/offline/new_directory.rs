@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_platform::files::SmallFiles;
 use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_wal::{EntryId, Record, SavedVote, Wal};
 
 use super::{OfflineError, log_options};
 use crate::api::StartError;
@@ -28,7 +29,6 @@ use crate::storage::snapshot::SnapshotStore;
 use crate::types::{
     Content, LogEntry, PeerNode, RaftMembership, SnapshotMeta, StoredMembership, log_id,
 };
-use crate::wal::{EntryId, Record, SavedVote, Wal};
 
 /// The term of all entries that the new cluster starts with.
 const TERM: u64 = 1;

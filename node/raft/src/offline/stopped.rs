@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_wal::Wal;
 
 use super::{OfflineError, log_options};
 use crate::api::StartError;
@@ -17,7 +18,6 @@ use crate::storage::identity::{self, Identity, Stage, log_dir, snapshot_dir};
 use crate::storage::log_store::{LogStore, missing};
 use crate::storage::snapshot;
 use crate::types::Content;
-use crate::wal::{self, Wal};
 
 /// A read-only view of a stopped node's data directory.
 #[allow(missing_debug_implementations, reason = "it holds open files")]
@@ -48,7 +48,7 @@ impl StoppedNode {
         let identity = identity.ok_or_else(|| OfflineError::NoData(dir.to_owned()))?;
         let lock = Arc::new(identity::lock(dir)?);
         let log_dir = log_dir(dir);
-        if wal::is_empty(&log_dir) {
+        if roomcast_wal::is_empty(&log_dir) {
             return Err(StartError::LogMissing(log_dir).into());
         }
         let options = log_options(&identity);

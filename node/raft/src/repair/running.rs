@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use roomcast_platform::{edge, metrics, probe};
 use roomcast_types::limits::{VERIFY_BYTES_PER_SECOND, VERIFY_PAUSE};
+use roomcast_wal::{VerifyCursor, Wal};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +21,6 @@ use crate::settings::SUBSTITUTE_WAIT;
 use crate::storage::blocking::blocking;
 use crate::storage::group_files::GroupFiles;
 use crate::storage::small_files;
-use crate::wal::{VerifyCursor, Wal};
 
 /// The verification reads this much at a time.
 const STEP_BYTES: u32 = 1024 * 1024;

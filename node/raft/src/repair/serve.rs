@@ -6,6 +6,7 @@ use futures_util::{StreamExt, stream};
 use roomcast_platform::metrics;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::GroupId;
+use roomcast_wal::EntryId;
 use tonic::Status;
 
 use crate::convert::{check_counter, entry_to_wire, snapshot_meta_to_wire};
@@ -15,7 +16,6 @@ use crate::settings::SNAPSHOT_CHUNK_BYTES;
 use crate::storage::blocking::blocking;
 use crate::storage::group_files::GroupFiles;
 use crate::storage::log_store::from_log_id;
-use crate::wal::EntryId;
 
 fn files(local: &LocalNode, id: GroupId) -> Result<&GroupFiles, Status> {
     let files = local.group_files.get();

@@ -25,6 +25,7 @@ use roomcast_platform::probe;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_types::limits::NODE_ID_MAX;
+use roomcast_wal::{RECOVERY_ADVICE, Wal};
 use tokio::time::Instant;
 
 use super::source::{Copied, Source};
@@ -41,7 +42,6 @@ use crate::storage::group_files::GroupFiles;
 use crate::storage::log_store::{from_log_id, to_log_id};
 use crate::storage::snapshot::SnapshotFile;
 use crate::types::{LeaderId, NO_NODE, Vote};
-use crate::wal::{RECOVERY_ADVICE, Wal};
 
 /// All members must lack an entry for this long, because their own repairs can change that.
 const CONFIRMATION: Duration = Duration::from_secs(3);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use openraft::raft::VoteRequest;
 use roomcast_platform::edge::is_planted;
+use roomcast_wal::Wal;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +24,6 @@ use crate::rules::rejoin::{self, Disk, Needs, SoleVoter};
 use crate::safety::barrier::VoteBarrier;
 use crate::safety::other_cluster;
 use crate::types::{LeaderId, LogId, NO_NODE, Vote, log_id};
-use crate::wal::Wal;
 
 /// How often the disk generation is incremented and sent to the peers.
 const ADVANCE_EVERY: Duration = Duration::from_secs(60);

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use openraft::errors::RaftError;
 use roomcast_platform::files::SmallFiles;
 use roomcast_types::ids::NodeId;
+use roomcast_wal::Wal;
 
 use crate::api::{Config, StartError};
 use crate::group::Group;
@@ -25,7 +26,6 @@ use crate::startup::seeds::Seeds;
 use crate::storage::blocking::blocking;
 use crate::storage::identity::{Identity, create_durably, log_dir};
 use crate::types::PeerNode;
-use crate::wal::{self, Wal};
 
 /// Validates the configuration before anything is opened.
 pub(crate) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartError> {
@@ -99,10 +99,10 @@ pub(crate) async fn begin_generation(
 /// Opens the log of all groups.
 pub(crate) async fn open_log(config: &Config, identity: &Identity) -> Result<Wal, StartError> {
     let dir = log_dir(&config.data_dir);
-    if identity.initialized && wal::is_empty(&dir) {
+    if identity.initialized && roomcast_wal::is_empty(&dir) {
         return Err(StartError::LogMissing(dir));
     }
-    let options = wal::Options {
+    let options = roomcast_wal::Options {
         groups: identity.groups,
         owner: identity.log_owner(),
         reserve_bytes: config.disk_reserve_bytes,

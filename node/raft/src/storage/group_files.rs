@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use roomcast_types::ids::GroupId;
+use roomcast_wal::Wal;
 
 use crate::storage::identity::{create_durably, snapshot_dir};
 use crate::storage::log_store::LogStore;
 use crate::storage::snapshot::SnapshotStore;
 use crate::types::LogId;
-use crate::wal::Wal;
 
 /// What one group stores. Clones share it.
 #[derive(Clone)]

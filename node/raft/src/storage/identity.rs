@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::StartError;
 use crate::peers::PeerAddress;
-use crate::wal;
 
 pub(crate) const FILE_NAME: &str = "node.json";
 const LOCK_NAME: &str = "LOCK";
@@ -203,7 +202,7 @@ const DATA_WITHOUT_IDENTITY: &str = "the file is missing, but the directory has 
      recovery, move the data back from the kept-N subdirectory";
 
 fn has_data(dir: &Path) -> bool {
-    dir.join(UNFINISHED).exists() || !wal::is_empty(&log_dir(dir))
+    dir.join(UNFINISHED).exists() || !roomcast_wal::is_empty(&log_dir(dir))
 }
 
 /// Returns the number of groups in a data directory's cluster, or `None` for a new directory.

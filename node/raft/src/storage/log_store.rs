@@ -1,4 +1,4 @@
-//! openraft's log storage on top of [`crate::wal`].
+//! openraft's log storage on top of [`roomcast_wal`].
 //!
 //! An append is acknowledged after fdatasync. A vote is durable before `save_vote` returns.
 
@@ -16,6 +16,7 @@ use prost::Message;
 use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
 use roomcast_proto::peer as pb;
+use roomcast_wal::{EntryId, GroupLog, OnDurable, Record, SavedVote};
 use tokio::sync::{oneshot, watch};
 
 use crate::api::ReadError;
@@ -25,7 +26,6 @@ use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES, PAGE_ENTRY_COUNT_MAX, SUBSTIT
 use crate::storage::blocking::blocking;
 use crate::storage::unreadable::Unreadable;
 use crate::types::{Content, LeaderId, LogEntry, LogId, NO_NODE, TypeConfig, Vote, log_id};
-use crate::wal::{EntryId, GroupLog, OnDurable, Record, SavedVote};
 
 /// The kind of a record without a payload: a new leader's first entry.
 const KIND_BLANK: u8 = 0;
@@ -508,7 +508,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.durably(|done| self.log.truncate(from, done)).await
     }
 
-    /// Only moves the start of the log. History stays until [`crate::wal::Wal::reclaim`].
+    /// Only moves the start of the log. History stays until [`roomcast_wal::Wal::reclaim`].
     ///
     /// The group's core waits for this call, and sends or answers no heartbeat meanwhile. A purge
     /// within the log therefore does not wait for the disk: losing it only leaves a longer log.

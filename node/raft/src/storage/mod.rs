@@ -4,7 +4,7 @@
 //! - `small_files`: verifies and repairs the small files.
 //! - `unreadable`: the damaged entries that readers wait for.
 //! - `group_files`: opens a group's log and snapshots.
-//! - `log_store`: a group's Raft log, on top of `wal`.
+//! - `log_store`: a group's Raft log, on top of `roomcast-wal`.
 //! - `state_machine`: applies committed entries.
 //! - `snapshot`: the snapshot files.
 //! - `outgoing`: the snapshots and entries that running transfers still need.

@@ -20,12 +20,12 @@ use prost::Message;
 use roomcast_platform::edge::{is_planted, lock_for_io};
 use roomcast_platform::metrics;
 use roomcast_proto::peer as pb;
+use roomcast_wal::{Shortage, is_damage};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::api::FrozenState;
 use crate::convert::{snapshot_meta_from_wire, snapshot_meta_to_wire};
 use crate::types::SnapshotMeta;
-use crate::wal::{Shortage, is_damage};
 
 mod verify;
 

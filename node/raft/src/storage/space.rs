@@ -18,12 +18,11 @@ use roomcast_proto::command::{Batch, Command};
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::GroupId;
 use roomcast_types::limits;
+use roomcast_wal::{Space, Wal};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
-
-use crate::wal::{Space, Wal};
 
 /// How often the disk is checked. Segments are preallocated, so writes between two checks already
 /// have their space.
@@ -184,7 +183,7 @@ mod tests {
     #[test]
     fn an_overdraft_admits_the_events_of_one_group_until_it_ends() {
         let dir = tempfile::tempdir().unwrap();
-        let options = crate::wal::Options {
+        let options = roomcast_wal::Options {
             groups: 2,
             owner: 1,
             reserve_bytes: u64::MAX,

@@ -1,4 +1,4 @@
-//! Reads from the log store. Crash recovery is tested in [`crate::wal`].
+//! Reads from the log store. Crash recovery is tested in [`roomcast_wal`].
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,16 +6,16 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use openraft::RaftLogReader;
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use roomcast_wal::Wal;
 
 use crate::divergence::Divergence;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::log_store::LogStore;
 use crate::types::{Content, LeaderId, LogEntry, Vote, log_id};
-use crate::wal::{self, Wal};
 
 fn open(dir: &std::path::Path) -> Wal {
     let fatal = Arc::new(|message: &str| panic!("{message}"));
-    let options = wal::Options {
+    let options = roomcast_wal::Options {
         groups: 1,
         owner: 1,
         reserve_bytes: 0,

@@ -9,13 +9,13 @@ use std::time::UNIX_EPOCH;
 
 use openraft::storage::RaftLogStorageExt;
 use roomcast_types::ids::GroupId;
+use roomcast_wal::Wal;
 
 use super::{Cluster, GROUPS, NodeSpec, config, start, until};
 use crate::startup::open_log;
 use crate::storage::identity::Identity;
 use crate::storage::log_store::LogStore;
 use crate::types::{Content, LogEntry, log_id};
-use crate::wal::Wal;
 
 /// Copies a directory like `cp -a`. Files that a running node deletes meanwhile are skipped.
 fn copy(from: &Path, to: &Path) {

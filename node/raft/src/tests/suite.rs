@@ -9,6 +9,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 use openraft::{RaftLogReader, StorageError};
 use roomcast_platform::files::DirectoryWrites;
+use roomcast_wal::Wal;
 use tempfile::TempDir;
 
 use super::Memory;
@@ -17,7 +18,6 @@ use crate::storage::log_store::LogStore;
 use crate::storage::snapshot::SnapshotStore;
 use crate::storage::state_machine::Machine;
 use crate::types::{Content, LogEntry, TypeConfig, log_id};
-use crate::wal::{self, Wal};
 
 #[derive(Default)]
 struct Builder(Option<Arc<Memory>>);
@@ -32,7 +32,7 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, Log> for Builder {
     async fn build(&self) -> Result<(Log, LogStore, Machine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let fatal = Arc::new(|message: &str| panic!("{message}"));
-        let options = wal::Options {
+        let options = roomcast_wal::Options {
             groups: 1,
             owner: 1,
             reserve_bytes: 0,

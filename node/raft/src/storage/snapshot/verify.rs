@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use roomcast_platform::{metrics, os};
+use roomcast_wal::is_damage;
 use tonic::Status;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{READ_BYTES, SnapshotFile};
 use crate::storage::blocking::blocking;
-use crate::wal::is_damage;
 
 pub(super) fn report(error: &io::Error) {
     tracing::error!(%error, "a snapshot is damaged");

@@ -21,7 +21,7 @@ use super::shortage::Shortage;
 const COPY_BYTES_MAX: usize = 4 * 1024;
 
 /// Called when all frames queued before it are durable, or when the write has failed.
-pub(crate) type OnDurable = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub type OnDurable = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Consecutive frames of one segment, written with one call.
 pub(super) struct Chunk {

@@ -28,15 +28,14 @@ use super::segment_id::SegmentId;
 use super::shortage::Shortage;
 use super::space::SpaceGauge;
 use super::sync_marker::SyncMarker;
-pub(crate) use super::tail::OnDurable;
-use super::tail::{Batch, Tail};
+use super::tail::{Batch, OnDurable, Tail};
 use super::writer::Writer;
 
 /// Maximum number of lookups per acquisition of the index lock.
 const LOOKUPS_PER_LOCK: usize = 1024;
 
 /// Called with the reason when the log fails permanently.
-pub(crate) type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
+pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// State shared by all handles and the writer. Lock order: a group's index, then the tail.
 pub(super) struct Shared {
@@ -184,7 +183,7 @@ impl Shared {
 }
 
 /// Whether a directory contains no log files. Blocks.
-pub(crate) fn is_empty(dir: &Path) -> bool {
+pub fn is_empty(dir: &Path) -> bool {
     let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let mut names = files.filter_map(|file| file.file_name().into_string().ok());
     !names.any(|name| SegmentId::of(&name).is_some())
@@ -192,7 +191,7 @@ pub(crate) fn is_empty(dir: &Path) -> bool {
 
 /// A handle to a node's log. Clones share the log.
 #[derive(Clone)]
-pub(crate) struct Wal {
+pub struct Wal {
     pub(super) shared: Arc<Shared>,
     writer_thread: Arc<WriterThread>,
 }
@@ -242,13 +241,13 @@ impl std::fmt::Debug for Wal {
 
 impl Wal {
     /// Opens or creates the log in `dir`. Blocks.
-    pub(crate) fn open(dir: &Path, options: Options, on_fatal: OnFatal) -> Result<Self, OpenError> {
+    pub fn open(dir: &Path, options: Options, on_fatal: OnFatal) -> Result<Self, OpenError> {
         let disk = RealDisk::open(dir).map_err(OpenError::Disk)?;
         Self::open_on(Arc::new(disk), options, on_fatal)
     }
 
     /// Opens the log of a stopped node for reading. Nothing in `dir` is modified. Blocks.
-    pub(crate) fn open_read_only(dir: &Path, options: Options) -> Result<Self, OpenError> {
+    pub fn open_read_only(dir: &Path, options: Options) -> Result<Self, OpenError> {
         let disk = ReadOnlyDisk::open(dir).map_err(OpenError::Disk)?;
         let (wal, _writer) = Self::recover(Arc::new(disk), options, Arc::new(|_: &str| {}))?;
         Ok(wal)
@@ -318,12 +317,12 @@ impl Wal {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn sync(&self) -> io::Result<()> {
+    pub fn sync(&self) -> io::Result<()> {
         self.shared.put_durably(|_| {})
     }
 
     /// Like [`Self::sync`], but waits without blocking a thread.
-    pub(crate) async fn drained(&self) -> io::Result<()> {
+    pub async fn drained(&self) -> io::Result<()> {
         let (done, wait) = tokio::sync::oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
         self.shared.put(|_| {}, done)?;
@@ -331,17 +330,17 @@ impl Wal {
     }
 
     /// Whether this or an earlier startup found that durable entries are missing.
-    pub(crate) fn has_loss(&self) -> bool {
+    pub fn has_loss(&self) -> bool {
         self.shared.sync_marker.loss()
     }
 
     /// Stops the node, because only its next start can repair the log.
-    pub(crate) fn fail(&self, reason: &str) {
+    pub fn fail(&self, reason: &str) {
         (self.shared.on_fatal)(reason);
     }
 
     /// Durably records that acknowledged entries may be missing. Blocks.
-    pub(crate) fn record_loss(&self) -> io::Result<()> {
+    pub fn record_loss(&self) -> io::Result<()> {
         self.shared.sync_marker.record_loss()
     }
 
@@ -349,7 +348,7 @@ impl Wal {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn clear_loss(&self) -> io::Result<()> {
+    pub fn clear_loss(&self) -> io::Result<()> {
         self.sync()?;
         let synced = self.shared.tail.lock().synced;
         self.shared.sync_marker.clear_loss(synced);
@@ -357,12 +356,12 @@ impl Wal {
     }
 
     /// Repairs the `synced` file and its copy, and returns those that were damaged. Blocks.
-    pub(crate) fn verify_sync_marker(&self) -> io::Result<Vec<&'static str>> {
+    pub fn verify_sync_marker(&self) -> io::Result<Vec<&'static str>> {
         self.shared.sync_marker.verify(&*self.shared.disk)
     }
 
     /// Returns a handle to one group's log.
-    pub(crate) fn group(&self, id: GroupId) -> GroupLog {
+    pub fn group(&self, id: GroupId) -> GroupLog {
         GroupLog {
             shared: Arc::clone(&self.shared),
             id,
@@ -370,12 +369,12 @@ impl Wal {
     }
 
     /// Flushes queued frames and stops the writer. Later changes fail. Blocks.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.writer_thread.close();
     }
 
     /// Returns the memory used by the indexes and caches of all groups.
-    pub(crate) fn memory_bytes(&self) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         let groups = self.shared.groups.iter();
         groups.map(|group| group.lock().memory_bytes()).sum()
     }
@@ -383,14 +382,22 @@ impl Wal {
 
 /// A handle to one group's part of the log. Clones share it.
 #[derive(Clone)]
-pub(crate) struct GroupLog {
+pub struct GroupLog {
     pub(super) shared: Arc<Shared>,
     pub(super) id: GroupId,
 }
 
+impl std::fmt::Debug for GroupLog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GroupLog")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
+
 impl GroupLog {
     /// Returns the group's ID.
-    pub(crate) fn id(&self) -> GroupId {
+    pub fn id(&self) -> GroupId {
         self.id
     }
 
@@ -399,17 +406,17 @@ impl GroupLog {
     }
 
     /// Returns the group's log boundaries and vote.
-    pub(crate) fn marks(&self) -> Marks {
+    pub fn marks(&self) -> Marks {
         self.index().lock().marks
     }
 
     /// Returns the term of a stored entry.
-    pub(crate) fn term(&self, index: u64) -> Option<u64> {
+    pub fn term(&self, index: u64) -> Option<u64> {
         self.index().lock().term(index)
     }
 
     /// Whether an entry, and therefore every later one, is cached.
-    pub(crate) fn is_cached(&self, index: u64) -> bool {
+    pub fn is_cached(&self, index: u64) -> bool {
         self.index().lock().cached(index).is_some()
     }
 
@@ -417,7 +424,7 @@ impl GroupLog {
     ///
     /// # Errors
     /// An I/O error.
-    pub(crate) fn read(&self, index: u64) -> io::Result<Option<Record>> {
+    pub fn read(&self, index: u64) -> io::Result<Option<Record>> {
         // Retry once: the entry may move to an archive between the lookup and the read.
         for _ in 0..2 {
             let slot = {
@@ -451,7 +458,7 @@ impl GroupLog {
     }
 
     /// Returns the given indexes that are not stored, in their original order.
-    pub(crate) fn lacking(&self, indexes: &[u64]) -> Vec<u64> {
+    pub fn lacking(&self, indexes: &[u64]) -> Vec<u64> {
         let mut lacking = Vec::new();
         for some in indexes.chunks(LOOKUPS_PER_LOCK) {
             let entries = self.index().lock();
@@ -465,7 +472,7 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed, or the indexes are not consecutive. Nothing is appended.
-    pub(crate) fn append(&self, mut records: Vec<Record>, done: OnDurable) -> io::Result<()> {
+    pub fn append(&self, mut records: Vec<Record>, done: OnDurable) -> io::Result<()> {
         // A received payload is a slice of a larger buffer, which the cache would keep uncounted.
         for record in &mut records {
             record.payload = Bytes::copy_from_slice(&record.payload);
@@ -509,7 +516,7 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn truncate(&self, next: u64, done: OnDurable) -> io::Result<()> {
+    pub fn truncate(&self, next: u64, done: OnDurable) -> io::Result<()> {
         let before = self.index().lock().entry_before(next);
         let head = Header {
             term: before.map_or(0, |id| id.term),
@@ -523,7 +530,7 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn purge(&self, upto: EntryId, done: OnDurable) -> io::Result<()> {
+    pub fn purge(&self, upto: EntryId, done: OnDurable) -> io::Result<()> {
         let marks = self.marks();
         let jumps = marks.last.map(|last| last.index) < Some(upto.index);
         let head = Header {
@@ -538,7 +545,7 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn save_vote(&self, vote: SavedVote, done: OnDurable) -> io::Result<()> {
+    pub fn save_vote(&self, vote: SavedVote, done: OnDurable) -> io::Result<()> {
         let head = Header {
             detail: u8::from(vote.committed),
             term: vote.term,

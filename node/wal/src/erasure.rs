@@ -23,7 +23,7 @@ impl Wal {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn begin_erasure(&self) -> io::Result<Vec<u64>> {
+    pub fn begin_erasure(&self) -> io::Result<Vec<u64>> {
         let _exclusive = roomcast_platform::edge::lock_for_io(&self.shared.reclaiming);
         let mut last = Vec::new();
         self.shared.put_durably(|tail| {

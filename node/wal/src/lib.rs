@@ -26,8 +26,10 @@
 //! - `disk`: the file system interface.
 //!
 //! All groups of a node share one WAL. It serves as both the Raft log and the event history, so
-//! each payload is written once (docs/internals/design.md, "The log"). This module owns files,
-//! durability, recovery and disk space. It does not depend on Raft or interpret entries.
+//! each payload is written once (docs/internals/design.md, "The log"). This crate owns files,
+//! durability, recovery and disk space. It does not depend on openraft or interpret entries.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod catalog;
 mod frame;
@@ -67,18 +69,20 @@ mod disk;
 mod tests;
 
 /// Advice for operators, appended to errors about a missing or damaged log.
-pub(crate) const RECOVERY_ADVICE: &str = "Replace the data directory with a complete copy of any \
+pub const RECOVERY_ADVICE: &str = "Replace the data directory with a complete copy of any \
      age (do not copy over the existing files); the node then catches up from its peers. Or \
      replace the node: run `roomcast remove-node ID`, then `roomcast add-node HOST:PORT`, which \
      prints how to start the new node. If a majority of the disks is lost, bootstrap a new \
      cluster: `roomcast restore` uses a backup, and `roomcast recover` uses the best remaining \
      disk";
 
-pub(crate) use damage::{VerifyCursor, is_damage};
-pub(crate) use index::{EntryId, Record, SavedVote};
-pub(crate) use log::{GroupLog, OnDurable, Wal, is_empty};
-pub(crate) use options::Options;
-pub(crate) use reclaim::Reclaimed;
-pub use reclaim::{Part, RetainedHistory};
-pub(crate) use shortage::Shortage;
-pub(crate) use space::Space;
+pub use damage::{VerifyCursor, is_damage};
+pub use index::{EntryId, Marks, Record, SavedVote};
+pub use log::{GroupLog, OnFatal, Wal, is_empty};
+pub use options::Options;
+pub use reclaim::{Part, Reclaimed, RetainedHistory};
+pub use recovery::OpenError;
+pub use segment::SegmentError;
+pub use shortage::Shortage;
+pub use space::Space;
+pub use tail::OnDurable;

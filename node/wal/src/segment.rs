@@ -69,7 +69,7 @@ pub(super) fn create(
 
 /// An error from reading a segment.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SegmentError {
+pub enum SegmentError {
     /// The file could not be read.
     #[error("{file}: {source}")]
     Io {

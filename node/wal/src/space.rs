@@ -16,7 +16,7 @@ const MARGIN_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Free disk space, relative to the reserve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Space {
+pub enum Space {
     /// Below half of the reserve. Events from other nodes should not be stored either.
     Exhausted,
     /// Below the reserve. No new events should be written.
@@ -68,18 +68,18 @@ impl Space {
 
 impl Wal {
     /// Returns the space level at the last check.
-    pub(crate) fn space(&self) -> Space {
+    pub fn space(&self) -> Space {
         Space::from_byte(self.shared.space.space.load(Ordering::Acquire))
     }
 
     /// Returns the free bytes at the last check, and the configured reserve.
-    pub(crate) fn free_and_reserve(&self) -> (u64, u64) {
+    pub fn free_and_reserve(&self) -> (u64, u64) {
         let free = self.shared.space.free.load(Ordering::Acquire);
         (free, self.shared.options.reserve_bytes)
     }
 
     /// Lets a group use the lower half of the reserve until a deadline; `None` ends that now.
-    pub(crate) fn allow_overdraft(&self, group: GroupId, until: Option<Instant>) {
+    pub fn allow_overdraft(&self, group: GroupId, until: Option<Instant>) {
         let mut overdrafts = self.shared.space.overdrafts.lock();
         match until {
             Some(until) => overdrafts.insert(group, until),
@@ -88,7 +88,7 @@ impl Wal {
     }
 
     /// Whether a group may use the lower half of the reserve now.
-    pub(crate) fn may_overdraw(&self, group: GroupId) -> bool {
+    pub fn may_overdraw(&self, group: GroupId) -> bool {
         let until = self.shared.space.overdrafts.lock().get(&group).copied();
         until.is_some_and(|until| Instant::now() < until)
     }
@@ -97,7 +97,7 @@ impl Wal {
     ///
     /// # Errors
     /// An I/O error.
-    pub(crate) fn check_space(&self) -> io::Result<Space> {
+    pub fn check_space(&self) -> io::Result<Space> {
         let free = self.shared.disk.free_bytes()?;
         self.shared.space.free.store(free, Ordering::Release);
         self.shared.ensure_ballast(free);
@@ -119,7 +119,7 @@ impl Wal {
     }
 
     /// Describes why the disk is stalled or low on space. Returns `None` if it is healthy.
-    pub(crate) fn disk_problem(&self) -> Option<String> {
+    pub fn disk_problem(&self) -> Option<String> {
         let low = || {
             let free = self.shared.space.free.load(Ordering::Acquire) >> 20;
             let reserve = self.shared.options.reserve_bytes >> 20;

@@ -8,7 +8,7 @@ use super::super::disk::Disk;
 use super::super::frame::{Frame, Header, Kind, Position};
 use super::super::segment::{SEGMENT_HEADER_BYTES, SegmentReader};
 use super::*;
-use crate::wal::segment_id::SegmentId;
+use crate::segment_id::SegmentId;
 
 /// Returns the disk as it is after some steps of the script, with the log closed.
 fn closed_logs() -> Vec<SimulatedDisk> {
@@ -193,5 +193,8 @@ fn deleting_a_segment_does_not_visit_every_index_of_a_gap() {
         use_log(&open(&disk).unwrap());
         done.send(disk.open("log-0000000000").is_err()).unwrap();
     });
-    assert_eq!(wait.recv_timeout(crate::tests::LIMIT), Ok(true));
+    assert_eq!(
+        wait.recv_timeout(std::time::Duration::from_secs(30)),
+        Ok(true)
+    );
 }

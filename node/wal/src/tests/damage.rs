@@ -4,10 +4,10 @@
 use roomcast_types::fuzz::Mutator;
 
 use super::*;
-use crate::wal::VerifyCursor;
-use crate::wal::frame::Position;
-use crate::wal::segment::SEGMENT_HEADER_BYTES;
-use crate::wal::tail::Tail;
+use crate::VerifyCursor;
+use crate::frame::Position;
+use crate::segment::SEGMENT_HEADER_BYTES;
+use crate::tail::Tail;
 
 /// Returns a small, cleanly closed log and its expected contents.
 fn closed_log() -> (SimulatedDisk, Vec<Expected>) {

@@ -9,7 +9,7 @@ impl GroupLog {
     /// Returns the first unpurged entry from `from` onward that recovery did not find, and that
     /// has no substitute. An archived entry may be trimmed, so it counts as a hole if the record of
     /// its purge is lost.
-    pub(crate) fn first_hole(&self, from: u64) -> Option<u64> {
+    pub fn first_hole(&self, from: u64) -> Option<u64> {
         let entries = self.index().lock();
         let mut indexes = from.max(entries.marks.first())..entries.marks.next();
         let is_whole = |at| {
@@ -21,30 +21,30 @@ impl GroupLog {
     }
 
     /// Returns the first entry from `from` onward whose term is certain.
-    pub(crate) fn next_known(&self, from: u64) -> Option<EntryId> {
+    pub fn next_known(&self, from: u64) -> Option<EntryId> {
         self.index().lock().next_known(from)
     }
 
     /// Whether this log is certainly equal to any log that contains `id`, up to that entry or to
     /// its own end.
-    pub(crate) fn agrees_with(&self, id: EntryId) -> bool {
+    pub fn agrees_with(&self, id: EntryId) -> bool {
         self.index().lock().agrees_with(id)
     }
 
     /// Whether this log certainly has another, uncommitted entry at the index of `id`.
-    pub(crate) fn conflicts_with(&self, id: EntryId) -> bool {
+    pub fn conflicts_with(&self, id: EntryId) -> bool {
         let differs = |own: EntryId| own.term < id.term || (own.index == id.index && own != id);
         id.index >= self.marks().settled_next() && self.next_known(id.index).is_some_and(differs)
     }
 
     /// Whether an earlier entry of this log is certainly in every log that contains `anchor`.
-    pub(crate) fn leads_to(&self, id: EntryId, anchor: EntryId) -> bool {
+    pub fn leads_to(&self, id: EntryId, anchor: EntryId) -> bool {
         let entries = self.index().lock();
         entries.next_known(id.index) == Some(id) && entries.agrees_with(anchor)
     }
 
     /// Stores copies of the entries that lead to `anchor`, unless a new leader has replaced that.
-    pub(crate) fn substitute(&self, anchor: EntryId, records: Vec<Record>) {
+    pub fn substitute(&self, anchor: EntryId, records: Vec<Record>) {
         let mut entries = self.index().lock();
         if entries.next_known(anchor.index) != Some(anchor) {
             return;
@@ -57,7 +57,7 @@ impl GroupLog {
     }
 
     /// Returns the memory of this group's substitutes.
-    pub(crate) fn substitute_bytes(&self) -> usize {
+    pub fn substitute_bytes(&self) -> usize {
         let bytes = |record: &Record| 2 * size_of::<Record>() + record.payload.len();
         self.index().lock().substitutes.values().map(bytes).sum()
     }

@@ -26,9 +26,10 @@ use bytes::Bytes;
 
 use super::disk::simulated::SimulatedDisk;
 use super::index::{EntryId, Record, SavedVote};
-use super::log::{OnDurable, Wal};
+use super::log::Wal;
 use super::options::Options;
 use super::recovery::OpenError;
+use super::tail::OnDurable;
 use super::{Part, RetainedHistory};
 
 /// The number of groups in each test log.

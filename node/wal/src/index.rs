@@ -17,55 +17,55 @@ const COMPACT_SLOTS_MIN: usize = 1024;
 
 /// Term and index of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct EntryId {
-    pub(crate) term: u64,
-    pub(crate) index: u64,
+pub struct EntryId {
+    pub term: u64,
+    pub index: u64,
 }
 
 /// A persisted Raft vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SavedVote {
-    pub(crate) term: u64,
-    pub(crate) voted_for: u64,
-    pub(crate) committed: bool,
+pub struct SavedVote {
+    pub term: u64,
+    pub voted_for: u64,
+    pub committed: bool,
 }
 
 /// The boundaries of a group's log, and its vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Marks {
+pub struct Marks {
     /// The last entry that Raft purged. Earlier entries may remain as history.
-    pub(crate) purged: Option<EntryId>,
+    pub purged: Option<EntryId>,
     /// The last entry, or the last purged entry if no entry follows it.
-    pub(crate) last: Option<EntryId>,
+    pub last: Option<EntryId>,
     /// The last entry known to be committed. It may lag behind the true commit index.
-    pub(crate) committed: Option<EntryId>,
+    pub committed: Option<EntryId>,
     /// The last saved vote.
-    pub(crate) vote: Option<SavedVote>,
+    pub vote: Option<SavedVote>,
 }
 
 impl Marks {
     /// The index of the next entry.
-    pub(crate) fn next(&self) -> u64 {
+    pub fn next(&self) -> u64 {
         self.last.map_or(0, |last| last.index + 1)
     }
 
     /// The first index that Raft may still read.
-    pub(crate) fn first(&self) -> u64 {
+    pub fn first(&self) -> u64 {
         self.purged.map_or(0, |purged| purged.index + 1)
     }
 
     /// The index after the entries that are known to be committed, which include the purged ones.
-    pub(crate) fn settled_next(&self) -> u64 {
+    pub fn settled_next(&self) -> u64 {
         self.committed.max(self.purged).map_or(0, |id| id.index + 1)
     }
 }
 
 /// A stored entry. The caller defines the meaning of `kind` and `payload`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Record {
-    pub(crate) id: EntryId,
-    pub(crate) kind: u8,
-    pub(crate) payload: Bytes,
+pub struct Record {
+    pub id: EntryId,
+    pub kind: u8,
+    pub payload: Bytes,
 }
 
 impl Record {

@@ -1,8 +1,8 @@
 //! Damage to the `synced` file or its copy neither hides a loss nor invents one.
 
 use super::*;
-use crate::wal::disk::Disk;
-use crate::wal::sync_marker::{COPY_NAME, NAMES};
+use crate::disk::Disk;
+use crate::sync_marker::{COPY_NAME, NAMES};
 
 /// Returns the disk of a killed process.
 fn killed(has_loss: bool) -> SimulatedDisk {

@@ -33,7 +33,7 @@ impl Wal {
     ///
     /// # Errors
     /// An I/O error. Archives completed before the error remain.
-    pub(crate) fn backfill(&self, group: GroupId, records: &[Record]) -> io::Result<(usize, u64)> {
+    pub fn backfill(&self, group: GroupId, records: &[Record]) -> io::Result<(usize, u64)> {
         let _exclusive = roomcast_platform::edge::lock_for_io(&self.shared.reclaiming);
         let log = self.group(group);
         let indexes: Vec<u64> = records.iter().map(|record| record.id.index).collect();

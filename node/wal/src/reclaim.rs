@@ -153,7 +153,7 @@ impl Wal {
     ///
     /// # Errors
     /// An I/O error. No retained data is lost.
-    pub(crate) fn reclaim(&self, history: &dyn RetainedHistory) -> io::Result<Reclaimed> {
+    pub fn reclaim(&self, history: &dyn RetainedHistory) -> io::Result<Reclaimed> {
         let mut cursor = roomcast_platform::edge::lock_for_io(&self.shared.reclaiming);
         let mut reclaimed = Reclaimed::default();
         self.shared.damaged.begin_attempt();
@@ -229,7 +229,7 @@ impl Wal {
     }
 
     /// Returns the number of log files and their total size.
-    pub(crate) fn size(&self) -> (usize, u64) {
+    pub fn size(&self) -> (usize, u64) {
         let bytes = self.shared.options.segment_bytes;
         self.shared.tail.lock().catalog.size(bytes)
     }

@@ -21,7 +21,7 @@ impl GroupLog {
     ///
     /// # Errors
     /// The log is closed.
-    pub(crate) fn save_committed(&self, committed: EntryId) -> io::Result<()> {
+    pub fn save_committed(&self, committed: EntryId) -> io::Result<()> {
         let mut index = self.index().lock();
         let known = Some(committed) <= index.marks.last;
         if !known || Some(committed) <= index.marks.committed {

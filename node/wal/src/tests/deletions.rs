@@ -1,9 +1,9 @@
 //! Tests the exact conditions under which a file may leave the log.
 
 use super::*;
-use crate::wal::segment;
-use crate::wal::segment_id::SegmentId;
-use crate::wal::tail::Tail;
+use crate::segment;
+use crate::segment_id::SegmentId;
+use crate::tail::Tail;
 
 /// Runs the steps and seals the active segment.
 fn fill(wal: &Wal, steps: &[Step]) {

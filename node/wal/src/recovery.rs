@@ -38,7 +38,7 @@ use super::tail::decode_marks;
 
 /// An error from opening a log.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OpenError {
+pub enum OpenError {
     /// An I/O error in the log's directory.
     #[error("{0}")]
     Disk(io::Error),

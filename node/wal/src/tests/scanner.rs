@@ -3,10 +3,10 @@
 use bytes::BytesMut;
 
 use super::*;
-use crate::wal::disk::Disk;
-use crate::wal::frame::{Header, Kind, Position};
-use crate::wal::segment::{self, End, SEALED, Scanned, SegmentReader};
-use crate::wal::segment_id::SegmentId;
+use crate::disk::Disk;
+use crate::frame::{Header, Kind, Position};
+use crate::segment::{self, End, SEALED, Scanned, SegmentReader};
+use crate::segment_id::SegmentId;
 
 const ID: SegmentId = SegmentId(0);
 /// A kind, an index and a payload length.

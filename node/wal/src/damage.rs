@@ -13,7 +13,7 @@ use super::segment::{SegmentError, SegmentReader};
 use super::segment_id::SegmentId;
 
 /// Whether a read failed because stored bytes are wrong or unreadable.
-pub(crate) fn is_damage(error: &io::Error) -> bool {
+pub fn is_damage(error: &io::Error) -> bool {
     files::is_damage(error)
         || matches!(
             error.kind(),
@@ -78,7 +78,7 @@ impl DamagedFiles {
 
 /// The position at which a verification of all files continues.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct VerifyCursor {
+pub struct VerifyCursor {
     segment: SegmentId,
     offset: u32,
     /// The log's end when the verification began. A busy log grows faster than it is verified.
@@ -87,7 +87,7 @@ pub(crate) struct VerifyCursor {
 
 impl Wal {
     /// Describes each damaged file.
-    pub(crate) fn damaged_files(&self) -> Vec<String> {
+    pub fn damaged_files(&self) -> Vec<String> {
         let files = self.shared.damaged.offsets.lock();
         let describe =
             |(id, at): (&SegmentId, &u32)| format!("{} is damaged at byte {at}", id.name());
@@ -96,7 +96,7 @@ impl Wal {
 
     /// Makes the damaged files due, and seals the active segment if it is one of them. Returns the
     /// index up to which each group must be purged before they can be replaced. Blocks.
-    pub(crate) fn begin_replacement(&self) -> io::Result<Vec<u64>> {
+    pub fn begin_replacement(&self) -> io::Result<Vec<u64>> {
         let shared = &self.shared;
         let _exclusive = roomcast_platform::edge::lock_for_io(&shared.reclaiming);
         let mut purge = vec![0; shared.groups.len()];
@@ -119,13 +119,13 @@ impl Wal {
     }
 
     /// Whether a file is damaged, or [`Self::take_replaced`] has yet to report its replacement.
-    pub(crate) fn needs_repair(&self) -> bool {
+    pub fn needs_repair(&self) -> bool {
         let damaged = &self.shared.damaged;
         !damaged.offsets.lock().is_empty() || damaged.was_replaced.load(Ordering::Acquire)
     }
 
     /// Whether a damaged file was replaced since the last call. Retained entries may be missing.
-    pub(crate) fn take_replaced(&self) -> bool {
+    pub fn take_replaced(&self) -> bool {
         self.shared
             .damaged
             .was_replaced
@@ -133,7 +133,7 @@ impl Wal {
     }
 
     /// Verifies about `bytes` of one file. Returns where to continue, or `None` at the end. Blocks.
-    pub(crate) fn verify(&self, cursor: VerifyCursor, bytes: u32) -> Option<VerifyCursor> {
+    pub fn verify(&self, cursor: VerifyCursor, bytes: u32) -> Option<VerifyCursor> {
         let (segment, end) = {
             let tail = self.shared.tail.lock();
             let end = cursor.end.unwrap_or(tail.synced);

@@ -19,7 +19,7 @@ const DISK_LAG_MAX: Duration = Duration::from_millis(500);
 impl Wal {
     /// If `bytes_max` are queued, waits until the writer takes them. All waiting callers then
     /// continue, so that none starves.
-    pub(crate) async fn room(&self, bytes_max: usize) {
+    pub async fn room(&self, bytes_max: usize) {
         let taken = self.shared.taken.notified();
         if self.waiting_bytes() >= bytes_max {
             taken.await;
@@ -29,7 +29,7 @@ impl Wal {
 
     /// Like [`Self::room`], but `bytes` still enter a full queue at the speed of a very slow disk,
     /// until it has twice its size. A small entry thus does not wait for a long write.
-    pub(crate) async fn room_for(&self, bytes: usize, bytes_max: usize) {
+    pub async fn room_for(&self, bytes: usize, bytes_max: usize) {
         if self.waiting_bytes() < bytes_max {
             return;
         }
@@ -41,30 +41,30 @@ impl Wal {
     }
 
     /// Whether callers of [`Self::room`] have to wait, or had to a moment ago.
-    pub(crate) fn is_full(&self, bytes_max: usize) -> bool {
+    pub fn is_full(&self, bytes_max: usize) -> bool {
         let tail = self.shared.tail.lock();
         tail.waiting_bytes >= bytes_max || tail.full_at.is_some_and(|at| at.elapsed() < FULL_FOR)
     }
 
     /// The age of the oldest frame that is not durable.
-    pub(crate) fn lag(&self) -> Duration {
+    pub fn lag(&self) -> Duration {
         let since = self.shared.tail.lock().unsynced_since();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Whether the disk is too far behind for this node to take over a group or a gateway.
-    pub(crate) fn lags(&self) -> bool {
+    pub fn lags(&self) -> bool {
         self.lag() >= DISK_LAG_MAX
     }
 
     /// Whether callers should stop appending. This is a single atomic load.
-    pub(crate) fn is_stalled(&self) -> bool {
+    pub fn is_stalled(&self) -> bool {
         self.shared.stalled.load(Ordering::Acquire)
     }
 
     /// Marks the log as stalled if the current write has taken at least `longest`, and returns
     /// whether the log is stalled. The next completed write ends the stall.
-    pub(crate) fn check_stall(&self, longest: Duration) -> bool {
+    pub fn check_stall(&self, longest: Duration) -> bool {
         let tail = self.shared.tail.lock();
         if tail.writing_for().is_some_and(|time| time >= longest) {
             self.shared.stalled.store(true, Ordering::Release);
@@ -74,12 +74,12 @@ impl Wal {
     }
 
     /// Makes writes fail instead of waiting for disk space or file descriptors. Used at shutdown.
-    pub(crate) fn give_up_waiting(&self) {
+    pub fn give_up_waiting(&self) {
         self.shared.fails_on_shortage.store(true, Ordering::Release);
     }
 
     /// Returns the number of queued bytes.
-    pub(crate) fn waiting_bytes(&self) -> usize {
+    pub fn waiting_bytes(&self) -> usize {
         self.shared.tail.lock().waiting_bytes
     }
 

@@ -8,11 +8,11 @@ use roomcast_proto::command::{self, Command, command::Body, op::Kind};
 use roomcast_types::costs::{OPERATIONS, counted};
 
 use super::*;
-use crate::wal::catalog::Catalog;
-use crate::wal::frame::{HEADER_BYTES, Header, Kind as Frame, UnverifiedHeader};
-use crate::wal::index::{Marks, Slot};
-use crate::wal::segment_id::SegmentId;
-use crate::wal::tail::Tail;
+use crate::catalog::Catalog;
+use crate::frame::{HEADER_BYTES, Header, Kind as Frame, UnverifiedHeader};
+use crate::index::{Marks, Slot};
+use crate::segment_id::SegmentId;
+use crate::tail::Tail;
 
 /// Encodes an entry with a single publish, which is typical under light load.
 fn encode(sequence: u64) -> Bytes {

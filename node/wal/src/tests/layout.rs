@@ -1,11 +1,11 @@
 //! Tests where the write queue places frames. No writer runs, so no timer adds a frame.
 
 use super::*;
-use crate::wal::catalog::Catalog;
-use crate::wal::frame::{Header, Kind, Position};
-use crate::wal::index::Marks;
-use crate::wal::segment_id::SegmentId;
-use crate::wal::tail::Tail;
+use crate::catalog::Catalog;
+use crate::frame::{Header, Kind, Position};
+use crate::index::Marks;
+use crate::segment_id::SegmentId;
+use crate::tail::Tail;
 
 const ACTIVE: SegmentId = SegmentId(40);
 

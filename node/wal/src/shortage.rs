@@ -14,7 +14,7 @@ const MIN_SIZE_DIVISOR: u64 = 64;
 
 /// A resource that is temporarily exhausted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shortage {
+pub enum Shortage {
     /// The disk is full, or the user's quota is exhausted.
     DiskSpace,
     /// The process or the system has reached its limit of open files.
@@ -23,7 +23,7 @@ pub(crate) enum Shortage {
 
 impl Shortage {
     /// Classifies an I/O error. Returns `None` if the error is not a temporary shortage.
-    pub(crate) fn of(error: &io::Error) -> Option<Self> {
+    pub fn of(error: &io::Error) -> Option<Self> {
         match Errno::from_raw(error.raw_os_error().unwrap_or_default()) {
             Errno::ENOSPC | Errno::EDQUOT => Some(Self::DiskSpace),
             Errno::EMFILE | Errno::ENFILE => Some(Self::Files),
