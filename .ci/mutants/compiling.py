@@ -16,7 +16,12 @@ PACKAGES = {
     "roomcast-wal": "node/wal/src",
     "roomcast-raft": "node/raft/src",
 }
-MUTATED = ["node/state/src/**", "node/wal/src/**", "node/raft/src/{storage,rules,safety}/**"]
+MUTATED = [
+    "node/state/src/**",
+    "node/wal/src/**",
+    "node/raft/src/{storage,rules,safety}/**",
+    "node/raft/src/{catch_up,identify/other_cluster,identify/search,repair/small_files}.rs",
+]
 # The tests of the state are CPU-bound.
 SETTINGS = ["profile.dev.package.roomcast-state.opt-level=2", "build.incremental=false"]
 

@@ -22,12 +22,10 @@ use std::collections::BTreeSet;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::time::timeout;
-use tonic::Status;
 
 use crate::consensus::Consensus;
 use crate::group::Group;
-use crate::local::LocalNode;
-use crate::peers::{Class, QUERY_TIMEOUT};
+use crate::peers::Class;
 use crate::settings::{BACKFILL_ENTRY_COUNT_MAX, READ_TIMEOUT};
 
 /// The result of one round of asking all members for entries.
@@ -46,31 +44,6 @@ impl Absence {
             true => &self.entries & &later.entries,
             false => BTreeSet::new(),
         }
-    }
-}
-
-impl LocalNode {
-    /// Returns those of the entries that this node certainly lacks.
-    ///
-    /// It consults the log's index and reads no file, so a failed read never counts. A damaged
-    /// entry counts after its file has been replaced.
-    pub(crate) async fn absent(
-        &self,
-        group: &Group,
-        query: &pb::AbsenceQuery,
-        mut indexes: Vec<u64>,
-    ) -> Result<Vec<u64>, Status> {
-        let mut watch = group.applied_watch.clone();
-        let reached = watch.wait_for(|applied| *applied >= query.applied);
-        let is_current = matches!(timeout(QUERY_TIMEOUT, reached).await, Ok(Ok(_)));
-        let (applied, first) = (group.applied(), group.log.first());
-        let is_installing = group.log.settled(applied) < applied;
-        let is_in_doubt = self.generations.barrier.is_closed();
-        if !is_current || is_installing || is_in_doubt || group.member_ids() != query.members {
-            return Err(Status::unavailable("this replica is not up to date"));
-        }
-        indexes.retain(|index| *index < first && *index <= applied);
-        Ok(group.lacking(indexes).await?)
     }
 }
 

@@ -1,31 +1,36 @@
 //! Runs the Raft groups of a node. This is the only crate that uses openraft.
 //!
-//! - `api`: the configuration, traits and errors for the layers above.
-//! - `consensus`: [`Consensus`], the handle to all groups.
-//! - `group`: one Raft group.
-//! - `status`: derives a group's status from openraft's metrics.
+//! The modules follow from the lowest layer to the highest (see ARCHITECTURE.md).
+//!
 //! - `runtime`: runs openraft's tasks in strands.
-//! - `ticker`: triggers the heartbeats of all groups together.
-//! - `history`: reads and backfills entries from other members.
-//! - `absence`: establishes that no member has an entry.
-//! - `local`: this node's identity and shared state.
-//! - `settings`: limits, timeouts and openraft's configuration.
+//! - `timings`: the heartbeat interval and the election timeouts.
 //! - `types`: openraft's type configuration.
+//! - `peers`: addresses of and connections to the other nodes.
+//! - `api`: the configuration, traits and errors for the layers above.
 //! - `convert`: conversions between openraft's types and protobuf.
-//! - `startup`: bootstrapping or joining a cluster.
 //! - `progress`: reports what a node is waiting for.
-//! - `storage`: the log store, the state machine and snapshots.
-//! - `network`: sends Raft's messages to other nodes.
-//! - `service`: the handlers for incoming messages.
-//! - `transfer`: resumable snapshot transfers.
-//! - `members`: membership changes.
-//! - `safety`: protection against old disks and a second cluster.
-//! - `repair`: finds damaged files, and replaces their contents from other members.
+//! - `rules`: the pure decisions behind `startup`, `members`, `catch_up` and `identify`.
+//! - `settings`: limits, timeouts and openraft's configuration.
 //! - `divergence`: detects that replicas have different states.
-//! - `rules`: the pure decisions behind `startup`, `members` and `safety`.
+//! - `storage`: the log store, the state machine and snapshots.
+//! - `safety`: detects an old disk, and keeps its node from voting.
+//! - `transfer`: resumable snapshot transfers.
+//! - `status`: derives a group's status from openraft's metrics.
+//! - `network`: sends Raft's messages to other nodes.
+//! - `group`: one Raft group.
+//! - `local`: this node's identity and shared state.
+//! - `ticker`: triggers the heartbeats of all groups together.
+//! - `identify`: asks which node of which cluster is at an address, and detects a second cluster.
+//! - `startup`: bootstrapping or joining a cluster.
+//! - `members`: membership changes.
+//! - `catch_up`: lets a node with an old disk catch up and vote again.
+//! - `repair`: finds damaged files, and replaces their contents from other members.
 //! - `gateways`: replication to gateways.
 //! - `offline`: access to the data directory of a stopped node.
-//! - `peers`: addresses of and connections to the other nodes.
+//! - `service`: the handlers for incoming messages.
+//! - `consensus`: [`Consensus`], the handle to all groups.
+//! - `history`: reads and backfills entries from other members.
+//! - `absence`: establishes that no member has an entry.
 //! - `compat`: released items.
 //!
 //! A proposal goes from [`Consensus::propose`] to openraft, which writes it to
@@ -39,6 +44,7 @@
 
 mod absence;
 mod api;
+mod catch_up;
 mod compat;
 mod consensus;
 mod convert;
@@ -46,6 +52,7 @@ mod divergence;
 mod gateways;
 mod group;
 mod history;
+mod identify;
 mod local;
 mod members;
 mod network;
@@ -62,6 +69,7 @@ mod startup;
 mod status;
 mod storage;
 mod ticker;
+mod timings;
 mod transfer;
 mod types;
 
@@ -71,8 +79,7 @@ mod tests;
 pub use absence::Absence;
 pub use api::{
     ChangeError, Committed, Config, EffectsApplied, FatalHook, Following, FrozenState, GroupStatus,
-    ProposeError, ReadError, RestoreError, SnapshotError, StartError, StateMachine, Timings,
-    exit_process,
+    ProposeError, ReadError, RestoreError, SnapshotError, StartError, StateMachine, exit_process,
 };
 pub use consensus::Consensus;
 pub use gateways::{StatusReports, gateway_id};
@@ -80,6 +87,7 @@ pub use history::Backfilled;
 pub use roomcast_wal::{Part, RetainedHistory};
 pub use settings::ENTRY_BYTES_MAX;
 pub use storage::identity::stored_groups;
+pub use timings::Timings;
 
 pub use crate::peers::{
     BackendStream, BackendsStream, MemberTls, Outside, PeerAddress, PeerContact, PeerHandler,

@@ -1,5 +1,4 @@
-//! This node's identity and shared state, and its response to `Identify` requests. Those requests
-//! can arrive before the node has a cluster.
+//! This node's identity and shared state, which exist before the node has a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -11,12 +10,12 @@ use parking_lot::Mutex;
 use roomcast_platform::files::{DirectoryWrites, SmallFiles};
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::{GroupId, NodeId};
-use roomcast_types::limits::{CALLER_REMEMBERED, NODE_ID_MAX, STARTING_NODES_WAIT};
+use roomcast_types::limits::{CALLER_REMEMBERED, STARTING_NODES_WAIT};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::api::{Config, Timings};
+use crate::api::Config;
 use crate::convert::{log_id_to_wire, membership_to_wire};
 use crate::group::Group;
 use crate::peers::{PeerAddress, Peers};
@@ -24,10 +23,9 @@ use crate::rules::Listened;
 use crate::rules::bootstrap::canonical;
 use crate::rules::rejoin::Disk;
 use crate::safety::generation::Generations;
-use crate::safety::other_cluster::{self, Meeting};
 use crate::storage::group_files::GroupFiles;
 use crate::storage::identity::{Identity, Stage};
-use crate::storage::space;
+use crate::timings::Timings;
 
 /// The state that the start-up code, the peer service and the `Consensus` handle share.
 pub(crate) struct LocalNode {
@@ -51,7 +49,7 @@ pub(crate) struct LocalNode {
     /// The content of `node.json`; `None` while the data directory is empty.
     identity: Mutex<Option<Identity>>,
     /// The number of groups that this node would bootstrap a cluster with.
-    bootstrap_groups: u32,
+    pub(super) bootstrap_groups: u32,
     timings: Timings,
     /// When the peer port was opened.
     listens_since: Instant,
@@ -73,6 +71,13 @@ pub(crate) struct LocalNode {
     pub(crate) is_complete: AtomicBool,
     /// Cancelled when the cluster has removed this node.
     pub(crate) removed: CancellationToken,
+}
+
+/// The last time that this node met another cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct Meeting {
+    pub(crate) other: pb::OtherCluster,
+    pub(crate) at: Instant,
 }
 
 impl LocalNode {
@@ -122,6 +127,11 @@ impl LocalNode {
             self.peers.set_cluster_id(identity.cluster_id.clone());
         }
         *self.identity.lock() = Some(identity.clone());
+    }
+
+    /// The content of `node.json`; `None` while the data directory is empty.
+    pub(super) fn identity(&self) -> Option<Identity> {
+        self.identity.lock().clone()
     }
 
     /// Whether a node bootstrapped the cluster, as far as this one knows.
@@ -202,8 +212,10 @@ impl LocalNode {
 
     /// This node's cluster, if it has one.
     pub(super) fn cluster(&self) -> Option<pb::ClusterInfo> {
-        let identity = self.identity.lock().clone();
-        let origin = identity.filter(|it| it.stage == Stage::Member)?.origin;
+        let origin = self
+            .identity()
+            .filter(|it| it.stage == Stage::Member)?
+            .origin;
         let first = self.started().first();
         let voters = first.map(|first| first.voters()).unwrap_or_default();
         // A disk in doubt, or a newcomer that replays the first entries, has an old membership.
@@ -221,67 +233,6 @@ impl LocalNode {
         })
     }
 
-    /// Responds to a node that may have no cluster, or another one.
-    pub(super) fn identify(
-        &self,
-        request: &pb::IdentifyRequest,
-    ) -> Result<pb::IdentifyResponse, Status> {
-        let (from, own, cluster_id) = (request.from, self.peers.node_id(), self.peers.cluster_id());
-        let groups = self.started();
-        if groups.is_empty() && !cluster_id.is_empty() && from > NODE_ID_MAX {
-            // A gateway should follow another member.
-            return Err(Status::unavailable("starting"));
-        }
-        let is_ours = !cluster_id.is_empty() && request.cluster_id == cluster_id;
-        if is_ours && from != own {
-            // First, because it can end this node's leadership.
-            self.generations.on_request(own, request);
-            self.peers.contacts.heard(from);
-            self.peers
-                .contacts
-                .record_advertised(from, request.addresses.clone());
-        } else if !request.cluster_id.is_empty() && may_claim(request) {
-            let addresses = request.addresses.clone();
-            self.peers.called_without_cluster(from, addresses);
-        }
-        other_cluster::on_request(self, request);
-
-        let has = |nodes: Vec<(NodeId, String)>| nodes.iter().any(|(id, _)| *id == from);
-        let is_member = groups.iter().any(|group| has(group.members()));
-        let votes = groups.iter().any(|group| has(group.voters()));
-        let leads = groups.first().is_some_and(|first| first.status().leading);
-        let identity = self.identity.lock().clone();
-        let stage = identity.as_ref().map(|it| match it.stage {
-            Stage::Ready => pb::Stage::Ready,
-            Stage::Member => pb::Stage::Member,
-        });
-        let members = self.other_members().into_iter();
-        let barrier = &self.generations.barrier;
-        Ok(pb::IdentifyResponse {
-            node_id: own,
-            cluster_id: identity.iter().map(|it| it.cluster_id.as_str()).collect(),
-            initial_cluster: self.initial_cluster.clone(),
-            knows_sender: is_member || self.is_founder(from),
-            stage: stage.unwrap_or(pb::Stage::Empty).into(),
-            groups: identity
-                .as_ref()
-                .map_or(self.bootstrap_groups, |it| it.groups),
-            leads,
-            lives: is_ours.then(|| self.generations.for_peer(from)),
-            log_ends: self.log_ends(),
-            was_removed: leads && is_ours && !is_member && !barrier.is_closed(),
-            may_be_empty: is_member && !votes,
-            is_complete: self.can_become_voter(),
-            cluster: self.cluster(),
-            addresses: self.advertised.clone(),
-            members: members.map(|member| (member.id, member.address)).collect(),
-            token: identity.map_or(0, |it| it.token),
-            in_doubt: barrier.is_in_doubt(),
-            cannot_store: groups.first().is_some_and(|it| !space::can_store(&it.wal)),
-            lacks_events: self.lacks_events(),
-        })
-    }
-
     /// Whether this node has everything that a voter needs. A snapshot that was installed after the
     /// application's last report outdates that report.
     pub(super) fn can_become_voter(&self) -> bool {
@@ -293,12 +244,6 @@ impl LocalNode {
         let mut groups = self.started().iter();
         groups.any(|group| group.wal.needs_repair() || group.state.lacks_entries())
     }
-}
-
-/// Whether the sender's cluster may have a member at the address that was dialed. A node that has
-/// not read its log does not know yet.
-fn may_claim(request: &pb::IdentifyRequest) -> bool {
-    request.dialed_member || request.cluster.as_ref().is_none_or(|it| it.voters == 0)
 }
 
 /// What this node reports about its log of one group.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX;
 
-use crate::api::{StartError, Timings};
+use crate::api::StartError;
+use crate::timings::Timings;
 
 /// The maximum size of the command in one entry (docs/internals/design.md, "P11: bounded").
 pub const ENTRY_BYTES_MAX: usize = 8 * 1024 * 1024;

@@ -1,6 +1,6 @@
-//! The modules of the two largest crates import only from the layers below them.
+//! The modules of the largest crates import only from the layers below them.
 //!
-//! Cargo enforces the order of the crates. ARCHITECTURE.md gives the order within these two.
+//! Cargo enforces the order of the crates. ARCHITECTURE.md gives the order within these crates.
 
 use syn::visit::{self, Visit};
 
@@ -8,7 +8,11 @@ use super::syntax::{imports, is_test_only, segments};
 use super::{expect_none, root, sources};
 
 /// The source folders with layers, and the prefix of their modules in the tables.
-const LAYERED: [(&str, &str); 2] = [("node/src/", ""), ("node/cluster/src/", "cluster::")];
+const LAYERED: [(&str, &str); 3] = [
+    ("node/src/", ""),
+    ("node/cluster/src/", "cluster::"),
+    ("node/raft/src/", "raft::"),
+];
 
 /// Imports that are forbidden although they point downward: module, import, reason.
 const FORBIDDEN: [(&str, &str, &str); 3] = [

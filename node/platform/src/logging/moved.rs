@@ -213,7 +213,22 @@ const AFTER_THIRD_RELEASE: &[(&str, &str)] = &[
 ];
 
 /// Moves after release 6f87ef0: the old path, and today's path.
-const AFTER_FOURTH_RELEASE: &[(&str, &str)] = &[("roomcast_raft::wal", "roomcast_wal")];
+const AFTER_FOURTH_RELEASE: &[(&str, &str)] = &[
+    ("roomcast_raft::safety::catch_up", "roomcast_raft::catch_up"),
+    (
+        "roomcast_raft::safety::other_cluster",
+        "roomcast_raft::identify::other_cluster",
+    ),
+    (
+        "roomcast_raft::storage::small_files",
+        "roomcast_raft::repair::small_files",
+    ),
+    (
+        "roomcast_raft::transfer::incoming",
+        "roomcast_raft::service::snapshot",
+    ),
+    ("roomcast_raft::wal", "roomcast_wal"),
+];
 
 /// Whether the main crate has or had a top-level module with this name.
 pub(super) fn is_module(name: &str) -> bool {

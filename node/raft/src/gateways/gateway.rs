@@ -16,7 +16,7 @@ use super::followed::FollowedGroup;
 use super::pull;
 use super::replaced;
 use crate::api::{Config, StartError, StateMachine};
-use crate::network::survey::identify_one;
+use crate::identify::survey::identify_one;
 use crate::peers::{
     AppendStream, Class, CopyStream, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort,
     Peers, PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::followed::FollowedGroup;
 use super::pull::is_up;
 use crate::api::FatalHook;
-use crate::network::survey::identify_one;
+use crate::identify::survey::identify_one;
 use crate::peers::{Peers, QUERY_TIMEOUT};
 
 /// Time between two checks.

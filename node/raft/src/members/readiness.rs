@@ -8,8 +8,8 @@ use roomcast_types::ids::NodeId;
 use tokio::time::sleep;
 
 use super::memberships;
+use crate::identify::survey::identify_members;
 use crate::local::LocalNode;
-use crate::network::survey::identify_members;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::change::has_vote;
 use crate::rules::plan::awaited_vote;

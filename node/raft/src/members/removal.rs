@@ -12,8 +12,8 @@ use tokio::time::sleep;
 
 use crate::api::StartError;
 use crate::convert::{log_id_to_wire, membership_to_wire};
+use crate::identify::survey::survey;
 use crate::local::LocalNode;
-use crate::network::survey::survey;
 use crate::peers::QUERY_TIMEOUT;
 use crate::rules::PeerResponses;
 use crate::rules::rejoin::was_removed;

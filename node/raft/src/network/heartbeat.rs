@@ -22,12 +22,13 @@ use roomcast_platform::probe;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::append_response::Outcome;
 use roomcast_types::ids::NodeId;
+use roomcast_wal::Wal;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use crate::group::Group;
 use crate::peers::{Peers, Receipt};
+use crate::storage::log_store::LogStore;
 
 /// The heartbeats of one group whose responses can be pending.
 pub(crate) const UNANSWERED_MAX: usize = 16;
@@ -132,7 +133,8 @@ impl Heartbeats {
 /// does not read the report. The leader then treats this node as silent.
 pub(crate) fn report_disk(
     mut response: pb::AppendResponse,
-    Group { log, wal, .. }: &Group,
+    log: &LogStore,
+    wal: &Wal,
     is_read: bool,
 ) -> impl Future<Output = pb::AppendResponse> + use<> {
     let waits = !is_read || wal.is_stalled() || is_planted("leader-ignores-slow-disk");

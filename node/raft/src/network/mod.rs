@@ -5,11 +5,9 @@
 //! - `acks`: which appends are acknowledged, and when an acknowledgement is overdue.
 //! - `heartbeat`: when a heartbeat counts as acknowledged.
 //! - `promises`: tells the simulation what a response promises.
-//! - `survey`: `Identify` requests, which ask a node for its cluster and its logs.
 
 pub(crate) mod acks;
 pub(crate) mod client;
 pub(crate) mod heartbeat;
 mod lent;
 pub(crate) mod promises;
-pub(crate) mod survey;

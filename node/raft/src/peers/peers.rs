@@ -37,7 +37,7 @@ use super::settings::{
     KEEPALIVE_DATA_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
     TLS_CONNECT_TIMEOUT, stream_window_bytes,
 };
-use crate::api::Timings;
+use crate::timings::Timings;
 
 /// The ID and address of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //!
 //! - `startup`: completes each group's snapshot and log before the group starts.
 //! - `running`: verifies the files of a running node, and fetches what its readers wait for.
+//! - `small_files`: verifies and repairs the small files.
 //! - `source`: requests entries and snapshots from another member.
 //! - `serve`: responds to those requests.
 //!
@@ -27,6 +28,7 @@
 
 mod running;
 pub(crate) mod serve;
+pub(crate) mod small_files;
 mod source;
 mod startup;
 

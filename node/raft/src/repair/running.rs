@@ -1,6 +1,5 @@
 //! Verifies the files of a running node, and fetches the damaged entries that its readers wait for.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,14 +12,13 @@ use roomcast_wal::{VerifyCursor, Wal};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::small_files;
 use super::source::{Copied, Source};
-use crate::consensus::Consensus;
 use crate::local::LocalNode;
 use crate::progress::ROUND;
 use crate::settings::SUBSTITUTE_WAIT;
 use crate::storage::blocking::blocking;
 use crate::storage::group_files::GroupFiles;
-use crate::storage::small_files;
 
 /// The verification reads this much at a time.
 const STEP_BYTES: u32 = 1024 * 1024;
@@ -110,56 +108,4 @@ async fn fetch(local: &LocalNode, files: &GroupFiles, index: u64) -> bool {
         }
     }
     false
-}
-
-impl Consensus {
-    /// Describes each damaged file that has not been replaced yet.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn damaged_files(&self) -> Vec<String> {
-        let Some(state) = self.member_state() else {
-            return Vec::new();
-        };
-        let mut files = state.wal.damaged_files();
-        for group in &state.groups {
-            if group.snapshots.current().is_some_and(|it| it.is_damaged()) {
-                files.push(format!("the snapshot of group {} is damaged", group.id));
-            }
-        }
-        files
-    }
-
-    /// Starts to replace the damaged files. Returns the index up to which each group must be
-    /// purged, so that [`Self::reclaim`] can finish. The list is empty if the log is intact.
-    ///
-    /// # Errors
-    /// A disk operation failed.
-    #[doc(hidden)]
-    pub async fn begin_repair(&self) -> io::Result<Vec<u64>> {
-        let Some(state) = self.member_state() else {
-            return Ok(Vec::new());
-        };
-        for group in &state.groups {
-            group.replace_damaged_snapshot().await;
-        }
-        let wal = state.wal.clone();
-        match wal.damaged_files().is_empty() {
-            true => Ok(Vec::new()),
-            false => {
-                state
-                    .local
-                    .writes
-                    .run(move || wal.begin_replacement())
-                    .await
-            }
-        }
-    }
-
-    /// Whether a damaged file has left the log since the last call. Its damaged entries then need
-    /// a backfill.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn take_repaired(&self) -> bool {
-        self.member_state().is_some_and(|it| it.wal.take_replaced())
-    }
 }

@@ -2,7 +2,7 @@
 //! entries (see `node/raft/src/rules/rejoin.rs`).
 //!
 //! The barrier closes when the log has lost its tail, or when the disk is old or a copy.
-//! [`crate::safety::catch_up`] opens it again after the node has caught up.
+//! [`crate::catch_up`] opens it again after the node has caught up.
 
 use std::sync::OnceLock;
 
@@ -19,7 +19,7 @@ pub(crate) struct VoteBarrier {
     state: watch::Sender<State>,
     /// A description of what this node is waiting for.
     waiting: Mutex<String>,
-    /// The cluster in whose favour this one has stopped serving; see [`super::other_cluster`].
+    /// The cluster in whose favour this one has stopped serving.
     pub(crate) superseded_by: OnceLock<pb::OtherCluster>,
 }
 

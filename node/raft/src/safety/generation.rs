@@ -97,7 +97,7 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct Generations {
     files: SmallFiles,
-    pub(super) run: u64,
+    pub(crate) run: u64,
     state: Mutex<State>,
     /// Serializes writes of the file. Holds the operator's marker until a write has recorded it.
     writing: Mutex<Option<PathBuf>>,

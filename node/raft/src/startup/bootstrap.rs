@@ -7,8 +7,8 @@ use roomcast_platform::edge::is_planted;
 use roomcast_proto::peer as pb;
 
 use crate::api::{Config, StartError};
+use crate::identify::survey::{configured, survey, survey_with, unidentified};
 use crate::local::LocalNode;
-use crate::network::survey::{configured, survey, survey_with, unidentified};
 use crate::peers::QUERY_TIMEOUT;
 use crate::progress::{ROUND, WaitReporter};
 use crate::rules::bootstrap::{Candidate, Step, decide};

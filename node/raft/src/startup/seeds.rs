@@ -10,10 +10,10 @@ use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 
 use crate::api::{Config, StartError};
+use crate::identify::other_cluster;
 use crate::peers::{Outside, PeerAddress, Peers, connect_lazily, peer_client, root_cause};
 use crate::rules::bootstrap::Member;
 use crate::safety::generation;
-use crate::safety::other_cluster;
 use crate::storage::blocking::blocking;
 use crate::storage::identity::{self, Identity};
 

@@ -1,7 +1,6 @@
 //! The data directory of a member, and openraft's storage traits on top of it.
 //!
 //! - `identity`: the directory's layout, lock and `node.json`.
-//! - `small_files`: verifies and repairs the small files.
 //! - `unreadable`: the damaged entries that readers wait for.
 //! - `group_files`: opens a group's log and snapshots.
 //! - `log_store`: a group's Raft log, on top of `roomcast-wal`.
@@ -16,7 +15,6 @@ pub(crate) mod group_files;
 pub(crate) mod identity;
 pub(crate) mod log_store;
 pub(crate) mod outgoing;
-pub(crate) mod small_files;
 pub(crate) mod snapshot;
 pub(crate) mod space;
 pub(crate) mod state_machine;

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::*;
 use crate::local::LocalNode;
 use crate::offline::StoppedNode;
-use crate::storage::small_files::{repair_at_start, verify};
+use crate::repair::small_files::{repair_at_start, verify};
 
 fn local(cluster: &Cluster) -> &LocalNode {
     &cluster.node(0).consensus.member_state().unwrap().local

@@ -1,8 +1,7 @@
 //! Resumable snapshot transfers between nodes.
 //!
 //! - `outgoing`: the sender.
-//! - `incoming`: the receiver.
-//! - `partial`: the part that has been received so far.
+//! - `partial`: the part that the receiver, `service::snapshot`, has stored so far.
 //!
 //! The sender offers a snapshot and continues at the receiver's offset. Received data survives the
 //! connection, so every attempt makes progress, even on a slow or unreliable network.
@@ -15,11 +14,7 @@
 //! instead of installing the snapshot. Its clients then miss no events.
 
 mod outgoing;
-
-mod incoming;
-
 mod partial;
 
-pub(super) use incoming::Incoming;
-pub(super) use outgoing::Outgoing;
-pub(super) use partial::PartialSnapshot;
+pub(crate) use outgoing::Outgoing;
+pub(crate) use partial::{Offered, PartialSnapshot, TransferId};

@@ -29,17 +29,17 @@ struct Received {
 
 /// Identifies an offered snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Offered {
-    pub(super) meta: SnapshotMeta,
+pub(crate) struct Offered {
+    pub(crate) meta: SnapshotMeta,
     /// The length of the state.
-    pub(super) len: u64,
+    pub(crate) len: u64,
     /// The XXH3-64 of the state.
-    pub(super) checksum: u64,
+    pub(crate) checksum: u64,
 }
 
 /// Identifies one transfer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TransferId(u64);
+pub(crate) struct TransferId(u64);
 
 impl PartialSnapshot {
     pub(crate) fn new(snapshots: Arc<SnapshotStore>) -> Self {
@@ -52,7 +52,7 @@ impl PartialSnapshot {
 
     /// Starts or resumes a transfer, and returns how many bytes are already present. Discards the
     /// data of any other snapshot, and invalidates earlier transfers.
-    pub(super) fn begin(&self, offered: Offered) -> io::Result<(TransferId, u64)> {
+    pub(crate) fn begin(&self, offered: Offered) -> io::Result<(TransferId, u64)> {
         let mut partial = self.partial.lock();
         let transfer = self.transfers.fetch_add(1, Ordering::Relaxed);
         if let Some(partial) = partial.as_mut()
@@ -71,7 +71,7 @@ impl PartialSnapshot {
     }
 
     /// Appends a chunk, and returns how many bytes are present now.
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         transfer_id: TransferId,
         offset: u64,
@@ -96,7 +96,7 @@ impl PartialSnapshot {
 
     /// Returns the complete file, durable under its temporary name. Discards a file that does not
     /// match the offer.
-    pub(super) fn complete(&self, transfer_id: TransferId) -> io::Result<SnapshotFile> {
+    pub(crate) fn complete(&self, transfer_id: TransferId) -> io::Result<SnapshotFile> {
         let partial = {
             let mut partial = self.partial.lock();
             of(transfer_id, &mut partial)?;

@@ -15,14 +15,14 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::group::Group;
+use crate::identify::other_cluster;
+use crate::identify::survey::{identify_all, survey};
 use crate::local::LocalNode;
-use crate::network::survey::{identify_all, survey};
 use crate::peers::QUERY_TIMEOUT;
 use crate::progress::{ROUND, WaitReporter};
 use crate::rules::PeerResponses;
 use crate::rules::rejoin::{self, Disk, Needs, SoleVoter};
 use crate::safety::barrier::VoteBarrier;
-use crate::safety::other_cluster;
 use crate::types::{LeaderId, LogId, NO_NODE, Vote, log_id};
 
 /// How often the disk generation is incremented and sent to the peers.

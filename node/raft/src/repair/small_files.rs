@@ -15,8 +15,9 @@ use std::io::{self, ErrorKind};
 
 use roomcast_platform::files::SmallFiles;
 
+use crate::identify::other_cluster;
 use crate::local::LocalNode;
-use crate::safety::{generation, other_cluster};
+use crate::safety::generation;
 use crate::storage::blocking::blocking;
 use crate::storage::identity;
 

@@ -1,7 +1,13 @@
 //! [`Consensus`], the handle through which the layers above use a node's Raft groups.
 //!
+//! - `membership`: the requests that add and remove nodes.
+//! - `damage`: reports damaged files, and starts to replace them.
+//!
 //! A member starts in this order: it locks the data directory, serves the peer port, finds its
 //! cluster, and starts the groups.
+
+mod damage;
+mod membership;
 
 use std::fs::File;
 use std::io;
@@ -27,20 +33,21 @@ use crate::api::{
     Config, Following, GroupStatus, ProposeError, ReadError, SnapshotError, StartError,
     StateMachine,
 };
+use crate::catch_up;
 use crate::gateways::{Gateway, StatusReports};
 use crate::group::Group;
+use crate::identify::{other_cluster, search};
 use crate::local::LocalNode;
 use crate::members;
 use crate::peers::{
     Outside, PeerAddress, PeerContact, PeerHandler, PeerPort, Peers, PortHandle, Prober,
 };
 use crate::progress;
-use crate::repair;
-use crate::safety::{catch_up, other_cluster};
+use crate::repair::{self, small_files};
 use crate::startup::seeds::{Seeds, set_aside};
 use crate::startup::{self, bootstrap};
 use crate::storage::identity::{self, Identity};
-use crate::storage::{small_files, space};
+use crate::storage::space;
 use crate::ticker;
 
 /// How long a shutdown waits for unfinished writes. A hanging disk must not keep the process alive.
@@ -775,7 +782,7 @@ impl Consensus {
 /// Starts the background tasks of a member whose groups have started.
 fn spawn_tasks(local: &Arc<LocalNode>, wal: &Wal, stop: &CancellationToken) {
     let writes = local.writes.clone();
-    edge::spawn(other_cluster::watch(local.clone(), stop.clone()));
+    edge::spawn(search::watch(local.clone(), stop.clone()));
     edge::spawn(space::watch(
         wal.clone(),
         writes,

@@ -10,15 +10,15 @@ use roomcast_types::ids::NodeId;
 use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::partial::{Offered, TransferId};
 use crate::convert::{check_leader, snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
 use crate::group::Group;
 use crate::network::promises;
 use crate::storage::space::has_room_for_snapshot;
+use crate::transfer::{Offered, TransferId};
 use crate::types::{LogId, Vote};
 
 /// One call that receives a snapshot.
-pub(crate) struct Incoming {
+pub(super) struct Incoming {
     group: Arc<Group>,
     /// The sender's vote.
     vote: Vote,
@@ -38,7 +38,7 @@ enum Stage {
 
 impl Incoming {
     /// Accepts an offer.
-    pub(crate) async fn begin(
+    pub(super) async fn begin(
         from: NodeId,
         group: &Arc<Group>,
         offer: pb::SnapshotOffer,
@@ -83,7 +83,7 @@ impl Incoming {
     }
 
     /// Returns the responses: one to the offer, one per chunk, and a last one after the install.
-    pub(crate) fn responses(self) -> impl Stream<Item = Result<pb::SnapshotResponse, Status>> {
+    pub(super) fn responses(self) -> impl Stream<Item = Result<pb::SnapshotResponse, Status>> {
         stream::unfold(Some(self), |incoming| async {
             let mut incoming = incoming?;
             let response = incoming.response().await;

@@ -1,4 +1,10 @@
 //! The server side of Raft: dispatches the messages of other nodes to their groups.
+//!
+//! - `absence`: reports the entries that this node lacks.
+//! - `snapshot`: receives a snapshot.
+
+mod absence;
+mod snapshot;
 
 use std::sync::Arc;
 
@@ -14,6 +20,7 @@ use roomcast_types::limits::NODE_ID_MAX;
 use roomcast_wal::Wal;
 use tonic::{Status, Streaming};
 
+use self::snapshot::Incoming;
 use crate::convert::{
     append_from_wire, entry_to_wire, outcome_to_wire, transfer_from_wire, vote_from_wire,
     vote_request_from_wire, vote_response_to_wire,
@@ -29,7 +36,6 @@ use crate::repair;
 use crate::safety::generation::Generations;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::space;
-use crate::transfer::Incoming;
 use crate::types::TypeConfig;
 
 fn in_doubt() -> Status {
@@ -37,7 +43,7 @@ fn in_doubt() -> Status {
 }
 
 /// No other node can lead beside a sole voter. If one tries, the voter's disk is an old one, and
-/// following would hide that its log has forked. [`crate::safety::other_cluster`] finds that out.
+/// following would hide that its log has forked. [`crate::identify::other_cluster`] finds that out.
 fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
     match group.raft.is_leader() && group.is_sole_voter() {
         true => Err(Status::unavailable("this node leads as the only voter")),
@@ -164,7 +170,9 @@ impl RaftHandler for LocalNode {
         Ok(match has_entries {
             true => responses,
             false => {
-                let report = move |response| report_disk(response, &group, reads_lag).map(Ok);
+                let report = move |response| {
+                    report_disk(response, &group.log, &group.wal, reads_lag).map(Ok)
+                };
                 responses
                     .map_ok(report)
                     .try_buffered(UNANSWERED_MAX)
@@ -187,7 +195,7 @@ impl RaftHandler for LocalNode {
             promises::entries(group.id, term, last);
             group.heard.now();
         }
-        Ok(report_disk(outcome_to_wire(outcome), group, true).await)
+        Ok(report_disk(outcome_to_wire(outcome), &group.log, &group.wal, true).await)
     }
 
     async fn on_vote(

@@ -12,10 +12,10 @@ use roomcast_types::limits::CALLER_REMEMBERED;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::other_cluster;
 use crate::local::LocalNode;
 use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
 use crate::rules::PeerResponses;
-use crate::safety::other_cluster;
 
 /// The first bytes of an HTTP/2 connection. A peer port with TLS responds to them with an alert.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -2,7 +2,6 @@
 //! a seed. Both raise an alert, and [`crate::rules::meeting`] decides which one stops serving.
 
 use std::io::ErrorKind;
-use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_platform::files::read_json;
@@ -11,31 +10,17 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits::NODE_ID_MAX;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use crate::api::StartError;
-use crate::local::LocalNode;
-use crate::network::survey::{identify_all, survey};
-use crate::peers::QUERY_TIMEOUT;
+use crate::local::{LocalNode, Meeting};
 use crate::rules::PeerResponses;
 use crate::rules::meeting::{Side, yields};
 use crate::rules::rejoin::forked_from;
 
 /// Keeps a cluster that has stopped serving from serving again after a restart.
 pub(crate) const FILE_NAME: &str = "superseded.json";
-/// How often the addresses of unreachable members are asked which node is there.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Every address is asked in one of this many rounds.
-const SURVEY_ROUNDS: u32 = 30;
 /// The alert ends when the other cluster has not been met for this long.
 const ALERT_LASTS: Duration = Duration::from_secs(10);
-
-/// The last time that this node met another cluster.
-#[derive(Debug, Clone)]
-pub(crate) struct Meeting {
-    other: pb::OtherCluster,
-    at: Instant,
-}
 
 /// The content of the file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,7 +52,7 @@ pub(crate) fn load(local: &LocalNode) -> Result<(), StartError> {
 
 /// A request counts if it was sent to an address that this node advertises. Any other request came
 /// by a stale DNS entry, and was not meant for this machine.
-pub(crate) fn on_request(local: &LocalNode, request: &pb::IdentifyRequest) {
+pub(super) fn on_request(local: &LocalNode, request: &pb::IdentifyRequest) {
     if let Some(cluster) = &request.cluster
         && local.advertised.contains(&request.dialed)
     {
@@ -79,7 +64,7 @@ pub(crate) fn on_request(local: &LocalNode, request: &pb::IdentifyRequest) {
 }
 
 /// A response counts if the responder advertises the address. Version 0.1 advertises none.
-pub(crate) fn on_response(local: &LocalNode, dialed: &str, response: &pb::IdentifyResponse) {
+pub(super) fn on_response(local: &LocalNode, dialed: &str, response: &pb::IdentifyResponse) {
     let advertised = &response.addresses;
     if advertised.is_empty() || advertised.iter().any(|address| address == dialed) {
         let cluster = &response.cluster.clone().unwrap_or_default();
@@ -162,53 +147,12 @@ fn describe_superseded(local: &LocalNode, other: &pb::OtherCluster) -> String {
     )
 }
 
-fn recent(local: &LocalNode) -> Option<pb::OtherCluster> {
+pub(super) fn recent(local: &LocalNode) -> Option<pb::OtherCluster> {
     let meeting = local.meeting.lock().clone()?;
     (meeting.at.elapsed() < ALERT_LASTS).then_some(meeting.other)
 }
 
-/// Whether a sole voter has been called by a node that its membership does not list.
-fn is_called_by_stranger(local: &LocalNode) -> bool {
-    let members = local.other_members();
-    let is_unknown = |id: &NodeId| members.iter().all(|member| member.id != *id);
-    local.other_voters().is_empty() && local.called_by().iter().any(is_unknown)
-}
-
-/// Looks for other clusters, and keeps the file and the gauge current, until the node stops.
-pub(crate) async fn watch(local: Arc<LocalNode>, stop: CancellationToken) {
-    let rounds = async {
-        let (mut is_stored, mut was_forked) = (false, false);
-        for round in (0..SURVEY_ROUNDS).cycle() {
-            let superseded_by = local.generations.barrier.superseded_by.get();
-            if let Some(other) = superseded_by.filter(|_| !is_stored) {
-                is_stored = store(&local, other).await;
-            }
-            let is_alarmed = superseded_by.is_some() || recent(&local).is_some();
-            roomcast_platform::metrics::other_cluster().set(match superseded_by {
-                Some(_) => 2.0,
-                None => f64::from(u8::from(is_alarmed)),
-            });
-            local.peers.cadence.sleep(CHECK_EVERY).await;
-            if is_alarmed || is_called_by_stranger(&local) || round == SURVEY_ROUNDS - 1 {
-                let fork = fork(&local, &survey(&local, QUERY_TIMEOUT).await);
-                // Twice in a row, because a leader's view of its own last change can lag.
-                let was_before = std::mem::replace(&mut was_forked, fork.is_some());
-                if let Some(other) = fork.filter(|_| was_before) {
-                    stop_serving(&local, other);
-                }
-            } else {
-                let mut silent = local.other_members();
-                silent.retain(|member| local.peers.contact(member.id).failure.is_some());
-                if !silent.is_empty() {
-                    identify_all(&local, &silent, QUERY_TIMEOUT).await;
-                }
-            }
-        }
-    };
-    stop.run_until_cancelled(rounds).await;
-}
-
-async fn store(local: &LocalNode, other: &pb::OtherCluster) -> bool {
+pub(super) async fn store(local: &LocalNode, other: &pb::OtherCluster) -> bool {
     let stored = Stored {
         cluster_id: other.cluster_id.clone(),
         address: other.address.clone(),
