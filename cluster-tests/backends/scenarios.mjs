@@ -42,7 +42,7 @@ async function tunnelled(it) {
   const socket = it.client("tunnelled", it.nodes.at(-1), { ...UNHURRIED, transports: ["polling", "websocket"], transportOptions });
   // A session cannot move during its admission.
   await until("the WebSocket is tunnelled", async () => {
-    const metrics = await globalThis.fetch(`http://127.0.0.1:${it.firstNode.api}/metrics`);
+    const metrics = await globalThis.fetch(`http://${it.firstNode.api}/metrics`);
     return /result="carried"} [1-9]/.test(await metrics.text());
   });
   socket.io.opts.transports = ["websocket"];

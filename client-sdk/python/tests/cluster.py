@@ -3,12 +3,11 @@
 import asyncio
 import contextlib
 import os
-import random
 import secrets
 import shutil
 import signal
-import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -18,6 +17,11 @@ import aiohttp
 import jwt
 
 from roomcast import AsyncPublisher
+
+sys.path.append(str(Path(__file__).resolve().parents[3] / "cluster-tests/launchers"))
+from launcher import Node, claim_ports
+
+__all__ = ["DEADLINE_S", "ROOT", "Cluster", "claim_ports", "running", "until"]
 
 ROOT = Path(__file__).resolve().parents[3]
 DEADLINE_S = 60
@@ -36,67 +40,36 @@ async def until(condition: Callable[[], object]) -> None:
             await asyncio.sleep(0.01)
 
 
-def claim_ports() -> socket.socket:
-    """Claims the 19 ports after the returned listener's, as cluster-tests/src/ports.rs does."""
-    for base in random.sample(range(11_000, 29_000, 20), 100):
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", base)) as guard:
-            for port in range(base + 1, base + 20):
-                socket.create_server(("127.0.0.1", port)).close()
-            return guard.dup()
-    raise OSError("no block of ports is free")
-
-
 class Cluster:
-    def __init__(self, folder: Path, base: int, size: int, flags: tuple[str, ...]) -> None:
-        self.folder = folder
-        self.api_token, self.secret = secrets.token_hex(32), secrets.token_hex(32)
-        self.ports = [base + 1 + node for node in range(size)]
+    def __init__(self, folder: Path, nodes: list[Node]) -> None:
+        self.folder, self.nodes = folder, nodes
+        self.api_token, self.secret = (folder / "tokens").read_text(), (folder / "secret").read_text()
+        self.ports = [node.client_port for node in nodes]
         self.urls = [f"http://127.0.0.1:{port}" for port in self.ports]
-        self.api_ports = [port + 5 for port in self.ports]
+        self.api_ports = [node.api_port for node in nodes]
         self.apis = [f"127.0.0.1:{port}" for port in self.api_ports]
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self._flags = flags
-        for name, text in {"tokens": self.api_token, "secret": self.secret, "policy.toml": POLICY}.items():
-            (folder / name).write_text(text)
 
-    def _identity(self, node: int) -> str:
-        peers = [f"127.0.0.1:{port + 10}" for port in self.ports]
-        members = ",".join(f"{number}={peer}" for number, peer in enumerate(peers, 1))
-        flags = f"--node-id {node + 1} --data-dir data{node} --initial-cluster {members}"
-        return f"{flags} --peer-addr {peers[node]}"
-
-    def _run(self, flags: str) -> None:
-        command = [os.environ["ROOMCAST_BIN"], *flags.split()]
+    def _run(self, *flags: str) -> None:
+        command = [os.environ["ROOMCAST_BIN"], *flags]
         subprocess.run(command, cwd=self.folder, env={}, check=True, timeout=DEADLINE_S)
 
     def backup(self) -> None:
-        self._run(f"backup --api {self.apis[0]} --token-file tokens --to backup")
+        self._run("backup", "--api", self.apis[0], "--token-file", "tokens", "--to", "backup")
 
     async def restore(self) -> None:
         """Replaces a cluster of one node with its backup."""
-        self.processes[0].kill()
-        self.processes[0].wait()
-        shutil.rmtree(self.folder / "data0")
-        self._run(f"restore {self._identity(0)} --from backup")
-        self.start(0)
+        [node] = self.nodes
+        node.kill()
+        shutil.rmtree(node.data_dir)
+        self._run("restore", *node.identity, "--from", "backup")
+        node.start()
         await self.ready()
-
-    def start(self, node: int) -> None:
-        flags = (
-            f"serve {self._identity(node)} --groups 1"
-            f" --client-addr 127.0.0.1:{self.ports[node]} --api-addr {self.apis[node]}"
-            " --api-token-file tokens --jwt-secret-file secret --jwt-recheck 1s"
-            " --policy-file policy.toml --backend-policies /backend-*=wait"
-        )
-        command = [os.environ["ROOMCAST_BIN"], *flags.split(), *self._flags]
-        with (self.folder / f"node{node}.log").open("a") as log:
-            self.processes[node] = subprocess.Popen(command, cwd=self.folder, env={}, stdout=log, stderr=log)
 
     async def ready(self) -> None:
         async with aiohttp.ClientSession() as http, asyncio.timeout(DEADLINE_S):
-            for node, url in enumerate(self.urls):
+            for node, url in zip(self.nodes, self.urls, strict=True):
                 while True:
-                    assert self.processes[node].poll() is None, (self.folder / f"node{node}.log").read_text()
+                    assert not (failure := node.failure()), failure
                     with contextlib.suppress(aiohttp.ClientError):
                         async with http.get(f"{url}/readyz", ssl=False, raise_for_status=True):
                             break
@@ -104,9 +77,9 @@ class Cluster:
 
     async def restart(self, node: int, how: signal.Signals) -> None:
         """SIGTERM drains the node."""
-        self.processes[node].send_signal(how)
-        await until(lambda: self.processes[node].poll() is not None)
-        self.start(node)
+        self.nodes[node].process.send_signal(how)
+        await until(lambda: self.nodes[node].process.poll() is not None)
+        self.nodes[node].start()
         await self.ready()
 
     def token(self, valid_s: int = 3600, **claims: object) -> str:
@@ -130,13 +103,12 @@ class Cluster:
 
 @contextlib.contextmanager
 def running(folder: Path, size: int, *flags: str) -> Iterator[Cluster]:
-    with claim_ports() as guard:
-        cluster = Cluster(folder, guard.getsockname()[1], size, flags)
-        try:
-            for node in range(size):
-                cluster.start(node)
-            yield cluster
-        finally:
-            for process in cluster.processes.values():
-                process.kill()
-                process.wait()
+    files = {"tokens": secrets.token_hex(32), "secret": secrets.token_hex(32), "policy.toml": POLICY}
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    common = (
+        "serve --groups 1 --api-token-file tokens --jwt-secret-file secret --jwt-recheck 1s"
+        " --policy-file policy.toml --backend-policies /backend-*=wait"
+    )
+    with Node.cluster(folder, size, [os.environ["ROOMCAST_BIN"], *common.split(), *flags], env={}) as nodes:
+        yield Cluster(folder, nodes)

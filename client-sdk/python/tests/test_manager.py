@@ -179,13 +179,13 @@ async def test_a_hung_node_behind_one_address_loses_nothing(
     # Each server has two connections, and all four go to the first node.
     proxy = await world.enter_async_context(Proxy(cluster.api_ports[:1] * 4 + cluster.api_ports[1:] * 50))
     (sender, _), (_, peer) = [await serve(world, options | {"nodes": proxy.address}) for _ in range(2)]
-    cluster.processes[0].send_signal(signal.SIGSTOP)
+    cluster.nodes[0].process.send_signal(signal.SIGSTOP)
     try:
         for number in range(20):
             await sender.emit("n", number, namespace="/control")
         await received([peer], "n", 19)
     finally:
-        cluster.processes[0].send_signal(signal.SIGCONT)
+        cluster.nodes[0].process.send_signal(signal.SIGCONT)
     await cluster.ready()
     await sender.emit("n", 20, namespace="/control")
     await received([peer], "n", 20)

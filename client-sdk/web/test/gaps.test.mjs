@@ -77,7 +77,7 @@ serially("a gap", () => {
     stored.unsubscribe();
     await ada.offline(async () => {
       await node.kill();
-      rmSync(`${cluster.dir}/data-0`, { recursive: true });
+      rmSync(node.dataDir, { recursive: true });
       await run("restore", "--from", "backup", ...node.identity);
       await node.start();
       await fill(room, ["restored"]);

@@ -4,7 +4,8 @@ import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { io } from "socket.io-client";
 import { startChromium } from "../../../../node/demo/browser.mjs";
-import { AUDIENCE, reservePorts, startCluster, until } from "../support/cluster.mjs";
+import { claimPorts } from "../../../../cluster-tests/launchers/launcher.mjs";
+import { AUDIENCE, startCluster, until } from "../support/cluster.mjs";
 import { startProxy } from "../support/proxy.mjs";
 import { buildProject, EXAMPLE, serveProject } from "./project.mjs";
 import { openTab, PHONE } from "./tab.mjs";
@@ -27,7 +28,7 @@ const renewals = {};
 async function deploy({ flags, tokenSeconds, ...size }) {
   stopServer?.();
   cluster?.stop();
-  url = `http://127.0.0.1:${(await reservePorts())[0]}`;
+  url = `http://127.0.0.1:${(await claimPorts())[0]}`;
   cluster = await startCluster({
     ...size,
     policy: readFileSync(`${EXAMPLE}/server/policy.toml`),
@@ -73,7 +74,7 @@ const step = (name, action) => test(name, async () => {
   if (hasFailed) throw new Error("an earlier step has failed");
   await action().catch((error) => {
     hasFailed = true;
-    for (const index of cluster.nodes.keys()) console.error(`Node ${index + 1}: …${readFileSync(`${cluster.dir}/${index}.log`, "utf8").slice(-1000)}`);
+    console.error(`The nodes' log: …${cluster.readLog().slice(-4000)}`);
     throw error;
   });
 });

@@ -45,7 +45,7 @@ export async function startWorld() {
       nextKill = Infinity;
       count("kills");
       if (node === cluster.nodes.at(-1)) count("kills of the gateway");
-      restart = node.kill().then(() => sleep(DOWN_MS)).then(node.start).then(() => (nextKill = performance.now() + HEALTHY_MS));
+      restart = node.kill().then(() => sleep(DOWN_MS)).then(() => node.start()).then(() => (nextKill = performance.now() + HEALTHY_MS));
     },
     async stop() {
       nextKill = Infinity;

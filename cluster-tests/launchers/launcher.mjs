@@ -1,0 +1,178 @@
+// Starts node processes on loopback, for every JavaScript test and benchmark. They are killed when this process exits.
+import { spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
+import { once } from "node:events";
+import { closeSync, mkdtempSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+
+/** @typedef {import("node:child_process").ChildProcess} ChildProcess */
+
+const HOST = "127.0.0.1";
+/** The blocks of ports are those of cluster-tests/src/ports.rs, so that all languages can test at once. */
+const BLOCK = 20, LOWEST = 11_000, HIGHEST = 29_000;
+/** An unoptimised node on a busy machine can take many seconds. */
+const READY_WITHIN_MS = 60_000;
+
+/** @type {Set<Cluster>} */
+const running = new Set();
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+process.on("exit", () => running.forEach((cluster) => cluster.stop()));
+
+/** The binary under test. */
+export function binary() {
+  if (!process.env.ROOMCAST_BIN) throw new Error("set ROOMCAST_BIN to the path of the roomcast binary");
+  return process.env.ROOMCAST_BIN;
+}
+
+/** @param {number} port */
+async function listen(port) {
+  const server = createServer().listen(port, HOST).unref();
+  await once(server, "listening");
+  return server;
+}
+
+/** Returns 19 ports that stay free while a node is down. A listener marks their block as taken until this process exits. */
+export async function claimPorts() {
+  for (let attempt = 0; attempt < 100; attempt++) {
+    const base = LOWEST + BLOCK * randomInt((HIGHEST - LOWEST) / BLOCK);
+    const ports = Array.from({ length: BLOCK - 1 }, (_, index) => base + 1 + index);
+    try {
+      await listen(base);
+      for (const port of ports) await once((await listen(port)).close(), "close");
+      return ports;
+    } catch {
+      // Another process has this block.
+    }
+  }
+  throw new Error("no free block of ports");
+}
+
+export class Cluster {
+  /** The program and the flags of all nodes. Each node adds its own. @type {string[]} */
+  command = [];
+  /** Further environment variables of its processes. @type {Record<string, string>} */
+  env = {};
+  /** The gateways are the last items. @type {Node[]} */
+  nodes = [];
+  /** Ports of its block that no node uses. @type {number[]} */
+  sparePorts = [];
+  dir = mkdtempSync(join(tmpdir(), "roomcast-test-"));
+  /** @type {ChildProcess[]} */
+  #children = [];
+
+  /** Assigns the addresses, and starts nothing. */
+  static async create({ members = 3, gateways = 0 } = {}) {
+    const ports = await claimPorts(), cluster = new Cluster();
+    running.add(cluster);
+    if (3 * (members + gateways) > ports.length) throw new Error("a block has too few ports for these nodes");
+    for (let index = 0; index < members + gateways; index++) {
+      cluster.nodes.push(new Node(cluster, index + 1, index >= members, ports.splice(0, 3)));
+    }
+    cluster.sparePorts = ports;
+    return cluster;
+  }
+
+  /** The output of all its processes. */
+  get log() {
+    return readFileSync(join(this.dir, "log"), "utf8");
+  }
+
+  /**
+   * Replaces a private file in one step, because nodes reload their files. Returns its path.
+   * @param {string} name
+   * @param {string | Uint8Array} content
+   */
+  write(name, content) {
+    writeFileSync(join(this.dir, "new"), content, { mode: 0o600 });
+    renameSync(join(this.dir, "new"), join(this.dir, name));
+    return join(this.dir, name);
+  }
+
+  /**
+   * Starts a process that ends with the cluster.
+   * @param {string[]} command
+   * @param {Record<string, string>} variables
+   */
+  spawn([program, ...args], variables = {}) {
+    const log = openSync(join(this.dir, "log"), "a");
+    const child = spawn(program, args, { env: { ...process.env, ...this.env, ...variables }, stdio: ["ignore", log, log] });
+    closeSync(log);
+    this.#children.push(child);
+    return Object.assign(child, { exited: once(child, "exit") });
+  }
+
+  /** Resolves when all nodes are ready. */
+  async start() {
+    await Promise.all(this.nodes.map((node) => node.start()));
+  }
+
+  /** Kills its processes, and deletes its files. */
+  stop() {
+    running.delete(this);
+    for (const child of this.#children) child.kill("SIGKILL");
+    rmSync(this.dir, { recursive: true, force: true, maxRetries: 5 });
+  }
+}
+
+class Node {
+  /** Its latest process. @type {ReturnType<Cluster["spawn"]> | undefined} */
+  process;
+  #cluster;
+
+  /**
+   * @param {Cluster} cluster
+   * @param {number} id
+   * @param {boolean} isGateway
+   * @param {number[]} ports
+   */
+  constructor(cluster, id, isGateway, [port, api, peer]) {
+    this.#cluster = cluster;
+    this.id = id;
+    this.isGateway = isGateway;
+    this.port = port;
+    this.client = `${HOST}:${port}`;
+    this.url = `http://${this.client}`;
+    this.api = `${HOST}:${api}`;
+    this.peer = `${HOST}:${peer}`;
+    this.dataDir = join(cluster.dir, `data-${id}`);
+  }
+
+  /**
+   * The flags that `serve` and `restore` share.
+   * @returns {string[]}
+   */
+  get identity() {
+    const members = this.#cluster.nodes.filter((node) => !node.isGateway);
+    const role = this.isGateway
+      ? ["--role", "gateway", "--seeds", members.map(({ peer }) => peer).join()]
+      : ["--node-id", `${this.id}`, "--data-dir", this.dataDir, "--initial-cluster", members.map(({ id, peer }) => `${id}=${peer}`).join()];
+    return [...role, "--peer-addr", this.peer];
+  }
+
+  /** Resolves when the node is ready. */
+  async start() {
+    const cluster = this.#cluster;
+    const child = cluster.spawn([...cluster.command, ...this.identity, "--client-addr", this.client, "--api-addr", this.api]);
+    this.process = child;
+    const isReady = () => globalThis.fetch(`${this.url}/readyz`).then(({ ok }) => ok, () => false);
+    for (const deadline = Date.now() + READY_WITHIN_MS; !await isReady(); await sleep(25)) {
+      if (child.exitCode !== null || Date.now() > deadline) {
+        const reason = child.exitCode === null ? "is not ready" : `exited with code ${child.exitCode}`;
+        throw new Error(`node ${this.id} ${reason}; the end of the log:\n${cluster.log.slice(-4000)}`);
+      }
+    }
+  }
+
+  /**
+   * Resolves when the node has exited.
+   * @param {NodeJS.Signals} signal
+   */
+  async kill(signal = "SIGKILL") {
+    this.process?.kill(signal);
+    return this.process?.exited;
+  }
+}
