@@ -14,7 +14,7 @@ class Workflows(unittest.TestCase):
         run(tool("actionlint"), "-shellcheck=", "-pyflakes=", *WORKFLOWS)
 
     def test_every_target_that_they_run_exists(self) -> None:
-        makefiles = (ROOT / "Makefile").read_text() + (ROOT / ".ci/release.mk").read_text()
+        makefiles = "".join(file.read_text() for file in [ROOT / "Makefile", *ROOT.glob(".ci/make/*.mk")])
         targets = set(re.findall(r"^([a-z][a-z0-9-]*):", makefiles, re.MULTILINE))
         text = "".join(workflow.read_text() for workflow in WORKFLOWS)
         used = {word for line in re.findall(r"run: .*\bmake((?: [a-z-]+)+)", text) for word in line.split()}

@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { run } from "./child.mjs";
 import { rustResults, skipsIn } from "./results.mjs";
 import { MAIN_PROGRAMS, PROMISE_TESTS, SETS } from "./selection.mjs";
-import { SUITES } from "./stages.mjs";
+import { COVERED, SUITES } from "./stages.mjs";
 
 const summary = (passed, failed) => `test result: ok. ${passed} passed; ${failed} failed; 0 ignored\n`;
 const panic = (name, message) => `---- ${name} stdout ----\n\nthread '${name}' panicked at a.rs:1:1:\n${message}\n\n`;
@@ -55,8 +55,17 @@ test("a failed stage fails the suite, and its dependants do not run", async (t) 
 });
 
 test("`make test` builds every program from which it selects tests", () => {
-  const built = /^main-programs: SELECTION := (.*)/m.exec(readFileSync(new URL("../../Makefile", import.meta.url), "utf8"))[1];
+  const built = /^main-programs: SELECTION := (.*)/m.exec(readFileSync(new URL("../make/test.mk", import.meta.url), "utf8"))[1];
   assert.deepEqual(built.match(/(?<=--test )\w+/g), [...MAIN_PROGRAMS, "cluster"]);
+});
+
+test("every stage is a target with its own rule, because `make -o` does not see through an alias", async () => {
+  const cwd = fileURLToPath(new URL("../..", import.meta.url));
+  const { output } = await run(["make", "--print-data-base", "--question", "help"], { cwd });
+  const targets = output.match(/^[a-z][a-z0-9-]*(?=:)/gm);
+  const aliases = readFileSync(join(cwd, "Makefile"), "utf8").split("# Earlier names")[1].match(/^[a-z-]+(?=:)/gm);
+  const named = [...Object.values(SUITES).flat(2).map((stage) => stage.target), ...COVERED];
+  assert.deepEqual(named.filter((target) => !targets.includes(target) || aliases.includes(target)), []);
 });
 
 test("a stage waits only for stages of its own suite", () => {

@@ -11,7 +11,7 @@ import { URL } from "node:url";
  * @property {string} [reason] Why `cargo test` ignores it.
  */
 
-/** The programs in addition to the libraries that `make test` runs. The Makefile's `main-programs` builds them. */
+/** The programs in addition to the libraries that `make test` runs. `make main-programs` builds them. */
 export const MAIN_PROGRAMS = ["state", "tidy", "cli"];
 /** The tests of those programs that `make test` omits: random searches, and the Raft crate's in-process clusters. */
 const SLOW = [

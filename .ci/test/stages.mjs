@@ -50,12 +50,12 @@ const ALL = [
     optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),
     optimised({ target: "cluster-suite", about: "cluster tests, including those of every promise and the released data" }),
     optimised({ target: "cluster-extras", about: "long cluster tests and rarer clients", after: ["rust-client"], nightly: true }),
-    optimised({ target: "examples", about: "the manual's examples", after: ["rust-client", "releases"], nightly: true }),
-    optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["releases"], nightly: true }),
+    optimised({ target: "test-manual", about: "the manual's examples", after: ["rust-client", "old-releases"], nightly: true }),
+    optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["old-releases"], nightly: true }),
   ],
   [
     { target: "sim-program", about: "compile the simulation and an optimised node", after: BUILT, prepares: true },
-    { target: "releases", about: "compile the earlier releases", after: BUILT, prepares: true, nightly: true },
+    { target: "old-releases", about: "compile the earlier releases", after: BUILT, prepares: true, nightly: true },
   ],
   [
     { target: "packages", about: "install from npm and PyPI", flags: ["-j3"], prepares: true },
@@ -68,7 +68,7 @@ const ALL = [
     { target: "guard", about: "instruction counts of hot paths", after: BUILT },
     { target: "doc-tests", about: "the examples of the Rust documentation", after: BUILT },
     // The lints yield to the builds for which the first lane waits.
-    { target: "verify", about: "formatting, lints and types", after: INSTALLED, niceness: 19 },
+    { target: "lint-all", about: "formatting, lints and types", after: INSTALLED, niceness: 19 },
     { target: "sim-check", about: "the deterministic simulation", after: ["sim-program"] },
   ],
 ];

@@ -112,20 +112,17 @@ impl LeanSocket {
         Ok(socket)
     }
 
-    /// Like [`LeanSocket::connect`], from a given local address.
+    /// Like [`LeanSocket::handshake`], from a given local address.
     ///
     /// # Errors
-    /// When the server rejects the handshake or the CONNECT.
-    pub async fn connect_from(source: Ipv4Addr, addr: SocketAddr) -> io::Result<Self> {
+    /// When the server rejects the handshake.
+    pub async fn handshake_from(source: Ipv4Addr, addr: SocketAddr) -> io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((source, 0).into())?;
-        Self::connect_over(socket.connect(addr).await?).await
-    }
-
-    /// Returns the TCP stream, for concurrent reads and writes.
-    #[must_use]
-    pub fn into_stream(self) -> TcpStream {
-        self.stream
+        let mut socket = Self::over(socket.connect(addr).await?)?;
+        socket.upgrade(addr, PATH, "").await?;
+        socket.wait_for(b"0{").await?;
+        Ok(socket)
     }
 
     async fn open(addr: SocketAddr) -> io::Result<Self> {

@@ -237,7 +237,7 @@ python3 faults.py
 
 ### stream-set-up
 # `make` would compile, so this function runs the target's command with the binary under test.
-grep -qF 'python3 -B $(STREAM)/start.py $(PORT)' "$REPOSITORY/Makefile"
+grep -qF 'python3 -B $(STREAM)/start.py $(PORT)' "$REPOSITORY/.ci/make/examples.mk"
 make() {
   test "$1" = example-stream
   exec python3 "$REPOSITORY/node/examples/stream/start.py" 3000 roomcast dev --port 3000 --data-dir "$(mktemp -d -p .)"

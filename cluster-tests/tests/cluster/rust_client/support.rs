@@ -44,7 +44,7 @@ pub(super) async fn nodes(spec: ClusterSpec) -> Cluster {
 
 /// Starts npm `socket.io`. It runs until the child is dropped.
 pub(super) async fn socket_io() -> (Child, SocketAddr) {
-    installed("cluster-tests/peers/socketio/node_modules").unwrap();
+    installed("cluster-tests/bench/peers/socketio/node_modules").unwrap();
     let mut command = Command::new("node");
     command.arg(concat!(
         env!("CARGO_MANIFEST_DIR"),

@@ -1,0 +1,41 @@
+"""Lists the runs of each benchmark."""
+
+from typing import NamedTuple
+
+# The servers' names in the results of `bench`.
+ROOMCAST = "Roomcast x 3"
+SOCKETIOXIDE = "socketioxide x 3, Redis"
+SOCKET_IO = "socket.io x 3, Redis Streams"
+JETSTREAM_SYNCED = "JetStream R3, sync always"
+JETSTREAM_DEFAULT = "JetStream R3, sync by default"
+
+RUNS = 5
+# Fewer runs of socket.io shorten the measurement. Odd numbers make each median a measured value.
+SOCKET_IO_RUNS = {"fan_out": 3, "rooms": 3, "idle": 1}
+PUBLISHER_RUNS = 3
+WORKLOADS = ["publishes", "emits", "connects", "resumes", "history", "slow_readers"]
+ONE_RUN = {"RUNS": "1", "PERIOD_S": "2", "ATTEMPTS": "2"}
+
+
+class Run(NamedTuple):
+    program: str
+    variables: dict[str, str]
+
+
+def comparison(*parts: str) -> list[Run]:
+    runs = []
+    for turn in range(RUNS):
+        for part in parts:
+            beside = [SOCKETIOXIDE, SOCKET_IO] if turn < SOCKET_IO_RUNS[part] else [SOCKETIOXIDE]
+            runs.append(Run("bench", {**ONE_RUN, "ONLY": part, "PEERS": "1", "BESIDE": ";".join(beside)}))
+    return runs
+
+
+BENCHMARKS = {
+    "deliveries": comparison("fan_out", "rooms"),
+    "connections": comparison("idle"),
+    "publishers": [Run("bench", {**ONE_RUN, "ONLY": "publishers"})] * PUBLISHER_RUNS,
+    "overload": [Run("overload", {"ONLY": workload, "AT": "member"}) for workload in WORKLOADS],
+    "failover": [Run("failover", {})],
+    "counts": [Run("counts", {})],
+}
