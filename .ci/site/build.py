@@ -54,10 +54,11 @@ def staged(path: Path) -> Path:
     relative = path.relative_to(ROOT)
     if path == HOME:
         return Path("index.md")
-    if path.suffix in IMAGES | {".md"}:
-        return relative
     # Some web servers do not serve names that start with a dot.
-    return Path("source", *(part.lstrip(".") for part in Path(f"{relative}.md").parts))
+    visible = Path(*(part.lstrip(".") for part in relative.parts))
+    if path.suffix in IMAGES | {".md"}:
+        return visible
+    return Path("source", f"{visible}.md")
 
 
 def sections() -> dict[str, dict[Path, str]]:

@@ -2,6 +2,7 @@
 //!
 //! - `api`: the public API matches its listing and contains every released path.
 //! - `layers`: modules import only from lower layers.
+//! - `maps`: the maps of `.ci/` and `cluster-tests/` are complete.
 //! - `pages`: the names and links in the manual exist.
 //! - `parsers`: every use of a JSON parser is reviewed.
 //! - `surface`: finds the public API in the source.
@@ -12,6 +13,7 @@
 
 mod api;
 mod layers;
+mod maps;
 mod pages;
 mod parsers;
 mod surface;
