@@ -8,7 +8,7 @@ use roomcast_platform::traces;
 
 use super::Node;
 use crate::api::http::ApiAuth;
-use crate::config::{Mode, NodeConfig};
+use crate::config::NodeConfig;
 use crate::diagnostics::admin_ui::AdminUi;
 use crate::socketio::Namespaces;
 
@@ -45,12 +45,6 @@ pub(super) fn open_admin_ui(
             "admin-ui is disabled: the application already serves this namespace"
         );
         return namespaces;
-    }
-    if config.mode == Mode::Production && config.api.tokens.is_none() {
-        tracing::warn!(
-            namespace,
-            "admin-ui rejects all logins without api-token-file"
-        );
     }
     let grants = move |token: &str, scope| auth.grants(token, scope);
     namespaces.open(

@@ -42,15 +42,8 @@ pub(super) fn flags() -> impl Iterator<Item = Arg> {
 }
 
 pub(super) fn run(args: Args) -> Result<(), Failure> {
-    let sources = args.settings.sources();
-    let new_data_dir = sources.new_data_dir_in_working_directory();
-    let config = NodeConfig::check(sources).map_err(with_first_steps)?;
+    let config = NodeConfig::check(args.settings.sources()).map_err(with_first_steps)?;
     start_log()?;
-    if let Some(data_dir) = new_data_dir {
-        tracing::warn!(data_dir = %data_dir.display(),
-            "creating an empty data directory in the working directory, not beside the \
-             configuration file; set data_dir to an absolute path");
-    }
     process::end_with_parent()?;
     let load = move || NodeConfig::check(args.settings.sources());
     run_service(Server::from_config(config).on_sighup(load).run())

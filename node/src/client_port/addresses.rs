@@ -1,6 +1,6 @@
 //! Per-IP limits on connections, sessions and handshakes. Rejected clients retry automatically.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use roomcast_engine::Refused;
@@ -10,7 +10,7 @@ use roomcast_platform::rates::{Buckets, Place, Places};
 use tokio::time::Instant;
 
 use super::respond::refused;
-use crate::config::{CountedAddresses, RatesSection};
+use crate::config::{CountedAddresses, RatesSection, is_public};
 
 static REACHED: LogThrottle = LogThrottle::new();
 
@@ -113,19 +113,6 @@ fn count(limit: &'static str, address: IpAddr) {
     REACHED.count(&format!("{limit} {address}"), |limit, count| {
         tracing::warn!(limit, count, "a client address reached its limit");
     });
-}
-
-/// Whether an address is public or unspecified. Loopback, private and link-local addresses are not
-/// public. Neither is the carrier-grade NAT range (RFC 6598), which clouds use internally.
-pub(crate) fn is_public(address: IpAddr) -> bool {
-    const SHARED: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 0);
-    match address.to_canonical() {
-        IpAddr::V4(v4) => {
-            let is_shared = v4.to_bits() >> 22 == SHARED.to_bits() >> 22;
-            !(v4.is_loopback() || v4.is_private() || v4.is_link_local() || is_shared)
-        }
-        IpAddr::V6(v6) => !(v6.is_loopback() || v6.is_unique_local() || v6.is_unicast_link_local()),
-    }
 }
 
 #[cfg(test)]

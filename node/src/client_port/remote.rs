@@ -198,6 +198,6 @@ mod tests {
             let found = client(&trusted, ([10, 0, 0, 1], 9).into(), &headers);
             assert_eq!(found.to_string(), expected, "{header:?} {common}");
         }
-        assert!(crate::client_port::is_public(Ipv4Addr::UNSPECIFIED.into()));
+        assert!(crate::config::is_public(Ipv4Addr::UNSPECIFIED.into()));
     }
 }

@@ -52,6 +52,9 @@ keys_table! {
          /metrics";
     Node "peer-addr" "IP:PORT" = "127.0.0.1:5000"
         "Listen address of the peer port, for traffic between nodes";
+    Node "firewalled-ports" "NAME,…"
+        "Ports that a firewall protects, so that the node does not warn about their public \
+         addresses: a list of client, api and peer";
     Node "peer-round-trip" "TIME" = "100ms"
         "Longest expected round trip between nodes, up to 500ms; higher values slow down failover";
     Node "feature-level-max" "LEVEL"

@@ -85,6 +85,7 @@ pub use http::{CLIENT_BUNDLE_FILES, CorsOrigins};
 pub use identity::Member;
 pub(crate) use identity::NodeIdentity;
 pub(crate) use jwt::identity_claim;
+pub(crate) use listen::is_public;
 pub use mode::Mode;
 pub(crate) use node::NodeConfig;
 pub(crate) use offline::RecoverSettings;

@@ -60,6 +60,8 @@ pub(crate) struct NodeConfig {
     pub(crate) observing: ObservingSection,
     /// The warnings that only the sources show, because the paths above are already resolved.
     pub(crate) ambiguous_paths: Vec<Warning>,
+    /// The data directory, if it was missing and the configuration file is in another directory.
+    pub(crate) new_data_dir: Option<PathBuf>,
 }
 
 impl NodeConfig {
@@ -84,6 +86,7 @@ impl NodeConfig {
             cluster: new.cluster.clone(),
             cluster_given: new.cluster_given.clone(),
             ambiguous_paths: new.ambiguous_paths.clone(),
+            new_data_dir: new.new_data_dir.clone(),
             ..self.clone()
         };
         if self.messages_follow_events() && new.messages_follow_events() {
@@ -139,6 +142,7 @@ impl NodeConfig {
             webhooks: WebhooksSection::read(reader, mode),
             observing: ObservingSection::read(reader),
             ambiguous_paths: reader.ambiguous_paths(),
+            new_data_dir: reader.new_data_dir_in_working_directory(),
         };
         config.extend_default_lease();
         config.listen.reject_equal_ports(reader);

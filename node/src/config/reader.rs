@@ -49,6 +49,11 @@ impl Reader {
         self.sources.ambiguous_paths.clone()
     }
 
+    /// See [`Sources::new_data_dir_in_working_directory`].
+    pub(super) fn new_data_dir_in_working_directory(&self) -> Option<PathBuf> {
+        self.sources.new_data_dir_in_working_directory()
+    }
+
     /// The keys of a section that were set explicitly.
     pub(crate) fn explicit_keys(&self, section: Section) -> Vec<&'static str> {
         self.sources.explicit_keys(section)

@@ -93,7 +93,7 @@ impl Sources {
 
     /// The absolute path of the data directory, if it will be created in the working directory
     /// although a configuration file in another directory names it.
-    pub(crate) fn new_data_dir_in_working_directory(&self) -> Option<PathBuf> {
+    pub(super) fn new_data_dir_in_working_directory(&self) -> Option<PathBuf> {
         let value = self.get("data-dir")?;
         let Origin::File(file) = &value.origin else {
             return None;

@@ -1,20 +1,26 @@
 //! Finds settings that are valid but almost certainly wrong. With `strict`, most are errors.
 //!
+//! [`NodeConfig::warnings`] is the one list that the server log, `config check` and `status` show.
+//!
 //! A new warning may be an error only if the mistake opens access to strangers. Otherwise, an
-//! upgrade would stop nodes that work.
+//! upgrade would stop nodes that work. An unprotected port is never an error, because the node
+//! cannot see a firewall, and released versions start with such a port.
 //!
 //! The search reads the typed configuration, so it also covers values that an application has set.
 
 use std::fmt;
 use std::path::Path;
 
+use roomcast_platform::https::redacted;
 use roomcast_platform::process;
 use roomcast_types::units::{show_bytes, show_mebibytes};
 
 use super::error::{ConfigError, ConfigErrors};
+use super::listen::Port;
 use super::reader::{Reader, known};
-use super::{ApiOpen, ApiTokens, NodeConfig, Permissions};
+use super::{ApiOpen, ApiTokens, Mode, NodeConfig, Permissions};
 use crate::auth::policy::has_placeholder;
+use crate::auth::tokens::is_safe_source;
 
 const AUDIENCE: &str = "jwt-audience";
 
@@ -157,9 +163,85 @@ impl NodeConfig {
         }
         all.extend(Warning::of_policy(policy));
         all.extend(self.size_warnings());
-        // Reports show only the first warnings.
+        all.extend(self.key_source_warnings());
+        all.extend(self.admin_ui_warning());
+        all.extend(self.data_dir_warning());
+        // Reports show only the first warnings, and a policy can have any number.
         all.sort_by_key(|warning| !warning.is_strict_error);
+        [self.port_warnings(), all].concat()
+    }
+
+    /// Finds the ports that strangers can reach and use.
+    fn port_warnings(&self) -> Vec<Warning> {
+        let mut all = Vec::new();
+        if let Some(address) = self.listen.exposed(Port::Peer)
+            && (self.tls.members.is_none() || self.tls.members_may_be_plain)
+        {
+            let (flag, state) = match self.tls.members {
+                Some(_) => ("peer-tls", "is optional"),
+                None => ("peer-tls-ca-file", "is not set"),
+            };
+            let problem = format!(
+                "{state}, so anyone who can reach the peer port {address} can act as a node"
+            );
+            let expected =
+                "required peer certificates, a private peer_addr, or peer in firewalled_ports";
+            all.push(Warning::advice(flag, problem, expected));
+        }
+        if let Some(address) = self.listen.exposed(Port::Api)
+            && self.api.tokens.is_none()
+        {
+            let action = match self.mode {
+                Mode::Development => "use the whole API",
+                Mode::Production => "drain the node, transfer leadership and start snapshots",
+            };
+            let problem =
+                format!("is not set, so anyone who can reach the API port {address} can {action}");
+            let expected = "a token file, a private api_addr, or api in firewalled_ports";
+            all.push(Warning::advice("api-token-file", problem, expected));
+        }
+        if let Some(address) = self.listen.exposed(Port::Client)
+            && self.mode == Mode::Development
+        {
+            let problem = format!(
+                "is development, so anyone who can reach the client port {address} can join and \
+                 publish to any room"
+            );
+            let expected = "production, a private client_addr, or client in firewalled_ports";
+            all.push(Warning::advice("mode", problem, expected));
+        }
         all
+    }
+
+    /// Finds the key sets that are fetched without TLS.
+    fn key_source_warnings(&self) -> impl Iterator<Item = Warning> {
+        let issuers = self.jwt.issuers.iter();
+        let urls = issuers.filter_map(|issuer| self.jwt.jwks_url(issuer));
+        urls.filter(|url| !is_safe_source(url)).map(|url| {
+            let problem = format!(
+                "has `{}`, which is fetched without TLS: an attacker on that network can forge \
+                 tokens",
+                redacted(url)
+            );
+            Warning::advice("jwt-jwks-urls", problem, "an https URL")
+        })
+    }
+
+    fn admin_ui_warning(&self) -> Option<Warning> {
+        let is_locked = self.mode == Mode::Production && self.api.tokens.is_none();
+        (self.observing.admin_ui.is_some() && is_locked).then(|| {
+            let problem = "rejects all logins without API tokens".to_owned();
+            Warning::advice("admin-ui", problem, "api_token_file as well")
+        })
+    }
+
+    fn data_dir_warning(&self) -> Option<Warning> {
+        let problem = format!(
+            "is relative, which means creating an empty data directory in the working directory, \
+             not beside the configuration file: `{}`",
+            self.new_data_dir.as_ref()?.display()
+        );
+        Some(Warning::advice("data-dir", problem, "an absolute path"))
     }
 
     /// Finds sizes whose unit is probably wrong.

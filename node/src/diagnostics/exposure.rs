@@ -1,8 +1,7 @@
-//! Logs at startup who can access each port, and warns about risky settings.
+//! Logs at startup who can access each port. `config::warnings` finds the unprotected ones.
 
 use std::net::SocketAddr;
 
-use crate::client_port::is_public;
 use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, NodeConfig, Permissions, Policy};
 
 /// A port and a description of who can access it.
@@ -14,7 +13,7 @@ struct PortAccess {
     open_to: String,
 }
 
-/// Logs the summary and the warnings. `permissions` is the content of the policy file.
+/// Logs the summary. `permissions` is the content of the policy file.
 pub(crate) fn log(config: &NodeConfig, permissions: &Permissions) {
     for access in ports(config, permissions) {
         let PortAccess {
@@ -25,17 +24,14 @@ pub(crate) fn log(config: &NodeConfig, permissions: &Permissions) {
         } = access;
         tracing::info!(port, %address, tls, open_to, "port access");
     }
-    for warning in warnings(config) {
-        tracing::warn!("{warning}");
-    }
 }
 
 fn ports(config: &NodeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     let tls = |is_there| if is_there { "yes" } else { "no" };
-    let (peer_tls, nodes) = match members(config) {
-        Members::Certified => ("yes", "nodes with a certificate issued by peer-tls-ca-file"),
-        Members::Mixed => ("optional", "anyone who can reach it"),
-        Members::Plain => ("no", "anyone who can reach it"),
+    let (peer_tls, nodes) = match (&config.tls.members, config.tls.members_may_be_plain) {
+        (Some(_), false) => ("yes", "nodes with a certificate issued by peer-tls-ca-file"),
+        (Some(_), true) => ("optional", "anyone who can reach it"),
+        (None, _) => ("no", "anyone who can reach it"),
     };
     [
         PortAccess {
@@ -57,22 +53,6 @@ fn ports(config: &NodeConfig, permissions: &Permissions) -> [PortAccess; 3] {
             open_to: nodes.to_owned(),
         },
     ]
-}
-
-/// How nodes authenticate each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Members {
-    Certified,
-    Mixed,
-    Plain,
-}
-
-fn members(config: &NodeConfig) -> Members {
-    match (&config.tls.members, config.tls.members_may_be_plain) {
-        (None, _) => Members::Plain,
-        (Some(_), true) => Members::Mixed,
-        (Some(_), false) => Members::Certified,
-    }
 }
 
 fn clients(config: &NodeConfig, permissions: &Permissions) -> String {
@@ -169,36 +149,6 @@ fn with_tokens(tokens: &ApiTokens, open: ApiOpen) -> String {
     format!(
         "tokens: {plain} with all scopes, {scoped} with limited scopes; without a token: {rest}"
     )
-}
-
-/// Returns a warning for each unprotected port on a public address.
-fn warnings(config: &NodeConfig) -> Vec<String> {
-    let mut warnings = Vec::new();
-    let listen = &config.listen;
-    let (client_addr, api_addr, peer_addr) = (listen.client, listen.api, listen.peer);
-    if config.mode == Mode::Development && is_public(client_addr.ip()) {
-        warnings.push(format!(
-            "development mode on {client_addr}: anyone who can reach it can join and publish to \
-             any room"
-        ));
-    }
-    if config.api.tokens.is_none() && is_public(api_addr.ip()) {
-        let what = match config.mode {
-            Mode::Development => "use the whole API",
-            Mode::Production => "drain this node, transfer leadership and start snapshots",
-        };
-        warnings.push(format!(
-            "the API port {api_addr} has no tokens: anyone who can reach it can {what}; set \
-             api-token-file"
-        ));
-    }
-    if members(config) != Members::Certified && is_public(peer_addr.ip()) {
-        warnings.push(format!(
-            "the peer port {peer_addr} accepts nodes without TLS: anyone who can reach it can act \
-             as a node; set peer-tls-ca-file, or allow only the nodes to reach it"
-        ));
-    }
-    warnings
 }
 
 #[cfg(test)]

@@ -103,10 +103,35 @@ fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
         node.log()
             .contains("creating an empty data directory in the working directory")
     );
+    let api = format!("127.0.0.1:{}", node.port + 1);
+    let status = roomcast(&["status", "--api", &api], &[]);
+    let status = String::from_utf8_lossy(&status.stdout);
+    let notice = "NOTICE   configuration warning on node 1: data_dir is relative";
+    assert!(status.contains(notice), "{status}");
     let pid = Pid::from_raw(node.process.id().try_into().unwrap());
     kill(pid, Signal::SIGHUP).unwrap();
     until_blocking("the configuration is reloaded", || {
         node.log()
             .contains("SIGHUP: configuration reloaded needs_restart=false")
     });
+}
+
+/// `config check` opens no port.
+#[test]
+fn config_check_shows_an_unprotected_peer_port_and_succeeds_with_strict() {
+    let line = "config check --strict on --node-id 1 --data-dir unused \
+                --initial-cluster 1=127.0.0.1:5000 --peer-addr 0.0.0.0:5000";
+    let printed = |variables: &[(&str, &str)]| {
+        let output = roomcast(&Vec::from_iter(line.split_whitespace()), variables);
+        assert!(output.status.success(), "{}", stderr(&output));
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let warning = "WARNING  peer_tls_ca_file is not set, so anyone who can reach the peer port \
+                   0.0.0.0:5000 can act as a node";
+    let text = printed(&[]);
+    assert!(text.starts_with(warning), "{text}");
+    assert_eq!(
+        printed(&[("ROOMCAST_FIREWALLED_PORTS", "peer")]),
+        "the configuration is valid\n"
+    );
 }

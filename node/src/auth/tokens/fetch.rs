@@ -44,12 +44,6 @@ impl Client {
         for issuer in &config.issuers {
             let url = config.jwks_url(issuer);
             needs_tls |= url.map_or(issuer.starts_with("https:"), uses_tls);
-            if let Some(url) = url.filter(|url| !is_safe_source(url)) {
-                tracing::warn!(
-                    url = redacted(url),
-                    "a key set is fetched without TLS: an attacker on that network can forge tokens"
-                );
-            }
         }
         let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), CONNECT_TIMEOUT)?;
         Ok(Self {

@@ -140,6 +140,8 @@ impl ServeConfig {
 #[doc(hidden)]
 impl From<NodeConfig> for ServeConfig {
     fn from(mut config: NodeConfig) -> Self {
+        // An application can replace `data_dir`, and equal settings must give equal views.
+        config.new_data_dir = None;
         let defaults = NodeConfig::defaults();
         let mut view = Self::of(&config);
         let cluster = std::mem::replace(&mut config.cluster, defaults.cluster.clone());

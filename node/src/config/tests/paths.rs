@@ -48,7 +48,7 @@ fn paths_are_relative_to_the_config_file_unless_they_exist_in_the_working_direct
 #[test]
 fn a_shadowed_path_is_a_warning_and_strict_rejects_it() {
     let dir = tempfile::tempdir().unwrap();
-    let text = "data_dir = \"new\"\nmode = \"development\"\npage_dir = \"demo\"\n";
+    let text = "data_dir = \"src\"\nmode = \"development\"\npage_dir = \"demo\"\n";
     let warnings = |config: &NodeConfig| config.warnings(&Permissions::default());
     let beside = dir.path().join("demo");
 
@@ -106,6 +106,10 @@ fn a_new_data_directory_stays_in_the_working_directory_and_is_reported() {
         Path::new("new")
     );
     assert_eq!(reported(), std::path::absolute("new").ok());
+
+    let strict = serve(dir.path(), &format!("{text}\nstrict = true")).unwrap();
+    let warnings = strict.warnings(&Permissions::default());
+    assert_eq!(warnings[0].to_error().key, "data_dir");
 
     // It may belong to another node that shares the file.
     std::fs::create_dir(dir.path().join("new")).unwrap();

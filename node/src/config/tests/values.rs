@@ -13,6 +13,7 @@ transfer-bytes-per-second | 100KiB | `100KiB` is out of range => 1MiB to
 client-addr | 3001 | `3001` is not a valid listen address => IP:PORT
 api-addr | a.example:1 | `a.example:1` is not a valid listen address =>
 peer-addr | 127.0.0.1:99999 | `127.0.0.1:99999` is not a valid listen address =>
+firewalled-ports | 5000 | has `5000`, which is not a valid port name => a list of client, api
 peer-round-trip | 2s | `2s` is out of range => 1ms to 500ms
 feature-level-max | 3 | `3` is out of range => 4 to
 initial-cluster | 127.0.0.1:5001 | has `127.0.0.1:5001` without a node ID =>
@@ -152,6 +153,7 @@ data-dir @/data
 client-addr 127.0.0.1:1
 api-addr 127.0.0.1:2
 peer-addr 127.0.0.1:3
+firewalled-ports api,peer
 feature-level-max 5
 initial-cluster 1=a.example:1,2=b.example:1
 role core

@@ -49,6 +49,74 @@ fn dev_names_the_settings_that_it_ignores() {
     assert_eq!(read("on").unwrap_err().0[0].key, "policy_file");
 }
 
+/// The keys that the warnings name, with `strict` and with all ports on public addresses.
+fn warned_keys(flags: Pairs<'_>) -> Vec<String> {
+    let public = [
+        ("client-addr", "0.0.0.0:1"),
+        ("api-addr", "[::]:2"),
+        ("peer-addr", "203.0.113.7:3"),
+        ("strict", "on"),
+    ];
+    let config = NodeConfig::from(check(&with(&[&public, flags].concat()), &[], "").unwrap());
+    let policy = Permissions::default();
+    config.enforce_strict(&policy).unwrap();
+    let warnings = config.warnings(&policy).into_iter();
+    warnings.map(|warning| warning.to_error().key).collect()
+}
+
+#[test]
+fn an_unprotected_public_port_is_a_warning_that_stops_no_node() {
+    assert_eq!(warned_keys(&[]), ["peer_tls_ca_file", "api_token_file"]);
+    assert_eq!(
+        warned_keys(&[("mode", "development")]),
+        ["peer_tls_ca_file", "api_token_file", "mode"]
+    );
+}
+
+#[test]
+fn a_firewalled_port_causes_no_warning() {
+    for (ports, expected) in [
+        ("peer", ["api_token_file", "mode"].as_slice()),
+        ("api", &["peer_tls_ca_file", "mode"]),
+        ("client", &["peer_tls_ca_file", "api_token_file"]),
+        ("client, api, peer", &[]),
+    ] {
+        let flags = [("mode", "development"), ("firewalled-ports", ports)];
+        assert_eq!(warned_keys(&flags), expected, "{ports}");
+    }
+}
+
+#[test]
+fn only_public_and_unspecified_addresses_count_as_public() {
+    for (address, public) in [
+        ("127.0.0.1", false),
+        ("10.1.2.3", false),
+        ("192.168.0.7", false),
+        ("100.64.0.7", false),
+        ("::1", false),
+        ("fd00::1", false),
+        ("0.0.0.0", true),
+        ("::", true),
+        ("::ffff:10.1.2.3", false),
+        ("203.0.113.7", true),
+        ("2001:db8::1", true),
+    ] {
+        assert_eq!(is_public(address.parse().unwrap()), public, "{address}");
+    }
+}
+
+#[test]
+fn a_locked_admin_ui_and_a_key_set_without_tls_stop_no_node() {
+    let flags = [
+        ("firewalled-ports", "api,peer"),
+        ("admin-ui", "/admin"),
+        ("jwt-issuers", "https://a.example"),
+        ("jwt-jwks-urls", "http://a.example/keys"),
+        ("jwt-audience", "a"),
+    ];
+    assert_eq!(warned_keys(&flags), ["jwt_jwks_urls", "admin_ui"]);
+}
+
 /// What a node with `strict` does with a setting.
 #[derive(Debug, PartialEq)]
 enum Outcome {

@@ -29,9 +29,7 @@ fn text(config: &NodeConfig) -> String {
         } = access;
         format!("{port} {address}, TLS {tls}: {open_to}\n")
     });
-    let warnings = warnings(config).into_iter();
-    let warnings = warnings.map(|warning| format!("! {warning}\n"));
-    ports.into_iter().chain(warnings).collect()
+    ports.concat()
 }
 
 #[test]
@@ -97,42 +95,6 @@ fn the_report_lists_the_clients_that_the_policy_file_admits() {
 }
 
 #[test]
-fn an_unprotected_port_on_a_public_address_causes_a_warning() {
-    let everywhere = [
-        ("client-addr", "0.0.0.0:1"),
-        ("api-addr", "[::]:2"),
-        ("peer-addr", "0.0.0.0:3"),
-    ];
-    let warned = |flags: &[(&'static str, &str)]| {
-        let config = config(&[&everywhere, flags].concat());
-        let warnings = warnings(&config).join("\n");
-        [
-            "mode on 0.0.0.0:1",
-            "API port [::]:2",
-            "peer port 0.0.0.0:3",
-        ]
-        .map(|port| warnings.contains(port))
-    };
-    assert_eq!(warned(&[]), [false, true, true]);
-    assert_eq!(warned(&[("mode", "development")]), [true, true, true]);
-    for (address, public) in [
-        ("127.0.0.1", false),
-        ("10.1.2.3", false),
-        ("192.168.0.7", false),
-        ("100.64.0.7", false),
-        ("::1", false),
-        ("fd00::1", false),
-        ("0.0.0.0", true),
-        ("::", true),
-        ("::ffff:10.1.2.3", false),
-        ("203.0.113.7", true),
-        ("2001:db8::1", true),
-    ] {
-        assert_eq!(is_public(address.parse().unwrap()), public, "{address}");
-    }
-}
-
-#[test]
 fn a_peer_port_that_requires_certificates_causes_no_warning() {
     let directory = tempfile::tempdir().unwrap();
     let files = member(directory.path(), &Authority::new());
@@ -149,9 +111,11 @@ fn a_peer_port_that_requires_certificates_causes_no_warning() {
         (&flags[..], "yes: nodes with a certificate issued by", false),
         (&optional, "optional: anyone who can reach it", true),
     ] {
-        let said = text(&config(flags));
+        let config = config(flags);
+        let said = text(&config);
         let line = format!("peer 0.0.0.0:3, TLS {tls}");
         assert!(said.contains(&line), "{said}");
-        assert_eq!(said.contains("! the peer port"), warned, "{said}");
+        let warnings = config.warnings(&Permissions::default());
+        assert_eq!(warnings.len(), usize::from(warned), "{warnings:?}");
     }
 }

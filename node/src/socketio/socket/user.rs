@@ -7,7 +7,8 @@ use roomcast_platform::shares::{Charge, User};
 
 use super::Socket;
 use crate::auth::jwt::Claims;
-use crate::client_port::{is_public, network_of};
+use crate::client_port::network_of;
+use crate::config::is_public;
 use crate::socketio::connect::Connecting;
 use crate::socketio::handler::Unadmitted;
 
