@@ -53,12 +53,14 @@ fn cause(candidates: &[Problem], problem: &Problem) -> Option<usize> {
 mod tests {
     use roomcast_types::ids::NodeId;
 
+    use super::super::hosts::NodeName;
     use super::super::rules::Level;
     use super::*;
 
     fn problems(seen: &[(&str, NodeId)]) -> Vec<Problem> {
-        let problem =
-            |(name, node): &(&str, NodeId)| Problem::new(*node, Rule::named(name).unwrap(), &[]);
+        let problem = |(name, node): &(&str, NodeId)| {
+            Problem::new(NodeName::of(*node, &[]), Rule::named(name).unwrap(), &[])
+        };
         arrange(seen.iter().map(problem).collect())
     }
 

@@ -60,7 +60,7 @@ async fn query_progress(
     } else {
         let path = format!("/v1/slow?socket={}", session.id);
         let response = remote::query_one::<SlowResponse>(cluster, node, &path).await;
-        response.map_err(|unreached| unreached.message)?.slow.pop()
+        response.map_err(|error| error.describe(&[]))?.slow.pop()
     };
     socket.ok_or_else(|| format!("node {node} no longer has the socket"))
 }

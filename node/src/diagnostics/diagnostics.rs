@@ -15,17 +15,18 @@ use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::causes;
+use super::details::Evidence;
 use super::explain;
 use super::explanation::{ExplainQuery, Explanation};
 use super::gateways::{GatewayWatch, Responder};
 use super::hidden_events;
-use super::hosts::NodeHost;
+use super::hosts::{NodeHost, NodeName};
 use super::local_sockets::{self, SocketProgress};
 use super::namespaces::{self, NamespaceList, NamespaceQuery};
-use super::problems::{self, Problem, Problems};
+use super::problems::{self, Problems, RuleMatch};
 use super::profiles::{self, Profile};
 use super::reading::Reading;
-use super::remote;
+use super::remote::{self, QueryError};
 use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
 use super::totals::Totals;
@@ -167,7 +168,7 @@ impl Diagnostics {
             let mut nodes = cluster.other_nodes();
             for missing in &unreached {
                 // A node that was rolled back would otherwise keep an outdated profile forever.
-                if remote::lacks_path(missing) || self.gateways.has_departed(missing.node) {
+                if missing.lacks_path() || self.gateways.has_departed(missing.node) {
                     nodes.retain(|id| *id != missing.node);
                 }
             }
@@ -239,69 +240,54 @@ impl Diagnostics {
         if let Some(cluster) = self.cluster.get() {
             hidden_events::sample(cluster);
         }
-        let (node, now) = (self.node(), self.read());
-        let round_trips = RoundTrip::all(node, &now);
-        let mut problems = problems::detect(node, &self.history.lock().readings, &now);
-        for problem in &mut problems {
-            let details = self.details(problem, &round_trips, &now);
-            let details = details
-                .iter()
-                .map(|text| problems::with_node_id(node, text));
-            problem.details.extend(details);
-        }
-        Problems {
-            problems,
-            round_trips,
-            ..Problems::default()
-        }
-    }
-
-    /// What this node knows about a problem in addition to the metric of its rule.
-    fn details(&self, problem: &Problem, round_trips: &[RoundTrip], now: &Reading) -> Vec<String> {
-        let Some(cluster) = self.cluster.get() else {
-            return Vec::new();
+        let now = self.read();
+        let host = self.profile.lock().node_host();
+        let node = NodeName::of(self.node(), host.as_slice());
+        let matches = problems::detect(&self.history.lock().readings, &now);
+        let details = |found: &RuleMatch<'_>| match self.cluster.get() {
+            Some(cluster) => (found.rule.details)(&Evidence {
+                node,
+                labels: found.labels,
+                now: &now,
+                cluster,
+                gateways: &self.gateways,
+            }),
+            None => Vec::new(),
         };
-        match problem.name.as_str() {
-            "Overloaded" => super::overload::details(cluster, &problem.what),
-            "NotReady" => Vec::from_iter(cluster.ready().err()),
-            "DiskDamaged" => cluster.consensus().damaged_files(),
-            "DamageFound" => {
-                let found = now.sum("roomcast_damage_found_total").unwrap_or(0.0);
-                let repaired = now.sum("roomcast_damage_repaired_total").unwrap_or(0.0);
-                vec![format!(
-                    "this node has repaired {repaired} of {found} damaged files"
-                )]
-            }
-            "DiskInDoubt" => Vec::from_iter(cluster.consensus().doubt()),
-            "OtherCluster" | "OtherClusterIsOlder" => {
-                Vec::from_iter(cluster.consensus().other_cluster())
-            }
-            "MembershipChangePending" => Vec::from_iter(cluster.consensus().pending_change()),
-            "EventsLost" => {
-                let groups = cluster.groups().iter();
-                groups.flat_map(|it| it.replica.recent_losses()).collect()
-            }
-            hidden_events::RULE => vec![hidden_events::detail(now)],
-            "GatewayDown" => self.gateways.lost(),
-            "SlowPeer" => round_trips.iter().filter_map(RoundTrip::excess).collect(),
-            _ => Vec::new(),
+        Problems {
+            round_trips: RoundTrip::all(node.id, &now),
+            ..Problems::of(node, &matches, details)
         }
     }
 
     /// What is wrong anywhere in the cluster: each root cause, followed by its consequences.
     pub(crate) async fn problems(&self) -> Problems {
-        let (mut all, profiles) = tokio::join!(self.reported_problems(), self.profiles());
-        all.add_profiles(self.node(), &profiles);
-        all.hosts = self.hosts();
+        let members = self
+            .cluster
+            .get()
+            .map(|cluster| cluster.consensus().members());
+        let ((mut all, unreached), profiles) =
+            tokio::join!(self.reported_problems(), self.profiles());
+        // After the profiles, which add to the known hosts.
+        let hosts = self.hosts();
+        let reporter = NodeName::of(self.node(), &hosts);
+        for missing in &unreached {
+            let is_gateway = members
+                .iter()
+                .flatten()
+                .all(|member| member.id != missing.node);
+            all.add_unreached(reporter, missing, &hosts, is_gateway);
+        }
+        all.add_profiles(reporter, &profiles);
+        all.hosts = hosts;
         all.problems = causes::arrange(all.problems);
         all
     }
 
-    /// Merges the problems that each node detects.
-    async fn reported_problems(&self) -> Problems {
-        let (mut others, mut unreached, mut members) = (Vec::new(), Vec::new(), Vec::new());
+    /// Merges the problems that each node detects. Also returns the nodes that did not respond.
+    async fn reported_problems(&self) -> (Problems, Vec<QueryError>) {
+        let (mut others, mut unreached) = (Vec::new(), Vec::new());
         if let Some(cluster) = self.cluster.get() {
-            members = cluster.consensus().members();
             let path = "/v1/problems?own=true";
             (others, unreached) = remote::query_all::<Problems>(cluster, path).await;
         }
@@ -311,12 +297,8 @@ impl Diagnostics {
             all.round_trips.extend(other.round_trips);
         }
         unreached.retain(|missing| !self.gateways.has_departed(missing.node));
-        for missing in unreached {
-            let is_gateway = members.iter().all(|member| member.id != missing.node);
-            all.add_unreached(self.node(), missing, is_gateway);
-        }
         all.round_trips.sort_by_key(|trip| (trip.from, trip.to));
-        all
+        (all, unreached)
     }
 
     /// This node's slow sockets. With `only`, that one socket, whether it is slow or not.

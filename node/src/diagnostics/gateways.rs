@@ -18,7 +18,7 @@ use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 
-use super::hosts::NodeHost;
+use super::hosts::{NodeHost, NodeName};
 use super::profiles::{self, Profile};
 use super::remote;
 
@@ -122,9 +122,9 @@ impl GatewayWatch {
     pub(super) fn lost(&self) -> Vec<String> {
         let gateways = self.0.lock();
         let sentence = |(id, address): (NodeId, &str)| {
-            let host = gateways.watched[&id].host.as_ref();
-            let host = host.map(|host| format!(" ({host})")).unwrap_or_default();
-            format!("gateway {id}{host} at {address} lost its lease without shutting down")
+            let gateway_host = gateways.watched[&id].host.as_deref();
+            let name = NodeName { id, gateway_host };
+            format!("gateway {name} at {address} lost its lease without shutting down")
         };
         gateways.lost().map(sentence).collect()
     }

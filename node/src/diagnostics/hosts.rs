@@ -1,5 +1,7 @@
 //! Names nodes by their hosts. A gateway's id changes at each start, so operators do not know it.
 
+use std::fmt;
+
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -13,23 +15,34 @@ pub(crate) struct NodeHost {
     pub(crate) gateway: bool,
 }
 
-/// Adds a gateway's host name after each "node ID" and "gateway ID" that lacks it.
-pub(crate) fn with_gateway_hosts(mut text: String, hosts: &[NodeHost]) -> String {
-    for gateway in hosts.iter().filter(|it| it.gateway) {
-        let host = format!(" ({})", gateway.host);
-        for role in ["node", "gateway"] {
-            let mention = format!("{role} {}", gateway.node);
-            let found = text.rmatch_indices(mention.as_str());
-            let ends: Vec<usize> = found.map(|(at, _)| at + mention.len()).collect();
-            for end in ends {
-                let is_other_id = text[end..].starts_with(|it: char| it.is_ascii_digit());
-                if !is_other_id && !text[end..].starts_with(&host) {
-                    text.insert_str(end, &host);
-                }
-            }
+/// Displays a node's id, followed by its host name if the node is a gateway: "7" or "70 (edge)".
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NodeName<'a> {
+    pub(super) id: NodeId,
+    pub(super) gateway_host: Option<&'a str>,
+}
+
+impl<'a> NodeName<'a> {
+    pub(crate) fn of(id: NodeId, hosts: &'a [NodeHost]) -> Self {
+        let gateway = hosts.iter().find(|known| known.gateway && known.node == id);
+        let gateway_host = gateway.map(|gateway| gateway.host.as_str());
+        Self { id, gateway_host }
+    }
+
+    /// Replaces "this node" in a sentence, because another node may show it. The sentence must not
+    /// contain a name that a user has chosen.
+    pub(super) fn as_subject_of(self, sentence: &str) -> String {
+        sentence.replace("this node", &format!("node {self}"))
+    }
+}
+
+impl fmt::Display for NodeName<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.gateway_host {
+            Some(host) => write!(f, "{} ({host})", self.id),
+            None => write!(f, "{}", self.id),
         }
     }
-    text
 }
 
 #[cfg(test)]
@@ -37,16 +50,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_exact_id_of_a_gateway_gets_a_host_name() {
+    fn only_a_gateway_is_named_with_its_host() {
         let hosts = [(1, false), (70, true)].map(|(node, gateway)| NodeHost {
             node,
             host: "edge".to_owned(),
             gateway,
         });
-        let text = "node 70: node 1, node 701, gateway 70 (edge), gateway 70";
-        assert_eq!(
-            with_gateway_hosts(text.to_owned(), &hosts),
-            "node 70 (edge): node 1, node 701, gateway 70 (edge), gateway 70 (edge)"
-        );
+        let names = [1, 70, 701].map(|id| NodeName::of(id, &hosts).to_string());
+        assert_eq!(names, ["1", "70 (edge)", "701"]);
     }
 }

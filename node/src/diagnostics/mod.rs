@@ -6,6 +6,7 @@
 //! - `rules`: the table of alert rules.
 //! - `prometheus`: renders the rules as a Prometheus rule file.
 //! - `problems`: evaluates the rules against recent readings.
+//! - `details`: the sentences that each rule adds to its problem.
 //! - `causes`: orders problems by root cause.
 //! - `round_trips`: the measured round trips between nodes.
 //! - `paths`: the paths of requests for diagnostics.
@@ -41,6 +42,7 @@ mod rules;
 mod prometheus;
 
 mod causes;
+mod details;
 mod problems;
 mod round_trips;
 
@@ -65,7 +67,7 @@ mod diagnostics;
 pub(crate) use diagnostics::Diagnostics;
 pub(crate) use explanation::{ExplainQuery, Explanation, Severity, Subject};
 pub(crate) use gateways::announce_shutdown;
-pub(crate) use hosts::{NodeHost, with_gateway_hosts};
+pub(crate) use hosts::{NodeHost, NodeName};
 pub(crate) use local_sockets::SocketProgress;
 pub(crate) use namespaces::{NamespaceList, NamespaceQuery, NamespaceStats};
 pub(crate) use paths::{explain_path, percent_encode};

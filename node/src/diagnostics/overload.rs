@@ -6,6 +6,9 @@ use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_types::units::show_mebibytes;
 
+use super::details::Evidence;
+use super::hosts::NodeName;
+
 /// The label of the memory for the replicated state.
 const STATE: &str = "state";
 
@@ -25,9 +28,10 @@ pub(super) fn sample(cluster: &Cluster) {
     set(STATE, cluster.state_bytes() as f64, capacity as f64);
 }
 
-/// Describes who uses the resource that a problem names.
-pub(super) fn details(cluster: &Cluster, problem: &str) -> Vec<String> {
-    let is_named = |resource: &str| problem.contains(&format!("`{resource}`"));
+/// Describes who uses the resource in the label `resource`.
+pub(super) fn details(evidence: &Evidence<'_>) -> Vec<String> {
+    let Evidence { node, cluster, .. } = *evidence;
+    let is_named = |resource: &str| evidence.label("resource") == Some(resource);
     if is_named(STATE) {
         return of_revocations(cluster)
             .into_iter()
@@ -39,26 +43,26 @@ pub(super) fn details(cluster: &Cluster, problem: &str) -> Vec<String> {
     // Operations wait for the log in the pool `writes`.
     let named = pools.filter(|pool| is_named(pool.name()));
     let named = named.chain(is_named("log").then_some(&memory.writes));
-    let mut details = Vec::from_iter(named.filter_map(|pool| of_pool(pool)));
+    let mut details = Vec::from_iter(named.filter_map(|pool| of_pool(node, pool)));
     let admission = &memory.admission;
     for gates in [&admission.batches, &admission.history] {
         let namespace = gates.last_rejected().filter(|_| is_named(gates.name()));
-        details.extend(namespace.map(|it| format!("on this node, {it:?} was rejected last")));
+        details.extend(namespace.map(|it| format!("on node {node}, {it:?} was rejected last")));
     }
     let owner = admission
         .turns
         .last_delayed()
         .filter(|_| is_named(Turns::NAME));
-    details.extend(owner.map(|it| format!("on this node, the input of {it:?} was delayed last")));
+    details.extend(owner.map(|it| format!("on node {node}, the input of {it:?} was delayed last")));
     details
 }
 
-fn of_pool(pool: &Pool) -> Option<String> {
+fn of_pool(node: NodeName<'_>, pool: &Pool) -> Option<String> {
     let (owner, bytes) = pool.heaviest()?;
     let [bytes, capacity] = [bytes, pool.capacity()].map(|it| show_mebibytes(it as u64));
     let name = pool.name();
     Some(format!(
-        "on this node, {owner:?} held {bytes} of the {capacity} for {name}"
+        "on node {node}, {owner:?} held {bytes} of the {capacity} for {name}"
     ))
 }
 

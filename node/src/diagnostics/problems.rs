@@ -1,4 +1,7 @@
 //! Detects problems by evaluating the rules against the metrics of the last minutes.
+//!
+//! A [`RuleMatch`] has a rule and its labels, and exists only on the node that detects it. A
+//! [`Problem`] is its printed form, which nodes of all versions exchange. No code parses its texts.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -7,14 +10,21 @@ use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::hidden_events;
-use super::hosts::NodeHost;
+use super::hosts::{NodeHost, NodeName};
 use super::profiles::{self, ConfigWarning, Profile};
 use super::reading::{Reading, Sample};
+use super::remote::QueryError;
 use super::round_trips::RoundTrip;
 use super::rules::{Condition, Level, RULES, Rule};
 
 /// The window over which a counter's increase is measured. The Prometheus rules use the same.
 const WINDOW: Duration = Duration::from_secs(300);
+
+/// A rule that holds on this node for a sample with these labels.
+pub(super) struct RuleMatch<'a> {
+    pub(super) rule: &'static Rule,
+    pub(super) labels: &'a [(String, String)],
+}
 
 /// A rule that currently holds on at least one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,12 +79,12 @@ pub(crate) struct Unreached {
 
 impl Problem {
     /// The problem that `node` reports when a rule holds for a sample with these labels.
-    pub(super) fn new(node: NodeId, rule: &Rule, labels: &[(String, String)]) -> Self {
+    pub(super) fn new(node: NodeName<'_>, rule: &Rule, labels: &[(String, String)]) -> Self {
         Self {
             level: rule.level,
             name: rule.name.to_owned(),
-            nodes: BTreeSet::from([node]),
-            what: with_node_id(node, &rule.summary(labels)),
+            nodes: BTreeSet::from([node.id]),
+            what: rule.summary(node, labels),
             help: rule.help.to_owned(),
             see: format!("docs/{}", rule.see),
             details: BTreeSet::new(),
@@ -83,12 +93,23 @@ impl Problem {
     }
 }
 
-/// Replaces "this node" with the node's id, because another node may show the text.
-pub(super) fn with_node_id(node: NodeId, text: &str) -> String {
-    text.replace("this node", &format!("node {node}"))
-}
-
 impl Problems {
+    /// Prints the matches of `node`. Matches that differ only in labels that their text omits,
+    /// such as the group, become one problem.
+    pub(super) fn of(
+        node: NodeName<'_>,
+        matches: &[RuleMatch<'_>],
+        details: impl Fn(&RuleMatch<'_>) -> Vec<String>,
+    ) -> Self {
+        let print = |found: &RuleMatch<'_>| Problem {
+            details: BTreeSet::from_iter(details(found)),
+            ..Problem::new(node, found.rule, found.labels)
+        };
+        let mut all = Self::default();
+        all.add(matches.iter().map(print).collect());
+        all
+    }
+
     /// Adds problems. A problem that several nodes report is merged into one entry.
     pub(super) fn add(&mut self, others: Vec<Problem>) {
         for other in others {
@@ -108,7 +129,7 @@ impl Problems {
     }
 
     /// Compares the nodes' current profiles. The result replaces that of the periodic comparisons.
-    pub(super) fn add_profiles(&mut self, reporter: NodeId, all: &[Profile]) {
+    pub(super) fn add_profiles(&mut self, reporter: NodeName<'_>, all: &[Profile]) {
         self.problems.retain(|it| it.name != profiles::RULE);
         let details = profiles::differences(all);
         if !details.is_empty() {
@@ -123,7 +144,17 @@ impl Problems {
 
     /// Records a node that did not respond to `reporter`. That is a problem even before a metric
     /// shows it, because the node's own problems are unknown.
-    pub(super) fn add_unreached(&mut self, reporter: NodeId, missing: Unreached, is_gateway: bool) {
+    pub(super) fn add_unreached(
+        &mut self,
+        reporter: NodeName<'_>,
+        error: &QueryError,
+        hosts: &[NodeHost],
+        is_gateway: bool,
+    ) {
+        let missing = Unreached {
+            node: error.node,
+            message: error.describe(hosts),
+        };
         let name = if is_gateway {
             "GatewayDown"
         } else {
@@ -138,21 +169,22 @@ impl Problems {
     }
 }
 
-/// The problems of `node`. `readings` are its earlier readings, oldest first.
-pub(super) fn detect(node: NodeId, readings: &VecDeque<Reading>, now: &Reading) -> Vec<Problem> {
+/// The rules that hold now. `readings` are the earlier readings, oldest first.
+pub(super) fn detect<'a>(readings: &VecDeque<Reading>, now: &'a Reading) -> Vec<RuleMatch<'a>> {
     let since = readings
         .iter()
         .find(|reading| now.at.duration_since(reading.at) <= WINDOW);
-    let mut problems = Problems::default();
+    let mut matches = Vec::new();
     for rule in RULES {
         for sample in now.of_metric(rule.metric) {
             let label = |name: &str| sample.label(name).map(str::to_owned);
             if rule.matches_labels(label) && holds(rule, sample, since, now) {
-                problems.add(vec![Problem::new(node, rule, &sample.labels)]);
+                let labels = &sample.labels;
+                matches.push(RuleMatch { rule, labels });
             }
         }
     }
-    problems.problems
+    matches
 }
 
 fn holds(rule: &Rule, sample: &Sample, since: Option<&Reading>, now: &Reading) -> bool {
@@ -181,11 +213,16 @@ mod tests {
 
     use super::*;
 
+    fn problems(node: NodeId, before: &VecDeque<Reading>, now: &Reading) -> Vec<Problem> {
+        let matches = detect(before, now);
+        Problems::of(NodeName::of(node, &[]), &matches, |_| Vec::new()).problems
+    }
+
     fn names(before: &str, now: &str) -> Vec<(String, String)> {
         let at = Instant::now();
         let before = VecDeque::from([Reading::of(before, at)]);
         let now = Reading::of(now, at + Duration::from_secs(60));
-        let found = detect(1, &before, &now).into_iter();
+        let found = problems(1, &before, &now).into_iter();
         found.map(|problem| (problem.name, problem.what)).collect()
     }
 
@@ -256,10 +293,27 @@ mod tests {
     }
 
     #[test]
+    fn details_get_the_labels_and_a_label_value_is_printed_unchanged() {
+        let before = VecDeque::from([Reading::of("", Instant::now())]);
+        let metrics = "roomcast_ready 0\nroomcast_handler_panics_total{handler=\"this node\"} 1";
+        let now = Reading::of(metrics, Instant::now());
+        let gateway = NodeName {
+            id: 70,
+            gateway_host: Some("edge"),
+        };
+        let label_names =
+            |found: &RuleMatch<'_>| found.labels.iter().map(|(name, _)| name.clone()).collect();
+        let found = Problems::of(gateway, &detect(&before, &now), label_names).problems;
+        assert!(found[0].what.starts_with("node 70 (edge) is not ready"));
+        assert_eq!(found[1].what, "an application handler panicked: this node");
+        assert_eq!(found[1].details, BTreeSet::from(["handler".to_owned()]));
+    }
+
+    #[test]
     fn the_same_problem_on_two_nodes_is_reported_once() {
         let at = |node| {
             let now = Reading::of("roomcast_peer_up{node=\"3\"} 0\n", Instant::now());
-            detect(node, &VecDeque::new(), &now)
+            problems(node, &VecDeque::new(), &now)
         };
         let mut problems = Problems::default();
         problems.add(at(1));

@@ -15,7 +15,7 @@ use roomcast_proto::peer::AskResponse;
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::hosts::NodeHost;
+use super::hosts::{NodeHost, NodeName};
 
 /// API clients cannot send this request, because every request that a node forwards has a query.
 /// Earlier versions respond with 404.
@@ -96,9 +96,10 @@ pub(super) fn differences(profiles: &[Profile]) -> BTreeSet<String> {
 }
 
 fn names(profiles: &[&Profile]) -> String {
-    let name = |it: &&Profile| match it.gateway {
-        true => format!("gateway {}", it.node),
-        false => format!("node {}", it.node),
+    let name = |profile: &&Profile| {
+        let role = if profile.gateway { "gateway" } else { "node" };
+        let host = profile.node_host();
+        format!("{role} {}", NodeName::of(profile.node, host.as_slice()))
     };
     let named: Vec<String> = profiles.iter().take(NAMED_MAX).map(name).collect();
     match profiles.len() - named.len() {

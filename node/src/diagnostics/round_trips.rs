@@ -3,6 +3,7 @@
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::hosts::NodeName;
 use super::reading::{Reading, Sample};
 
 /// A measured round trip.
@@ -35,9 +36,9 @@ impl RoundTrip {
         measured.filter_map(round_trip).collect()
     }
 
-    /// Describes the round trip if it exceeds the setting.
-    pub(super) fn excess(&self) -> Option<String> {
-        let Self { from, to, ms, .. } = self;
+    /// Describes the round trip if it exceeds the setting. `from` names the node that measured it.
+    pub(super) fn excess(&self, from: NodeName<'_>) -> Option<String> {
+        let Self { to, ms, .. } = self;
         let max = self.max_ms.filter(|max| ms > max)?;
         Some(format!(
             "node {from} to node {to}: {ms:.1} ms; peer-round-trip is {max} ms"

@@ -1,5 +1,9 @@
 //! The table of alert rules. It drives both `roomcast status` and the Prometheus rule file.
 
+use super::details::{self, Evidence};
+use super::hosts::NodeName;
+use super::overload;
+
 /// The severity of a problem.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
@@ -55,6 +59,8 @@ pub(crate) struct Rule {
     pub help: &'static str,
     /// The manual page with details, relative to `docs/`.
     pub see: &'static str,
+    /// Returns the sentences that name the nodes, groups or addresses concerned.
+    pub(super) details: fn(&Evidence<'_>) -> Vec<String>,
     /// Rules that can hold on any node as a consequence of this one.
     pub effects: &'static [&'static str],
     /// Rules that can hold on the same node as a consequence of this one.
@@ -72,6 +78,7 @@ const fn rule(name: &'static str, metric: &'static str, condition: Condition) ->
         what: "",
         help: "",
         see: "",
+        details: details::none,
         effects: &[],
         local_effects: &[],
     }
@@ -106,6 +113,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: "check the disks of all members; `roomcast status` and the server log name the \
              namespaces, rooms and offsets",
         see: "guides/disks.md#damaged-files",
+        details: details::events_lost,
         ..rule(
             "EventsLost",
             "roomcast_events_lost_total",
@@ -130,6 +138,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",
         effects: &["OtherCluster", "PeerDown", "NoLeader", "NotReady"],
+        details: details::other_cluster,
         ..rule(
             "OtherClusterIsOlder",
             "roomcast_other_cluster",
@@ -141,6 +150,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",
         local_effects: &["PeerDown"],
+        details: details::other_cluster,
         ..rule(
             "OtherCluster",
             "roomcast_other_cluster",
@@ -188,6 +198,7 @@ pub(crate) const RULES: &[Rule] = &[
         minutes: 5,
         effects: STALLS_GROUPS,
         local_effects: STOPS_NODE,
+        details: details::disk_in_doubt,
         ..rule(
             "DiskInDoubt",
             "roomcast_disk_in_doubt",
@@ -200,6 +211,7 @@ pub(crate) const RULES: &[Rule] = &[
         see: "guides/disks.md#damaged-files",
         minutes: 5,
         local_effects: &["DamageFound"],
+        details: details::disk_damaged,
         ..rule(
             "DiskDamaged",
             "roomcast_damaged_files",
@@ -225,6 +237,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: "the node repairs its files from the other nodes; check the disk's health, and \
              replace the node if the damage recurs",
         see: "guides/disks.md#damaged-files",
+        details: details::damage_found,
         ..rule(
             "DamageFound",
             "roomcast_damage_found_total",
@@ -238,6 +251,7 @@ pub(crate) const RULES: &[Rule] = &[
         see: "guides/monitoring.md#round-trips",
         minutes: 5,
         effects: STALLS_GROUPS,
+        details: details::slow_peer,
         ..rule(
             "SlowPeer",
             "roomcast_peer_round_trip_seconds",
@@ -265,6 +279,7 @@ pub(crate) const RULES: &[Rule] = &[
         minutes: 5,
         effects: &["NoLeader", "TwoVoters"],
         local_effects: &["NotReady"],
+        details: details::pending_change,
         ..rule(
             "MembershipChangePending",
             "roomcast_membership_change_pending",
@@ -285,6 +300,7 @@ pub(crate) const RULES: &[Rule] = &[
              reason",
         see: "guides/networking.md#load-balancer",
         minutes: 5,
+        details: details::not_ready,
         ..rule("NotReady", "roomcast_ready", Condition::Below(1.0))
     },
     Rule {
@@ -300,6 +316,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "a gateway does not respond: its clients get no events until they reconnect",
         help: "restart the gateway, or fix the network between it and the members",
         see: "guides/monitoring.md#lost-gateways",
+        details: details::gateway_down,
         ..rule(
             "GatewayDown",
             "roomcast_gateways_lost",
@@ -323,6 +340,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: "slow down the namespace that `roomcast status` names, or give the nodes more \
             memory, more CPU time or faster disks",
         see: "guides/overload.md#finding-the-cause",
+        details: overload::details,
         ..rule(
             "Overloaded",
             "roomcast_overloads_total",
@@ -416,6 +434,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: "to restore the events, put the previous retention settings back; to delete them \
              now, run `roomcast config confirm`",
         see: "guides/monitoring.md#hidden-events",
+        details: details::events_hidden,
         ..rule(
             "EventsHidden",
             "roomcast_events_hidden",
@@ -628,9 +647,9 @@ impl Rule {
         }
     }
 
-    /// The `what` text with the label values filled in.
-    pub(super) fn summary(&self, labels: &[(String, String)]) -> String {
-        let mut text = self.what.to_owned();
+    /// The `what` text with the node and the label values filled in.
+    pub(super) fn summary(&self, node: NodeName<'_>, labels: &[(String, String)]) -> String {
+        let mut text = node.as_subject_of(self.what);
         for (name, value) in labels {
             text = text.replace(&format!("{{{name}}}"), value);
         }

@@ -77,7 +77,7 @@ pub(super) async fn refusals(cluster: &Cluster, query: &ExplainQuery) -> Vec<Lin
     let others = others.into_iter().flat_map(|other| other.refused);
     let all = own.into_iter().chain(others.filter(is_match));
     let unknown = unreached.into_iter().map(|of| {
-        let (node, why) = (of.node, of.message);
+        let (node, why) = (of.node, of.describe(&[]));
         let text = format!("the rejections on node {node} are unknown: {why}");
         Line::now(Severity::Warning, text)
     });

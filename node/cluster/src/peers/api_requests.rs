@@ -21,14 +21,27 @@ pub trait ApiRequestHandler: Send + Sync + 'static {
 #[derive(Debug, thiserror::Error)]
 pub enum NodeRequestError {
     /// No node has this id.
-    #[error("there is no node {0}")]
+    #[error("{}", self.describe(.0))]
     Unknown(NodeId),
     /// The node's version does not support forwarded API requests.
-    #[error("node {0} runs an earlier version that does not support forwarded API requests")]
+    #[error("{}", self.describe(.0))]
     Unsupported(NodeId),
     /// The node did not respond. A retry may succeed.
-    #[error("node {0} does not respond: {1}")]
+    #[error("{}", self.describe(.0))]
     NoResponse(NodeId, String),
+}
+
+impl NodeRequestError {
+    /// The error's message, with `node` in place of the node's id.
+    pub fn describe(&self, node: impl std::fmt::Display) -> String {
+        match self {
+            Self::Unknown(_) => format!("there is no node {node}"),
+            Self::Unsupported(_) => format!(
+                "node {node} runs an earlier version that does not support forwarded API requests"
+            ),
+            Self::NoResponse(_, why) => format!("node {node} does not respond: {why}"),
+        }
+    }
 }
 
 /// Sends an API request to another node.

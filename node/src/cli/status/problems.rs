@@ -6,7 +6,7 @@ use roomcast_types::ids::NodeId;
 
 use crate::cli::error::OperatorError;
 use crate::cli::text::push;
-use crate::diagnostics::{Level, NodeHost, Problem, Problems, with_gateway_hosts};
+use crate::diagnostics::{Level, NodeHost, NodeName, Problem, Problems};
 
 /// Exit codes of `status --check`. Code 2 is a usage error.
 const EXIT_ERROR: u8 = 1;
@@ -50,7 +50,6 @@ pub(super) fn format_problems(all: Result<&Problems, &OperatorError>) -> String 
             push(&mut text, format_args!("WARNING  {why}\n"));
         }
     }
-    let mut text = with_gateway_hosts(text, &all.hosts);
     for warning in &all.config_warnings {
         let (what, nodes) = (&warning.text, node_list(&warning.nodes, &all.hosts));
         push(
@@ -63,10 +62,7 @@ pub(super) fn format_problems(all: Result<&Problems, &OperatorError>) -> String 
 
 /// Lists nodes by id, and adds the host name of each gateway.
 fn node_list(nodes: &BTreeSet<NodeId>, hosts: &[NodeHost]) -> String {
-    let name = |id: &NodeId| match hosts.iter().find(|it| it.gateway && it.node == *id) {
-        Some(known) => format!("{id} ({})", known.host),
-        None => id.to_string(),
-    };
+    let name = |id: &NodeId| NodeName::of(*id, hosts).to_string();
     let names: Vec<String> = nodes.iter().map(name).collect();
     let plural = if names.len() == 1 { "" } else { "s" };
     format!("node{plural} {}", names.join(", "))
