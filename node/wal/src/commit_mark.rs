@@ -17,7 +17,7 @@ pub(super) const COMMIT_MARK_DELAY: Duration = Duration::from_secs(1);
 
 impl GroupLog {
     /// Saves how far the group is committed. The mark joins a waiting write or the group's next
-    /// entries. Otherwise it is written after [`COMMIT_MARK_DELAY`], or when the log is closed.
+    /// entries. Otherwise it is written after `COMMIT_MARK_DELAY`, or when the log is closed.
     ///
     /// # Errors
     /// The log is closed.
