@@ -168,7 +168,7 @@ impl Account {
             };
         };
         pace.advance_to(received);
-        let is_full = expected > reservation.bytes() && self.memory.requests.free() == 0;
+        let is_full = expected > reservation.amount() && self.memory.requests.free() == 0;
         match (is_full, part) {
             (false, _) => reservation.resize(expected),
             (true, Part::Packet) => reservation.resize(received),

@@ -6,8 +6,10 @@
 //! - `denials`: recently rejected clients, for diagnostics.
 //! - `edge`: sockets, threads and signals, which the simulation replaces.
 //! - `files`: atomic replacement of files, and files that are reloaded when they change.
+//! - `generated`: compares generated files with the repository, for tests only.
 //! - `https`: the client for outgoing HTTP requests.
 //! - `late`: a cell that is filled after start-up.
+//! - `limiter`: limits on what each owner holds, and the table of these limits.
 //! - `listener`: binding and accepting TCP connections.
 //! - `logging`: the server log, its filter and its throttle.
 //! - `memory`: the parts of the memory limit.
@@ -18,7 +20,6 @@
 //! - `process`: signals, the open-file limit and resource usage.
 //! - `rates`: rate limiters.
 //! - `request`: one HTTP request on a connection of its own.
-//! - `shares`: each user's share of a common resource.
 //! - `shutdown`: cancellation and tracking of tasks.
 //! - `strand`: several futures in one task.
 //! - `tls`: certificates and TLS for every port.
@@ -33,8 +34,11 @@ pub mod clock;
 pub mod denials;
 pub mod edge;
 pub mod files;
+#[cfg(any(test, feature = "testing"))]
+pub mod generated;
 pub mod https;
 pub mod late;
+pub mod limiter;
 pub mod listener;
 pub mod logging;
 pub mod memory;
@@ -45,7 +49,6 @@ pub mod printable;
 pub mod process;
 pub mod rates;
 pub mod request;
-pub mod shares;
 pub mod shutdown;
 pub mod strand;
 pub mod tls;

@@ -1,4 +1,4 @@
-//! Rate limiters and concurrency limiters, for one client or per key.
+//! Token buckets, which limit a rate for one client or per key.
 //!
 //! Callers pass in the current time. Idle keys are forgotten, so a flood of new keys cannot exhaust
 //! memory.
@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hash};
 use std::num::NonZeroU64;
-use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -180,60 +179,6 @@ impl Buckets {
     }
 }
 
-/// A semaphore per key. Only keys that hold a permit use memory.
-#[derive(Debug)]
-pub struct Places {
-    /// Maximum number of permits per key.
-    max: usize,
-    hasher: RandomState,
-    /// The number of permits held, by key hash. Counts are never 0.
-    taken: Mutex<HashMap<u64, usize>>,
-}
-
-/// A permit from [`Places`], which is released when dropped.
-#[derive(Debug)]
-pub struct Place {
-    places: Arc<Places>,
-    key: u64,
-}
-
-impl Places {
-    /// Creates a limiter that allows `max` permits per key.
-    #[must_use]
-    pub fn new(max: usize) -> Arc<Self> {
-        Arc::new(Self {
-            max,
-            hasher: RandomState::new(),
-            taken: Mutex::default(),
-        })
-    }
-
-    /// Takes a permit for `key`, or returns `None` if the key has reached its limit.
-    pub fn take(self: &Arc<Self>, key: impl Hash) -> Option<Place> {
-        let key = self.hasher.hash_one(key);
-        let mut taken = self.taken.lock();
-        let count = taken.entry(key).or_default();
-        if *count >= self.max {
-            return None;
-        }
-        *count += 1;
-        let places = Arc::clone(self);
-        Some(Place { places, key })
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
-        if let Some(count) = taken.get_mut(&self.key) {
-            *count -= 1;
-            if *count == 0 {
-                taken.remove(&self.key);
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -291,18 +236,5 @@ mod tests {
         }
         assert!(known() <= limits::RATED_KEYS_MAX);
         assert!(buckets.try_take("a", start + 20 * SECOND).is_ok());
-    }
-
-    #[test]
-    fn dropped_slots_are_reusable_and_unused_keys_are_removed() {
-        let places = Places::new(2);
-        let held = (places.take("a"), places.take("a"));
-        assert!(held.0.is_some() && held.1.is_some());
-        assert!(places.take("a").is_none());
-        assert!(places.take("b").is_some());
-        drop(held.0);
-        assert!(places.take("a").is_some());
-        drop(held.1);
-        assert!(places.taken.lock().is_empty());
     }
 }

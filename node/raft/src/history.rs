@@ -51,10 +51,10 @@ impl Backfill {
         for entry in entries {
             let record = to_record(entry);
             self.reserved
-                .resize(self.reserved.bytes() + record.payload.len());
+                .resize(self.reserved.amount() + record.payload.len());
             self.waiting.push(record);
         }
-        match self.reserved.bytes() >= self.bytes_max {
+        match self.reserved.amount() >= self.bytes_max {
             true => self.store().await,
             false => Ok(()),
         }

@@ -153,11 +153,13 @@ fn send_to_one(
 
 #[cfg(test)]
 mod tests {
+    use roomcast_platform::limiter::table;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn an_event_waits_briefly_for_memory_but_not_for_the_slowest_backend() {
-        let copies = Copies::new(Pool::new("requests", 1_500_000));
+        let copies = Copies::new(Pool::new(&table::REQUESTS, 1_500_000));
         let reserve = || copies.reserve("/", 100_000, 8).boxed();
         let (mut first, mut second) = (reserve().await.unwrap(), reserve());
         assert!(futures_util::poll!(&mut second).is_pending());

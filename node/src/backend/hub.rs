@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roomcast_cluster::Cluster;
+use roomcast_platform::limiter::table;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_proto::api::Route;
@@ -76,7 +77,8 @@ impl Hub {
         settings: HubSettings,
         is_listed: Listed,
     ) -> Arc<Self> {
-        let event_copies = Copies::new(cluster.memory().requests.sibling(2));
+        let requests = cluster.memory().requests.capacity();
+        let event_copies = Copies::new(table::BACKEND_EVENTS.limiter_from(requests));
         Arc::new(Self {
             route: Route {
                 id: cluster.entropy().bits64() as u32,

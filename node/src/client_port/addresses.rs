@@ -4,9 +4,10 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use roomcast_engine::Refused;
+use roomcast_platform::limiter::{Limiter, Permit, table};
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
-use roomcast_platform::rates::{Buckets, Place, Places};
+use roomcast_platform::rates::Buckets;
 use tokio::time::Instant;
 
 use super::respond::refused;
@@ -14,18 +15,15 @@ use crate::config::{CountedAddresses, RatesSection, is_public};
 
 static REACHED: LogThrottle = LogThrottle::new();
 
-/// A counted address, and one of its slots.
-pub(super) type AddressSlot = (IpAddr, Place);
-
 /// The client port's per-IP limits. Clones share their counts. The default has no limits.
 #[derive(Debug, Clone, Default)]
 pub struct Addresses {
     /// Whether the limits also apply to private addresses.
     counts_private: bool,
     /// Concurrent sessions.
-    sessions: Option<Arc<Places>>,
+    sessions: Option<Arc<Limiter<IpAddr>>>,
     /// Concurrent HTTP connections, with the same limit as sessions.
-    connections: Option<Arc<Places>>,
+    connections: Option<Arc<Limiter<IpAddr>>>,
     /// Handshakes per second.
     handshakes: Option<Arc<Buckets>>,
 }
@@ -34,8 +32,12 @@ impl From<&RatesSection> for Addresses {
     fn from(config: &RatesSection) -> Self {
         Self {
             counts_private: config.counted_addresses == CountedAddresses::All,
-            sessions: config.sessions_per_address.map(Places::new),
-            connections: config.sessions_per_address.map(Places::new),
+            sessions: config
+                .sessions_per_address
+                .map(|max| table::SESSIONS_PER_ADDRESS.limiter_from(max)),
+            connections: config
+                .sessions_per_address
+                .map(|max| table::CONNECTIONS_PER_ADDRESS.limiter_from(max)),
             handshakes: config
                 .handshakes_per_address
                 .map(Buckets::new)
@@ -49,11 +51,12 @@ impl Addresses {
     ///
     /// # Errors
     /// The address is at its connection limit.
-    pub(super) fn connection(&self, remote: IpAddr) -> Result<Option<Place>, Full> {
+    pub(super) fn connection(&self, remote: IpAddr) -> Result<Option<Permit<IpAddr>>, Full> {
         match (&self.connections, self.limit_key(remote)) {
             (Some(connections), Some(address)) => {
-                let slot = connections.take(address).ok_or(Full);
-                slot.map(Some).inspect_err(|_| count(SESSIONS, remote))
+                let slot = connections.try_reserve(&address, 1).ok_or(Full);
+                slot.map(Some)
+                    .inspect_err(|_| log(connections.name(), remote))
             }
             _ => Ok(None),
         }
@@ -63,22 +66,23 @@ impl Addresses {
     ///
     /// # Errors
     /// The address is at its session limit or exceeds its handshake rate.
-    pub(super) fn session(&self, remote: IpAddr) -> Result<Option<AddressSlot>, Refused> {
+    pub(super) fn session(&self, remote: IpAddr) -> Result<Option<Permit<IpAddr>>, Refused> {
         let Some(address) = self.limit_key(remote) else {
             return Ok(None);
         };
         if let Some(handshakes) = &self.handshakes
             && handshakes.try_take(address, Instant::now()).is_err()
         {
-            count("handshakes_per_address", remote);
+            metrics::limits_reached(HANDSHAKES).increment(1);
+            log(HANDSHAKES, remote);
             return Err(refused("too many handshakes from this address"));
         }
         let Some(sessions) = &self.sessions else {
             return Ok(None);
         };
-        let slot = sessions.take(address).map(|place| Some((address, place)));
+        let slot = sessions.try_reserve(&address, 1).map(Some);
         slot.ok_or_else(|| {
-            count(SESSIONS, remote);
+            log(sessions.name(), remote);
             refused("too many sessions from this address")
         })
     }
@@ -105,11 +109,10 @@ pub(crate) fn network_of(address: IpAddr) -> IpAddr {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Full;
 
-/// The metric label for both the session limit and the connection limit.
-const SESSIONS: &str = "sessions_per_address";
+/// The metric label of the handshake rate.
+const HANDSHAKES: &str = "handshakes_per_address";
 
-fn count(limit: &'static str, address: IpAddr) {
-    metrics::limits_reached(limit).increment(1);
+fn log(limit: &str, address: IpAddr) {
     REACHED.count(&format!("{limit} {address}"), |limit, count| {
         tracing::warn!(limit, count, "a client address reached its limit");
     });
@@ -124,8 +127,8 @@ mod tests {
     fn addresses(counts_private: bool) -> Addresses {
         Addresses {
             counts_private,
-            sessions: Some(Places::new(2)),
-            connections: Some(Places::new(1)),
+            sessions: Some(table::SESSIONS_PER_ADDRESS.limiter_from(2)),
+            connections: Some(table::CONNECTIONS_PER_ADDRESS.limiter_from(1)),
             handshakes: Some(Arc::new(Buckets::new(Rate::per_second(1)))),
         }
     }

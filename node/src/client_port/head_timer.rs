@@ -163,6 +163,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for TimedStream<S> {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_platform::limiter::table;
     use roomcast_platform::memory::Pool;
 
     use super::*;
@@ -170,7 +171,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_post_neither_enlarges_the_buffer_nor_evicts_another_connection() {
-        let waiting = Waiting::new(&Pool::new("connections", 2 * limits::HTTP_CONNECTION_BYTES));
+        let waiting = Waiting::new(&Pool::new(
+            &table::CONNECTIONS,
+            2 * limits::HTTP_CONNECTION_BYTES,
+        ));
         let idle = waiting.enter();
         idle.leave();
         idle.wait();

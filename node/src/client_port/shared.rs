@@ -1,5 +1,6 @@
 //! The state that all connections of the client port share, and the admission of sessions.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,14 +10,13 @@ use axum::body::Body;
 use futures_util::FutureExt;
 use http::{Response, StatusCode};
 use roomcast_engine::{Engine, Handshake, Owners, Refused};
+use roomcast_platform::limiter::Permit;
 use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
-use roomcast_platform::rates::Place;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_types::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::addresses::AddressSlot;
 use super::respond::{self, RequestRejection, refused};
 use super::settings::HttpSettings;
 use super::unknown_sids::UnknownSids;
@@ -54,7 +54,7 @@ pub(super) struct Shared {
 #[expect(dead_code, reason = "held for as long as the session lives")]
 pub(super) struct SessionPermit {
     permit: OwnedSemaphorePermit,
-    address: Option<Place>,
+    address: Option<Permit<IpAddr>>,
     memory: Reservation,
 }
 
@@ -71,7 +71,7 @@ impl SessionPermit {
             .iter()
             .map(|(name, value)| name.as_str().len() + value.len());
         let bytes: usize = query.chain(headers).map(|bytes| bytes + FIELD_BYTES).sum();
-        self.memory.resize(self.memory.bytes() + bytes);
+        self.memory.resize(self.memory.amount() + bytes);
     }
 }
 
@@ -88,7 +88,7 @@ impl Shared {
     /// the per-IP limits exempt may be a proxy's, so it can use the whole pool.
     pub(super) fn session_permit(
         &self,
-        slot: Option<AddressSlot>,
+        address: Option<Permit<IpAddr>>,
     ) -> Result<SessionPermit, RequestRejection> {
         let permit = Arc::clone(&self.sessions).try_acquire_owned();
         let permit =
@@ -101,10 +101,9 @@ impl Shared {
         }
         let tls = usize::from(self.http.tls.is_some()) * limits::TLS_CONNECTION_BYTES;
         let bytes = limits::CONNECTION_BYTES + tls;
-        let (owner, address) = slot.unzip();
-        let memory = match owner {
-            Some(owner) => pool
-                .try_reserve(&owner.to_string(), bytes)
+        let memory = match &address {
+            Some(address) => pool
+                .try_reserve(&address.owner().to_string(), bytes)
                 .ok_or_else(|| RequestRejection::ClientLimit(too_many()))?,
             None => pool.charge("client connections", bytes),
         };

@@ -148,12 +148,14 @@ impl Drop for Waiter {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_platform::limiter::table;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn idle_connections_close_first_and_new_ones_pause_the_port() {
         let waiting = Waiting::new(&Pool::new(
-            "connections",
+            &table::CONNECTIONS,
             16 * limits::HTTP_CONNECTION_BYTES,
         ));
         let evicted = |all: &[Waiter]| all.iter().filter(|it| it.evicted.is_cancelled()).count();

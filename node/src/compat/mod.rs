@@ -10,6 +10,7 @@ pub mod engine;
 pub mod limits;
 pub mod metrics;
 pub mod raft;
+pub mod rates;
 mod sections;
 pub mod state;
 
@@ -51,10 +52,6 @@ pub mod ids {
 
 pub mod operations {
     pub use crate::api::operations::Operations;
-}
-
-pub mod rates {
-    pub use roomcast_platform::rates::{Bucket, Buckets, Place, Places, Rate};
 }
 
 pub mod shutdown {

@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::reply::Refusal;
-use super::room_limit::{PendingRooms, RoomLimit, SHARE_DIVISOR};
+use super::room_limit::{PendingRooms, RoomLimit};
 use crate::config::RatesSection;
 use crate::socketio::{Code, Socket};
 
@@ -42,7 +42,7 @@ impl From<&RatesSection> for Floods {
             by_namespace: config.publishes_per_namespace.map(buckets),
             by_share: config
                 .publishes_per_namespace
-                .map(|rate| buckets(rate.divided_by(SHARE_DIVISOR as u64))),
+                .map(|rate| buckets(rate.divided_by(limits::USER_SHARE_DIVISOR as u64))),
             rooms: config.rooms_per_namespace.map(RoomLimit::new).map(Arc::new),
         }
     }

@@ -11,16 +11,14 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_platform::limiter::{Limiter, NamespaceKey, Permit, UserInNamespace, table};
 use roomcast_platform::metrics;
-use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_state::queries::ExistingRooms;
+use roomcast_types::limits::USER_SHARE_DIVISOR;
 use tokio::time::Instant;
 
 use super::reply::{Code, Refusal};
 use crate::socketio::{Io, OperationError, Socket};
-
-/// A user's share is this fraction of a namespace's limit.
-pub(super) const SHARE_DIVISOR: usize = 32;
 
 /// How many charged rooms a request looks at, in addition to two for each room that it adds.
 const CHECKS_PER_REQUEST: usize = 16;
@@ -29,9 +27,9 @@ const CHECKS_PER_REQUEST: usize = 16;
 pub(super) struct RoomLimit {
     /// Rooms per namespace, not counting the private rooms of sockets.
     max: usize,
-    shares: Arc<Shares>,
+    shares: Arc<Limiter<UserInNamespace>>,
     /// The rooms that pending operations may create, by namespace.
-    pending: Arc<Shares>,
+    pending: Arc<Limiter<NamespaceKey>>,
     charged: Mutex<Charged>,
 }
 
@@ -49,11 +47,11 @@ struct ChargedRoom {
     name: String,
     /// Until this time, a missing room may still be created by a pending operation.
     pending_until: Instant,
-    _charge: Charge,
+    _permit: Permit<UserInNamespace>,
 }
 
 /// Counts the rooms that an operation may create. It must be held until the operation completes.
-pub(super) type PendingRooms = Option<Charge>;
+pub(super) type PendingRooms = Option<Permit<NamespaceKey>>;
 
 impl Charged {
     fn visit_next(&mut self) -> Option<Arc<str>> {
@@ -70,8 +68,8 @@ impl RoomLimit {
     pub(super) fn new(max: usize) -> Self {
         Self {
             max,
-            shares: Shares::new("rooms_per_user", max.div_ceil(SHARE_DIVISOR)),
-            pending: Shares::new("pending_rooms", max.div_ceil(SHARE_DIVISOR)),
+            shares: table::ROOMS_PER_USER.limiter_from(max),
+            pending: table::PENDING_ROOMS.limiter_from(max),
             charged: Mutex::default(),
         }
     }
@@ -82,13 +80,13 @@ impl RoomLimit {
         namespace: &str,
         rooms: usize,
         existing: impl FnOnce() -> Option<usize>,
-    ) -> Option<Charge> {
-        let namespace = User::new(namespace);
-        let charge = self.pending.charge(namespace, rooms);
+    ) -> Option<Permit<NamespaceKey>> {
+        let namespace = NamespaceKey::new(namespace);
+        let charge = self.pending.charge(&namespace, rooms);
         // This order can count an operation that is just completing twice, but cannot miss it.
-        let pending = self.pending.used(namespace);
+        let pending = self.pending.held_by(&namespace);
         let fits = pending + existing()? <= self.max / 2;
-        (fits && pending < self.max / SHARE_DIVISOR).then_some(charge)
+        (fits && pending < self.max / USER_SHARE_DIVISOR).then_some(charge)
     }
 
     /// Admits a `join` or a `publish` that names these rooms.
@@ -118,11 +116,11 @@ impl RoomLimit {
         if let Some(other) = other.filter(|it| **it != *io.namespace()) {
             self.release_gone(socket, &io.of(&other), checks).await.ok();
         }
-        let namespace = User::new(socket.namespace());
-        let turn = self.pending.take(namespace).await;
-        let charge = self.pending.charge(namespace, new.len());
+        let namespace = NamespaceKey::new(socket.namespace());
+        let turn = self.pending.reserve(&namespace, 1).await;
+        let charge = self.pending.charge(&namespace, new.len());
         drop(turn);
-        let pending = self.pending.used(namespace);
+        let pending = self.pending.held_by(&namespace);
         // A thin gateway's own count can be old, unless it has changed during this request.
         let count = match socket.room_count() {
             now if now == local_count => count,
@@ -149,12 +147,12 @@ impl RoomLimit {
             return Err(Refusal::new(Code::Overloaded, message));
         }
         new.truncate(total - max / 2);
-        let user = User::new((socket.namespace(), socket.user()));
+        let user = socket.user().in_namespace(socket.namespace());
         let charged = new.into_iter().map(|name| {
             Some(ChargedRoom {
                 name,
                 pending_until: Instant::now() + super::PENDING_MAX,
-                _charge: self.shares.try_take(user)?,
+                _permit: self.shares.try_reserve(&user, 1)?,
             })
         });
         let charged: Vec<_> = charged.collect::<Option<_>>().ok_or_else(|| {

@@ -304,7 +304,8 @@ fn every_test_and_metric_that_a_page_names_exists() {
     let keys = &keys.unwrap().text;
     let is_limit_label = |word: &str| {
         let quoted = format!("\"{word}\"");
-        word.contains("_per_") && sources.iter().any(|s| s.text.contains(&quoted))
+        (word.contains("_per_") || word.contains("_for_"))
+            && sources.iter().any(|s| s.text.contains(&quoted))
     };
     let is_key = |word: &str| keys.contains(&format!("\"{}\"", word.replace('_', "-")));
     let mut missing = Vec::new();

@@ -156,7 +156,7 @@ impl PeerHandler for PeerDispatcher {
                         } else {
                             UnloggedClass::Transient
                         };
-                        let user = emit.user.map(roomcast_platform::shares::User);
+                        let user = emit.user.map(roomcast_platform::limiter::User);
                         let passed_on = emit.to_gateways.then(|| emit.clone());
                         let event = Arc::new(event(emit));
                         if let Some(emit) = passed_on {

@@ -1,14 +1,12 @@
 //! Owns this node's Raft groups, and maps each namespace to its group.
 //!
 //! - `dispatcher`: handles incoming peer requests other than Raft's own.
-//! - `user_shares`: limits each user's calls and history reads.
 //! - `startup`: starts consensus, the groups and the background tasks.
 
 mod dispatcher;
 pub(crate) mod startup;
 #[cfg(test)]
 mod tests;
-mod user_shares;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -17,9 +15,9 @@ use std::time::Duration;
 use roomcast_engine::Engine;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
-use roomcast_platform::memory::{Memory, Pool, Reservation};
+use roomcast_platform::limiter::{Limiter, NamespaceKey, Permit, User};
+use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
-use roomcast_platform::shares::User;
 use roomcast_proto::command::Settings;
 use roomcast_proto::peer;
 use roomcast_proto::socketio::Parser;
@@ -46,7 +44,6 @@ use crate::tasks::leaders::LeaderBalancer;
 use crate::tasks::pinned::{self, PinnedEvents, PinnedStates};
 use crate::tasks::settings::{OwnSettings, SettingInForce, SettingsMemory, SettingsTracker};
 use dispatcher::PeerDispatcher;
-use user_shares::UserShares;
 
 /// Connects this node's sockets to its Raft groups.
 #[derive(Debug)]
@@ -69,8 +66,11 @@ pub struct ClusterParts {
     scanning: Arc<tokio::sync::Mutex<()>>,
     peers: Arc<PeerDispatcher>,
     /// One slot per consumer of a namespace's event stream.
-    stream_slots: Arc<Pool>,
-    pub shares: UserShares,
+    stream_slots: Arc<Limiter<NamespaceKey>>,
+    /// Each user's calls to backends and webhooks, in all groups.
+    pub calls: Arc<Limiter<User>>,
+    /// Each user's reads of history pages, in all groups.
+    pub history_reads: Arc<Limiter<User>>,
     settings: Late<Arc<SettingsTracker>>,
     leaders: Arc<LeaderBalancer>,
     pinned: PinnedStates,
@@ -247,8 +247,9 @@ impl Cluster {
     }
 
     /// Reserves a slot for a stream consumer; `None` at the limit.
-    pub fn reserve_stream_slot(&self, namespace: &str) -> Option<Reservation> {
-        self.stream_slots.try_reserve(namespace, 1)
+    pub fn reserve_stream_slot(&self, namespace: &str) -> Option<Permit<NamespaceKey>> {
+        self.stream_slots
+            .try_reserve(&NamespaceKey::new(namespace), 1)
     }
 
     /// The packet encoding that this node's clients use.

@@ -6,7 +6,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::late::Late;
-use roomcast_platform::memory::{Memory, Pool};
+use roomcast_platform::limiter::table;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
@@ -18,7 +19,6 @@ use roomcast_types::limits;
 use tokio::sync::mpsc;
 
 use super::dispatcher::PeerDispatcher;
-use super::user_shares::UserShares;
 use super::{Cluster, ClusterParts};
 use crate::fanout::expiries::Expiries;
 use crate::fanout::requests::Requests;
@@ -152,8 +152,9 @@ impl Cluster {
             requests,
             server_events,
             peers: Arc::clone(&peers),
-            shares: UserShares::default(),
-            stream_slots: Pool::of_slots(limits::FOLLOWERS_MAX, limits::FOLLOWERS_PER_NODE_MAX),
+            calls: table::CALLS_PER_USER.limiter(),
+            history_reads: table::HISTORY_READS_PER_USER.limiter(),
+            stream_slots: table::STREAMS.limiter(),
             settings: Late::new(),
             leaders: Arc::default(),
             pinned: Arc::default(),

@@ -25,7 +25,6 @@ use parking_lot::Mutex;
 use roomcast_engine::{CloseReason, WriteScope};
 use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
-use roomcast_platform::shares::Charge;
 use roomcast_proto::socketio::Parser;
 use roomcast_state::{AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests, Refusal};
 use roomcast_types::ids::{GroupId, Incarnation, Position, SocketId};
@@ -41,6 +40,7 @@ use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
 use crate::socket::library_events::imitates_library;
 use crate::socket::meta::MetaView;
+use crate::socket::queue_shares::QueueShare;
 use crate::socket::unlogged::{QueueMemory, Stamped, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
 use expiries::Expiries;
@@ -62,7 +62,7 @@ const BATCH_EXTRA_MAX: usize = 15;
 #[derive(Debug)]
 pub(crate) enum FanoutRequest {
     /// Deliver an unlogged event.
-    Emit(Arc<Event>, UnloggedClass, Option<Charge>, QueueMemory),
+    Emit(Arc<Event>, UnloggedClass, QueueShare, QueueMemory),
     /// List the sockets that this node owns. The reply is `None` without a lease, because the list
     /// would be incomplete.
     OwnedSockets(oneshot::Sender<Option<OwnedSockets>>),

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 use roomcast_platform::edge;
+use roomcast_platform::limiter::{Limiter, Permit, User};
 use roomcast_platform::opaque::Opaque;
-use roomcast_platform::shares::{Charge, QueueShares, Shares, User};
 use roomcast_proto::command::{Settings, op::Kind};
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_proto::socketio::Parser;
@@ -45,6 +45,7 @@ use crate::replica::remote::{ReadFailure, Wait};
 use crate::replica::setting_changes::Changes;
 use crate::replica::whole::WholeReplica;
 use crate::replica::{Applied, Replica};
+use crate::socket::queue_shares::QueueShares;
 use crate::socket::unlogged::{QueueMemory, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket};
 use changed_rooms::RecentChanges;
@@ -121,13 +122,13 @@ impl GroupSetup {
 
 impl Group {
     /// Returns each user's operations that have no outcome yet.
-    pub fn operation_shares(&self) -> &Arc<Shares> {
+    pub fn operation_shares(&self) -> &Arc<Limiter<User>> {
         &self.submissions.shares
     }
 
     /// Charges an operation to its user's share.
     #[doc(hidden)]
-    pub fn charge_operation(&self, user: User, kind: &Kind) -> Charge {
+    pub fn charge_operation(&self, user: User, kind: &Kind) -> Permit<User> {
         self.submissions.charge(user, kind)
     }
 
@@ -433,10 +434,10 @@ impl Group {
         let Some(memory) = QueueMemory::of_event(pool, &event) else {
             return class.count_dropped(1);
         };
-        let Some(charge) = self.inbox_shares.admit(&self.inbox, &event.namespace, user) else {
+        let Some(share) = self.inbox_shares.admit(&self.inbox, &event.namespace, user) else {
             return class.count_dropped(1);
         };
-        let request = FanoutRequest::Emit(event, class, charge, memory);
+        let request = FanoutRequest::Emit(event, class, share, memory);
         if self.inbox.try_send(request).is_err() {
             class.count_dropped(1);
         }

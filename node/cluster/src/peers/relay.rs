@@ -13,8 +13,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use roomcast_platform::edge;
+use roomcast_platform::limiter::User;
 use roomcast_platform::memory::Pool;
-use roomcast_platform::shares::{Charge, QueueShares, User};
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers;
@@ -29,6 +29,7 @@ use tokio_stream::{Stream, StreamExt};
 use super::server_events::ServerEvent;
 use crate::fanout::requests::AckArguments;
 use crate::group::Group;
+use crate::socket::queue_shares::{QueueShare, QueueShares};
 use crate::socket::unlogged::{QueueMemory, UnloggedClass};
 
 /// The shortest time between two attempts to open a stream to one peer.
@@ -37,7 +38,7 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 /// The queue for one peer.
 #[derive(Debug)]
 struct Link {
-    queue: mpsc::Sender<(RelayRequest, Option<Charge>, QueueMemory)>,
+    queue: mpsc::Sender<(RelayRequest, QueueShare, QueueMemory)>,
     shares: QueueShares,
     pool: Arc<Pool>,
     /// The link is an owner in the pool, so that a slow peer leaves space for the others.
@@ -81,7 +82,7 @@ impl Link {
             _ => "acknowledgements",
         };
         match (self.shares.admit(&self.queue, namespace, user), memory) {
-            (Some(charge), Some(memory)) => self.queue.try_send((request, charge, memory)).is_ok(),
+            (Some(share), Some(memory)) => self.queue.try_send((request, share, memory)).is_ok(),
             _ => false,
         }
     }
@@ -241,11 +242,13 @@ impl Relay {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_platform::limiter::table;
+
     use super::*;
 
     #[test]
     fn large_events_for_a_stalled_peer_leave_memory_for_other_peers() {
-        let pool = Pool::new("test", 1_100_000);
+        let pool = Pool::new(&table::DELIVERIES, 1_100_000);
         let links = [2, 3].map(|to| Link::new(to, Arc::clone(&pool)));
         let emit = Emit {
             event: vec![0; 100_000].into(),
@@ -264,8 +267,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_that_fails_at_once_is_replaced_only_after_a_pause() {
-        let (intact, _requests) = Link::new(2, Pool::new("test", 0));
-        let (broken, requests) = Link::new(3, Pool::new("test", 0));
+        let (intact, _requests) = Link::new(2, Pool::new(&table::DELIVERIES, 0));
+        let (broken, requests) = Link::new(3, Pool::new(&table::DELIVERIES, 0));
         drop(requests);
         assert!(!broken.push(RelayRequest::default(), None) && !broken.is_replaceable());
         tokio::time::sleep(REOPEN_PAUSE).await;
@@ -274,7 +277,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_of_one_user_leaves_space_for_other_users_and_acknowledgements() {
-        let (link, mut requests) = Link::new(2, Pool::new("test", 0));
+        let (link, mut requests) = Link::new(2, Pool::new(&table::DELIVERIES, 0));
         let push = |user: Option<&str>| link.push(RelayRequest::default(), user.map(User::new));
         let queued = (0..limits::RELAY_QUEUE_MAX).filter(|_| push(Some("eve")));
         assert_eq!(queued.count(), limits::VOLATILE_PER_USER_MAX);

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use roomcast_platform::limiter::{Limiter, Permit, User, table};
 use roomcast_platform::memory::{Pool, Reservation};
-use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_proto::command::op::Kind;
 use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_types::limits;
@@ -98,7 +98,7 @@ impl WriteMemory {
     pub(crate) fn new(writes: &Arc<Pool>) -> Self {
         Self {
             writes: Arc::clone(writes),
-            spare: writes.sibling(4),
+            spare: table::SPARE_WRITES.limiter_from(writes.capacity()),
         }
     }
 
@@ -129,7 +129,7 @@ pub(crate) struct Submissions {
     queue: mpsc::Sender<Submission>,
     memory: WriteMemory,
     /// Each user's part of the queue. Callers charge it and wait for it.
-    pub(crate) shares: Arc<Shares>,
+    pub(crate) shares: Arc<Limiter<User>>,
 }
 
 impl Submissions {
@@ -137,7 +137,7 @@ impl Submissions {
     pub(crate) fn new(memory: WriteMemory) -> (Self, mpsc::Receiver<Submission>) {
         // The memory bounds the queue.
         let (queue, submitted) = mpsc::channel(Semaphore::MAX_PERMITS);
-        let shares = Shares::new("operations_per_user", limits::OPERATIONS_PER_USER_MAX);
+        let shares = table::OPERATIONS_PER_USER.limiter();
         (
             Self {
                 queue,
@@ -149,11 +149,11 @@ impl Submissions {
     }
 
     /// Charges an operation to its user's share. The share's units shrink with the pool.
-    pub(crate) fn charge(&self, user: User, kind: &Kind) -> Charge {
+    pub(crate) fn charge(&self, user: User, kind: &Kind) -> Permit<User> {
         let unit = self.memory.writes.capacity() / USER_DIVISOR / limits::OPERATIONS_PER_USER_MAX;
         let bytes = kind.encoded_len() + overhead_bytes(kind);
         let units = bytes.div_ceil(unit.clamp(1, limits::OPERATION_UNIT_BYTES));
-        self.shares.charge(user, units)
+        self.shares.charge(&user, units)
     }
 
     /// Queues an operation of a socket or of the server. It fails immediately if it is too large,
@@ -264,14 +264,14 @@ mod tests {
     #[test]
     fn one_user_waits_long_before_the_namespace_is_rejected() {
         for (bytes, rooms) in [(0, 0), (8_000, 1), (50_000, 1), (0, 1_000)] {
-            let (pool, eve) = (Pool::new("test", 1 << 20), User::new("eve"));
+            let (pool, eve) = (Pool::new(&table::WRITES, 1 << 20), User::new("eve"));
             let (queue, _submitted) = Submissions::new(WriteMemory::new(&pool));
             let kind = Kind::Publish(roomcast_proto::command::Publish {
                 event: vec![0; bytes].into(),
                 rooms: vec!["r".to_owned(); rooms],
                 ..Default::default()
             });
-            let allowed = (0..10_000).take_while(|_| !queue.shares.is_used_up(eve));
+            let allowed = (0..10_000).take_while(|_| !queue.shares.is_used_up(&eve));
             let charges: Vec<_> = allowed.map(|_| queue.charge(eve, &kind)).collect();
             assert!(charges.iter().all(|_| queue.try_submit(kind.clone())));
             assert!((1..pool.capacity() / 4).contains(&pool.used()));
@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_quiet_namespace_can_publish_while_others_fill_the_pool() {
-        let pool = Pool::new("test", 1 << 20);
+        let pool = Pool::new(&table::WRITES, 1 << 20);
         let (memory, _full) = (WriteMemory::new(&pool), pool.charge("/flood", 1 << 20));
         let publish = |name: &str| Submission::new(name.into(), Kind::Publish(Default::default()));
         assert!(memory.reserve(&publish("/flood")).is_none());
@@ -289,7 +289,10 @@ mod tests {
 
     #[test]
     fn floods_of_publishes_and_joins_leave_memory_for_resumes_and_for_other_namespaces() {
-        let (memory, mut held) = (WriteMemory::new(&Pool::new("test", 1 << 20)), Vec::new());
+        let (memory, mut held) = (
+            WriteMemory::new(&Pool::new(&table::WRITES, 1 << 20)),
+            Vec::new(),
+        );
         for (namespace, kind) in [
             ("/flood", Kind::Publish(Default::default())),
             ("/flood", Kind::Join(Default::default())),

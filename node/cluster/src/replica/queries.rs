@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, is_planted};
+use roomcast_platform::limiter::{Limiter, NamespaceKey, table};
 use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_proto::peer::QueryRequest;
@@ -41,7 +42,7 @@ pub(crate) struct Queries {
     replica: Arc<Replica>,
     history: Arc<History>,
     /// The slots of each kind of query, so that no kind and no namespace can starve another.
-    slots: Mutex<BTreeMap<Option<u8>, Arc<Pool>>>,
+    slots: Mutex<BTreeMap<Option<u8>, Arc<Limiter<NamespaceKey>>>>,
     /// Lets the unpaged queries of all gateways occupy at most one thread of this replica.
     unpaged: Arc<Semaphore>,
     /// Lets the long scans of all callers occupy at most one further thread.
@@ -123,7 +124,8 @@ impl Queries {
         in_task(async move {
             let (consensus, group) = (&self.history.consensus, self.history.group);
             let slots = self.slots_of(&query);
-            let turn = wait.for_turn(limits::GATEWAY_QUERY_DEADLINE, slots.reserve(&namespace, 1));
+            let owner = NamespaceKey::new(&namespace);
+            let turn = wait.for_turn(limits::GATEWAY_QUERY_DEADLINE, slots.reserve(&owner, 1));
             let Ok(_turn) = turn.await else {
                 metrics::gateway_queries("overloaded").increment(1);
                 return Err(ReadFailure::Overloaded);
@@ -154,8 +156,8 @@ impl Queries {
         })
     }
 
-    fn slots_of(&self, query: &[u8]) -> Arc<Pool> {
-        let new = || Pool::of_slots(limits::GATEWAY_QUERIES_MAX, 0);
+    fn slots_of(&self, query: &[u8]) -> Arc<Limiter<NamespaceKey>> {
+        let new = || table::GATEWAY_QUERIES.limiter();
         let (kind, mut slots) = (query.first().copied(), self.slots.lock());
         Arc::clone(slots.entry(kind).or_insert_with(new))
     }
@@ -272,7 +274,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_large_query_results_wait_for_memory() {
-        let pool = Pool::new("reads", 100_000);
+        let pool = Pool::new(&table::READS, 100_000);
         let query = |bytes: usize| reserved(&pool, 1, move || ready(Ok(vec![0_u8; bytes].into())));
         let first = query(100_000).await.unwrap();
         let mut second = Box::pin(query(50_000));

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use roomcast_engine::{Frames, PushError, SessionHandle};
+use roomcast_platform::limiter::User;
 use roomcast_platform::metrics;
-use roomcast_platform::shares::User;
 use roomcast_proto::socketio::Parser;
 use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 use tokio::sync::Notify;

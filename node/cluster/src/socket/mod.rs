@@ -17,6 +17,7 @@
 //! - `meta`: the metadata argument, and which sockets see senders.
 //! - `library_events`: the events that Socket.IO 2 clients must not receive.
 //! - `unlogged`: transient, volatile and local events.
+//! - `queue_shares`: divides a queue of these events among their senders.
 //!
 //! One lock protects all mutable state, so the switch from replay to live delivery neither skips
 //! nor repeats an event.
@@ -38,6 +39,7 @@ mod local;
 pub(crate) mod meta;
 mod notices;
 mod packets;
+pub(crate) mod queue_shares;
 mod quota;
 pub(crate) mod receipt;
 mod removals;

@@ -1,6 +1,5 @@
 //! Divides a node's memory limit (docs/internals/design.md, "P13: overload").
 //!
-//! - `pool`: bytes that many owners share.
 //! - `transfer`: ends transfers that hold scarce memory and make no progress.
 //!
 //! # The buffers of connections
@@ -40,16 +39,42 @@
 //!
 //! The pools omit the allowances and the kernel's other buffers.
 
-mod pool;
 mod transfer;
 
 use std::sync::Arc;
 
-pub use pool::{Pool, Reservation};
+use bytes::Bytes;
 use roomcast_types::limits;
 pub use transfer::{Pace, download};
 
 use crate::admission::Admission;
+use crate::limiter::{Limiter, Permit, table};
+
+/// A part of a node's memory: a limiter whose unit is one byte.
+pub type Pool = Limiter<str>;
+
+/// Bytes of a pool, which are released when this is dropped.
+pub type Reservation = Permit<str>;
+
+impl Reservation {
+    /// Returns the same data, which keeps this reservation until its last slice is dropped.
+    #[must_use]
+    pub fn attach(self, data: Bytes) -> Bytes {
+        struct Reserved {
+            data: Bytes,
+            _memory: Reservation,
+        }
+        impl AsRef<[u8]> for Reserved {
+            fn as_ref(&self) -> &[u8] {
+                &self.data
+            }
+        }
+        Bytes::from_owner(Reserved {
+            data,
+            _memory: self,
+        })
+    }
+}
 
 /// The memory of one node.
 #[derive(Debug)]
@@ -86,17 +111,21 @@ impl Memory {
 
     fn with_state_parts(limit: u64, state_parts: usize) -> Arc<Self> {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let pool = |name, parts| Pool::new(name, part_of(limit) * parts);
-        let requests = pool("requests", 2);
-        let connections = pool("connections", if state_parts > 0 { 8 } else { 20 });
+        let part = part_of(limit);
+        let requests = table::REQUESTS.limiter_from(part);
+        let connections = if state_parts > 0 {
+            table::CONNECTIONS.limiter_from(part)
+        } else {
+            table::THIN_GATEWAY_CONNECTIONS.limiter_from(part)
+        };
         Arc::new(Self {
             limit,
             state_parts,
             admission: Admission::new(&requests, &connections),
             requests,
-            writes: pool("writes", 2),
-            reads: pool("reads", 1),
-            deliveries: pool("deliveries", 3),
+            writes: table::WRITES.limiter_from(part),
+            reads: table::READS.limiter_from(part),
+            deliveries: table::DELIVERIES.limiter_from(part),
             connections,
         })
     }

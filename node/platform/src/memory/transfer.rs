@@ -77,7 +77,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_unread_response_keeps_its_memory_until_other_work_needs_it() {
         const BYTES: usize = 10 * BURST_BYTES;
-        let pool = Pool::new("test", 2 * BYTES);
+        let pool = Pool::new(&crate::limiter::table::REQUESTS, 2 * BYTES);
         let mut chunks = download(&pool, pool.charge("a", BYTES).attach(vec![0; BYTES].into()));
         sleep(10 * STALL_DEADLINE).await;
         assert_eq!(pool.used(), BYTES);

@@ -259,6 +259,7 @@ async fn hold(
 #[cfg(test)]
 mod tests {
     use axum::body::to_bytes;
+    use roomcast_platform::limiter::table;
     use tokio::time::sleep;
 
     use super::*;
@@ -282,7 +283,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_of_large_requests_is_rejected_and_smaller_ones_succeed() {
-        let pool = Pool::new("test", 5 * cost(LARGE));
+        let pool = Pool::new(&table::REQUESTS, 5 * cost(LARGE));
         let sizes = [LARGE; 20].into_iter().chain([20_000, 100]);
         let calls = sizes.map(|bytes| echo(Arc::clone(&pool), post(bytes)));
         let outcomes = futures_util::future::join_all(calls).await;
@@ -294,7 +295,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stalled_grpc_message_gives_way_to_a_waiting_request() {
-        let pool = Pool::new("test", 2 * cost(LARGE));
+        let pool = Pool::new(&table::REQUESTS, 2 * cost(LARGE));
         let start = [&[0][..], &(LARGE as u32).to_be_bytes(), &[0; 10_000]].concat();
         let body = stream::iter([Ok::<_, Infallible>(start)]).chain(stream::pending());
         let request = Request::builder().header(header::CONTENT_TYPE, GRPC_TYPE);

@@ -21,7 +21,7 @@ use super::error::HttpError;
 use super::forward::names_node;
 use super::json::follow;
 use super::scopes::{Rule, rule};
-use super::shares::Shares;
+use super::token_limits::TokenLimits;
 use super::until::{Ending, until, upload_until};
 use crate::api::caller::Caller;
 use crate::api::messages;
@@ -56,7 +56,7 @@ pub(crate) struct ApiAuth {
     mode: AccessMode,
     open: ApiOpen,
     memory: Arc<Memory>,
-    shares: Arc<Shares>,
+    token_limits: Arc<TokenLimits>,
 }
 
 /// Like [`Access`], but the tokens can be reloaded.
@@ -91,7 +91,7 @@ impl ApiAuth {
             mode,
             open,
             memory: Memory::of_machine(),
-            shares: Arc::default(),
+            token_limits: Arc::default(),
         }
     }
 
@@ -195,7 +195,7 @@ impl ApiAuth {
         let slot = match &known {
             Some((principal, _)) if principal.is_limited() => {
                 request.extensions_mut().insert(Caller::new(principal));
-                Some(self.shares.take(&principal.name, rule)?)
+                Some(self.token_limits.reserve(&principal.name, rule)?)
             }
             _ => None,
         };

@@ -6,7 +6,7 @@
 //! - `auth`: authenticates and authorizes requests.
 //! - `admission`: keeps requests and responses within the node's memory.
 //! - `scopes`: the token scope that each route requires.
-//! - `shares`: a limited token's share of the concurrent requests and streams.
+//! - `token_limits`: a limited token's share of the concurrent requests and streams.
 //! - `until`: ends a stream when its token is revoked.
 //! - `forward`: forwards `?node=` requests to another node.
 //! - `node`: the handle to the running node.
@@ -42,9 +42,9 @@ mod routes;
 mod scopes;
 mod serve;
 pub(crate) mod settings;
-mod shares;
 mod status;
 mod status_hosts;
+mod token_limits;
 mod until;
 
 pub(crate) use admin::BACKUP_PATH;

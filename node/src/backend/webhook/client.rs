@@ -11,6 +11,7 @@ use hyper::body::Body;
 use rand::Rng;
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::https::{self, Proxies, retry_after};
+use roomcast_platform::limiter::{Limiter, NamespaceKey, table};
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
@@ -58,7 +59,7 @@ pub(super) struct Client {
     secrets: watch::Receiver<Vec<WebhookSecret>>,
     timeout: Duration,
     /// One slot per request in flight, by namespace.
-    running: Arc<Pool>,
+    running: Arc<Limiter<NamespaceKey>>,
     /// Large responses. They cannot wait for the node's pool, because their events hold it.
     bodies: Arc<Pool>,
 }
@@ -78,8 +79,8 @@ impl Client {
             http,
             secrets,
             timeout: config.timeout,
-            running: Pool::of_slots(limits::WEBHOOKS_RUNNING_MAX, 0),
-            bodies: memory.requests.sibling(2),
+            running: table::WEBHOOK_REQUESTS.limiter(),
+            bodies: table::WEBHOOK_RESPONSES.limiter_from(memory.requests.capacity()),
         })
     }
 
@@ -114,10 +115,11 @@ impl Client {
         let id = format!("msg_{:032x}", rand::rng().random::<u128>());
         let mut pause = PAUSE_MIN;
         let mut was_sent = false;
+        let namespace = NamespaceKey::new(namespace);
         loop {
             // Hold the permit for one attempt only, so that a failing application cannot starve the
             // others.
-            let permit = timeout_at(deadline, self.running.reserve(namespace, 1)).await;
+            let permit = timeout_at(deadline, self.running.reserve(&namespace, 1)).await;
             let permit = match permit {
                 Ok(permit) => permit,
                 Err(_) if was_sent => return Err(DeliveryError::Failed),
@@ -249,13 +251,14 @@ mod tests {
             http: https::Client::new(false, None, Proxies::none(), PAUSE_MAX).unwrap(),
             secrets: watch::channel(Vec::new()).1,
             timeout: PAUSE_MAX,
-            running: Pool::of_slots(1, 0),
-            bodies: Pool::new("requests", 100_000),
+            running: Limiter::new(&table::WEBHOOK_REQUESTS, 1),
+            bodies: Pool::new(&table::REQUESTS, 100_000),
         };
         let body = Bytes::new();
         let send = || client.attempts(&url, "/", &body, Instant::now() + PAUSE_MAX * 10);
         // Another request takes the only slot after the first attempt.
-        let other = sleep(PAUSE_MAX / 2).then(|()| client.running.reserve("/", 1));
+        let namespace = NamespaceKey::new("/");
+        let other = sleep(PAUSE_MAX / 2).then(|()| client.running.reserve(&namespace, 1));
         let (retried, _slot) = tokio::join!(send(), other);
         assert_eq!(retried, Err(DeliveryError::Failed));
         assert_eq!(send().await, Err(DeliveryError::Overloaded));
@@ -263,7 +266,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_large_webhook_responses_wait_for_memory() {
-        let pool = Pool::new("requests", 100_000);
+        let pool = Pool::new(&table::REQUESTS, 100_000);
         let url = Uri::from_static("http://127.0.0.1/");
         let read = |bytes: usize| {
             let body = Full::new(Bytes::from(vec![0_u8; bytes]));
@@ -279,7 +282,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_chunked_response_outlasts_its_wait_for_memory_and_keeps_only_its_size() {
-        let pool = Pool::new("requests", 100_000);
+        let pool = Pool::new(&table::REQUESTS, 100_000);
         let url = Uri::from_static("http://127.0.0.1/");
         let full = pool.charge("other", 100_000);
         tokio::spawn(sleep(PAUSE_MAX * 2).map(move |()| drop(full)));

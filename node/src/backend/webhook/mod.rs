@@ -26,10 +26,10 @@ use http::{StatusCode, Uri};
 use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
 use response::{Contents, ResponseBody};
 use roomcast_platform::https::redacted;
+use roomcast_platform::limiter::{Limiter, NamespaceKey, User, UserInNamespace, table};
 use roomcast_platform::logging::LogThrottle;
-use roomcast_platform::memory::{Memory, Pool};
+use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
-use roomcast_platform::shares::Shares;
 use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -57,9 +57,10 @@ pub(crate) fn open_signed(
     if config.hooks.is_empty() {
         return Ok(namespaces);
     }
-    let notice_shares = Shares::new("notices_per_user", limits::WEBHOOK_NOTICES_PER_USER_MAX);
     let client = Arc::new(Client::new(config, secrets, ca_file, memory)?);
-    let notices = Pool::of_slots(limits::WEBHOOK_NOTICES_MAX, 0);
+    let notices = table::NOTICES.limiter();
+    let notices_per_user = table::NOTICES_PER_USER.limiter();
+    let notices_per_user_total = table::NOTICES_PER_USER_TOTAL.limiter();
     for Hook {
         namespaces: pattern,
         url,
@@ -70,7 +71,8 @@ pub(crate) fn open_signed(
             url,
             deadline: config.deadline,
             notices: Arc::clone(&notices),
-            notice_shares: Arc::clone(&notice_shares),
+            notices_per_user: Arc::clone(&notices_per_user),
+            notices_per_user_total: Arc::clone(&notices_per_user_total),
         };
         let serves = move |name: &str| pattern.fit(name).is_some();
         namespaces = namespaces.open_matching(serves, handler);
@@ -85,9 +87,10 @@ struct Webhook {
     /// The longest time that a client waits for the application's response.
     deadline: Duration,
     /// The undelivered disconnect notifications on this node, by namespace.
-    notices: Arc<Pool>,
-    /// Each user's part of these notifications.
-    notice_shares: Arc<Shares>,
+    notices: Arc<Limiter<NamespaceKey>>,
+    /// Each user's part of these notifications, in one namespace and in all.
+    notices_per_user: Arc<Limiter<UserInNamespace>>,
+    notices_per_user_total: Arc<Limiter<User>>,
 }
 
 impl Webhook {
@@ -211,13 +214,13 @@ impl Handler for Webhook {
         if socket.continues_elsewhere(reason).await {
             return;
         }
-        let Some(_share) = self
-            .notice_shares
-            .try_take_in(socket.namespace(), socket.user())
-        else {
-            return metrics::webhooks("disconnect", "dropped").increment(1);
-        };
-        if let Some(_slot) = self.notices.try_reserve(socket.namespace(), 1) {
+        let (namespace, user) = (socket.namespace(), socket.user());
+        if let Some(_in_namespace) = self
+            .notices_per_user
+            .try_reserve(&user.in_namespace(namespace), 1)
+            && let Some(_in_total) = self.notices_per_user_total.try_reserve(&user, 1)
+            && let Some(_slot) = self.notices.try_reserve(&NamespaceKey::new(namespace), 1)
+        {
             let message = Message::Disconnect {
                 namespace: socket.namespace(),
                 socket: SocketInfo::of(socket),

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use roomcast_platform::shares::User;
+use roomcast_platform::limiter::Customer;
 
 use super::{Authorizer, close_as_forbidden, forbidden};
 use crate::auth::policy::EXCLUDED;
@@ -53,9 +53,9 @@ impl Authorizer {
 }
 
 impl Callbacks for Restricted {
-    fn customer(&self, namespace: &str) -> Option<User> {
+    fn customer(&self, namespace: &str) -> Option<Customer> {
         let permissions = self.authorizer.permissions();
-        permissions.customer(namespace).map(User::new)
+        permissions.customer(namespace).map(Customer::new)
     }
 
     fn admit<'a>(

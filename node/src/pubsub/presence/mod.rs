@@ -3,7 +3,7 @@
 //!
 //! - `room`: the members and subscribers of one room.
 //! - `responses`: the member pages and changes that a subscription starts with.
-//! - `quota`: the limits on subscriptions.
+//! - `permits`: the limits on subscriptions and requests.
 //! - `diff`: the net change between two log positions.
 //!
 //! `docs/reference/events.md` describes the protocol. Diffs are not logged, so a client that does
@@ -17,7 +17,7 @@
 mod room;
 
 mod diff;
-mod quota;
+mod permits;
 mod responses;
 
 #[cfg(test)]
@@ -27,13 +27,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quota::Quota;
+use permits::{PresenceLimits, UserPermits};
 use responses::{Responses, Start};
 use room::{Audience, Request, Room, Subscribe};
 use roomcast_platform::edge;
-use roomcast_platform::memory::Reservation;
+use roomcast_platform::limiter::{NamespaceKey, Permit};
 use roomcast_platform::metrics;
-use roomcast_platform::shares::{Charge, Shares};
 use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde::Deserialize;
@@ -61,26 +60,13 @@ pub struct Presence {
 
 /// A request, with its part of the user's share of requests. It is boxed, because each room's
 /// channel allocates space for 32 items.
-type Queued = Box<(Request, [Charge; 2])>;
+type Queued = Box<(Request, UserPermits)>;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Subscriptions {
     /// The request channel of each room's task, and the room's slot.
-    rooms: BTreeMap<Key, (mpsc::Sender<Queued>, Reservation)>,
-    quota: Quota,
-    /// Each user's requests in these channels.
-    requests: Arc<Shares>,
-}
-
-impl Default for Subscriptions {
-    fn default() -> Self {
-        let max = limits::PRESENCE_REQUESTS_PER_USER_MAX;
-        Self {
-            rooms: BTreeMap::new(),
-            quota: Quota::default(),
-            requests: Shares::new("presence_requests_per_user", max),
-        }
-    }
+    rooms: BTreeMap<Key, (mpsc::Sender<Queued>, Permit<NamespaceKey>)>,
+    limits: PresenceLimits,
 }
 
 #[derive(Deserialize, Default)]
@@ -157,14 +143,15 @@ impl Presence {
         let socket = &subscribe.socket.clone();
         let key = (socket.namespace().to_owned(), room.to_owned());
         let mut subscriptions = self.subscriptions.lock();
-        if let Err(refusal) = subscriptions.quota.check(socket, &key) {
-            return reply(Some(subscribe.ack), Err(refusal));
-        }
-        let Some(charge) = subscriptions.requests.try_take_in(&key.0, socket.user()) else {
+        let permits = match subscriptions.limits.reserve_subscription(socket, &key) {
+            Ok(permits) => permits,
+            Err(refusal) => return reply(Some(subscribe.ack), Err(refusal)),
+        };
+        let Some(share) = subscriptions.limits.reserve_request(socket) else {
             return Room::reject(Request::Subscribe(subscribe), OperationError::Overloaded);
         };
         if !subscriptions.rooms.contains_key(&key) {
-            let slot = match subscriptions.quota.reserve_room(socket) {
+            let slot = match subscriptions.limits.reserve_room(socket) {
                 Ok(slot) => slot,
                 Err(refusal) => return reply(Some(subscribe.ack), Err(refusal)),
             };
@@ -172,10 +159,10 @@ impl Presence {
             let sender = self.spawn(key.clone(), socket.io());
             subscriptions.rooms.insert(key.clone(), (sender, slot));
         }
-        let queued = Box::new((Request::Subscribe(subscribe), charge));
+        let queued = Box::new((Request::Subscribe(subscribe), share));
         let sent = subscriptions.rooms[&key].0.try_send(queued);
         match sent {
-            Ok(()) => subscriptions.quota.add(socket, key),
+            Ok(()) => subscriptions.limits.add(socket, key, permits),
             Err(TrySendError::Full(queued)) => {
                 Room::reject(queued.0, OperationError::Overloaded);
             }
@@ -225,7 +212,7 @@ impl Presence {
                 let mut subscriptions = self.subscriptions.lock();
                 ended
                     .iter()
-                    .for_each(|connection_id| subscriptions.quota.remove(connection_id, &key));
+                    .for_each(|connection_id| subscriptions.limits.remove(connection_id, &key));
             }
             if room.is_idle() {
                 let mut subscriptions = self.subscriptions.lock();
@@ -242,10 +229,10 @@ impl Presence {
         let connection_id = socket.connection_id();
         let mut subscriptions = self.subscriptions.lock();
         let request = Request::End { connection_id, ack };
-        let Some(charge) = subscriptions.requests.try_take_in(&key.0, socket.user()) else {
+        let Some(share) = subscriptions.limits.reserve_request(socket) else {
             return Room::reject(request, OperationError::Overloaded);
         };
-        let request = Box::new((request, charge));
+        let request = Box::new((request, share));
         let unsent = match subscriptions.rooms.get(&key) {
             Some((sender, _)) => sender.try_send(request).err(),
             None => Some(TrySendError::Closed(request)),
@@ -258,7 +245,7 @@ impl Presence {
             Some(TrySendError::Closed(queued)) => queued.0.ended(),
             None => {}
         }
-        subscriptions.quota.remove(&connection_id, &key);
+        subscriptions.limits.remove(&connection_id, &key);
     }
 }
 
@@ -303,6 +290,6 @@ impl Presence {
     /// Whether there are no subscriptions.
     pub(super) fn is_empty(&self) -> bool {
         let subscriptions = self.subscriptions.lock();
-        subscriptions.rooms.is_empty() && subscriptions.quota.is_empty()
+        subscriptions.rooms.is_empty() && subscriptions.limits.is_empty()
     }
 }

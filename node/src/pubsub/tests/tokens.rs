@@ -140,13 +140,12 @@ async fn a_history_request_that_waits_is_authorized_again() {
     let mut eve = Client::connect(&guarded, &auth("eve", json!({})))
         .await
         .unwrap();
-    let user = roomcast_platform::shares::User::new(("identity", "eve"));
+    let user = roomcast_platform::limiter::User::new(("identity", "eve"));
     let reads = guarded
         .node
         .cluster
-        .shares
-        .history
-        .charge(user, limits::HISTORY_READS_PER_USER_MAX);
+        .history_reads
+        .charge(&user, limits::HISTORY_READS_PER_USER_MAX);
     let withdraw = async {
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
         guarded.set_policy("['/']\nr = 'join'");

@@ -35,9 +35,9 @@ use roomcast_cluster::{
 use roomcast_engine::{CloseReason, Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::edge::{self, is_planted};
+use roomcast_platform::limiter::Customer;
 use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
-use roomcast_platform::shares::User;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::peer::SenderRooms;
@@ -74,7 +74,7 @@ pub(crate) struct Connecting {
     pub(crate) authenticator: Option<Authenticator>,
     pub(crate) namespace: Arc<str>,
     /// Set if the namespace belongs to a customer, for whom the connection will count.
-    pub(super) customer: Option<(User, Arc<CountedConnection>)>,
+    pub(super) customer: Option<(Customer, Arc<CountedConnection>)>,
     pub(crate) handler: SharedCallbacks,
     pub(crate) slot: Arc<Slot>,
     pub(super) connect_queue: Arc<ConnectQueue>,

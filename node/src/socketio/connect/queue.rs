@@ -6,8 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use roomcast_platform::limiter::{Limiter, User, table};
 use roomcast_platform::metrics;
-use roomcast_platform::shares::Shares;
 use roomcast_types::limits;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -16,9 +16,9 @@ use tokio::time::timeout;
 #[derive(Debug)]
 pub(crate) struct ConnectQueue {
     /// Each user's connects. A connect takes its share before it enters the queue.
-    pub(crate) shares: Arc<Shares>,
+    pub(crate) shares: Arc<Limiter<User>>,
     /// Each identity's connects that wait for a handler's decision, before the queue.
-    pub(crate) admissions: Arc<Shares>,
+    pub(crate) admissions: Arc<Limiter<User>>,
     all: AtomicUsize,
     /// The connects that resume a session.
     resuming: AtomicUsize,
@@ -37,8 +37,8 @@ pub(crate) struct ResumeGuard<'a>(&'a ConnectQueue);
 impl Default for ConnectQueue {
     fn default() -> Self {
         Self {
-            shares: Shares::new("connects_per_user", limits::CONNECTS_PER_USER_MAX),
-            admissions: Shares::new("admissions_per_user", limits::ADMISSIONS_PER_USER_MAX),
+            shares: table::CONNECTS_PER_USER.limiter(),
+            admissions: table::ADMISSIONS_PER_USER.limiter(),
             all: AtomicUsize::new(0),
             resuming: AtomicUsize::new(0),
             few_resumes: Notify::new(),

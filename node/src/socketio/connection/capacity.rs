@@ -7,13 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+use roomcast_platform::limiter::{Customer, Limiter, Permit, table};
 use roomcast_platform::memory::Pool;
-use roomcast_platform::metrics;
-use roomcast_platform::shares::{Charge, Shares, User};
 use roomcast_types::limits;
-
-/// The label in `roomcast_limits_reached_total`.
-const LIMIT: &str = "connections_per_customer";
 
 /// The connections of a node, in total and by customer.
 #[derive(Debug)]
@@ -22,14 +18,14 @@ pub(crate) struct Capacity {
     /// The pool `connections`, which can fill before `sessions_max` is reached.
     memory: Arc<Pool>,
     open: AtomicUsize,
-    customers: Arc<Shares>,
+    customers: Arc<Limiter<Customer>>,
 }
 
 /// Counts one connection until it is dropped.
 #[derive(Debug)]
 pub(crate) struct CountedConnection {
     capacity: Arc<Capacity>,
-    customers: Mutex<Vec<(User, Charge)>>,
+    customers: Mutex<Vec<Permit<Customer>>>,
 }
 
 impl Capacity {
@@ -38,7 +34,7 @@ impl Capacity {
             sessions_max,
             memory: Arc::clone(memory),
             open: AtomicUsize::new(0),
-            customers: Shares::new(LIMIT, sessions_max),
+            customers: table::CONNECTIONS_PER_CUSTOMER.limiter_from(sessions_max),
         })
     }
 
@@ -62,26 +58,27 @@ impl Capacity {
 
 impl CountedConnection {
     /// Counts a pending connect. Returns `None` if the customer would exceed its share.
-    pub(crate) fn reserve(&self, customer: User) -> Option<Charge> {
-        let is_new = self.customers.lock().iter().all(|it| it.0 != customer);
-        let all = &self.capacity.customers;
-        let charge = all.charge(customer, usize::from(is_new));
-        let held = all.used(customer) as u64;
-        if held <= 1 || limits::is_within_share(held, self.capacity.free() as u64) {
-            return Some(charge);
-        }
-        metrics::limits_reached(LIMIT).increment(1);
-        None
+    pub(crate) fn reserve(&self, customer: Customer) -> Option<Permit<Customer>> {
+        let is_new = !is_among(&self.customers.lock(), customer);
+        let capacity = &self.capacity;
+        let amount = usize::from(is_new);
+        capacity
+            .customers
+            .try_reserve_measured(capacity.free(), &customer, amount)
     }
 
     /// Counts the connection for the customer of an attached socket, even above its share.
-    pub(crate) fn assign(&self, customer: User) {
+    pub(crate) fn assign(&self, customer: Customer) {
         let mut own = self.customers.lock();
-        if own.len() < limits::NAMESPACES_PER_SESSION_MAX && own.iter().all(|it| it.0 != customer) {
+        if own.len() < limits::NAMESPACES_PER_SESSION_MAX && !is_among(&own, customer) {
             own.reserve_exact(1);
-            own.push((customer, self.capacity.customers.charge(customer, 1)));
+            own.push(self.capacity.customers.charge(&customer, 1));
         }
     }
+}
+
+fn is_among(permits: &[Permit<Customer>], customer: Customer) -> bool {
+    permits.iter().any(|permit| *permit.owner() == customer)
 }
 
 impl Drop for CountedConnection {
@@ -97,9 +94,9 @@ mod tests {
     #[test]
     fn a_customer_leaves_a_fifth_of_the_connections_or_of_their_memory() {
         for (sessions_max, bytes) in [(100, 1 << 30), (100_000, 1016)] {
-            let pool = Pool::new("test", bytes);
+            let pool = Pool::new(&table::CONNECTIONS, bytes);
             let capacity = Capacity::new(sessions_max, &pool);
-            let connect = |customer: User| {
+            let connect = |customer: Customer| {
                 let (connection, memory) = (capacity.open(), pool.charge("any", 10));
                 // Two namespaces of a customer share the connection.
                 for _ in 0..2 {
@@ -110,8 +107,9 @@ mod tests {
             };
             // The second round finds everything released.
             for _ in 0..2 {
-                let held =
-                    [1, 2, 3].map(|it| Vec::from_iter((0..200).map_while(|_| connect(User(it)))));
+                let held = [1, 2, 3]
+                    .map(Customer::new)
+                    .map(|customer| Vec::from_iter((0..200).map_while(|_| connect(customer))));
                 assert_eq!(held.each_ref().map(Vec::len), [80, 16, 3]);
             }
         }
@@ -119,9 +117,9 @@ mod tests {
 
     #[test]
     fn pending_connects_count_towards_the_share() {
-        let capacity = Capacity::new(100, &Pool::new("test", 1 << 30));
+        let capacity = Capacity::new(100, &Pool::new(&table::CONNECTIONS, 1 << 30));
         let open = Vec::from_iter((0..90).map(|_| capacity.open()));
-        let pending = Vec::from_iter(open.iter().map(|it| it.reserve(User(1))));
+        let pending = Vec::from_iter(open.iter().map(|it| it.reserve(Customer::new(1))));
         assert_eq!(pending.iter().flatten().count(), 40);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use roomcast_cluster::Group;
 use roomcast_engine::SessionHandle;
-use roomcast_platform::shares::User;
+use roomcast_platform::limiter::Customer;
 use roomcast_types::ids::SocketId;
 use serde_json::Value;
 
@@ -31,7 +31,7 @@ pub(crate) struct ConnectAttempt<'a> {
 /// The methods return boxed futures, so that a handler's future is passed on without a second box.
 pub(crate) trait Callbacks: Send + Sync + 'static {
     /// Returns the customer whose share of the node's connections a namespace uses, if any.
-    fn customer(&self, _namespace: &str) -> Option<User> {
+    fn customer(&self, _namespace: &str) -> Option<Customer> {
         None
     }
     /// Decides whether a client may connect, who it is, and which rooms it is in.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roomcast_cluster::Group;
-use roomcast_platform::shares::Charge;
+use roomcast_platform::limiter::{NamespaceKey, Permit};
 use roomcast_state::TARGETS_MAX;
 use roomcast_types::ids::SocketId;
 use serde::Deserialize;
@@ -32,7 +32,7 @@ pub struct NamedRooms<'a> {
 pub(crate) struct GrantedRooms {
     pub(crate) names: Vec<String>,
     /// Counts the rooms against their namespace's limit until the connect has completed.
-    pub(crate) _pending: Option<Arc<Charge>>,
+    pub(crate) _pending: Option<Arc<Permit<NamespaceKey>>>,
 }
 
 impl<'a> NamedRooms<'a> {

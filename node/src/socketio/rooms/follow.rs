@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_cluster::{Group, Wait};
-use roomcast_platform::memory::Reservation;
+use roomcast_platform::limiter::{NamespaceKey, Permit};
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::public::Event;
@@ -112,10 +112,12 @@ pub struct Follow {
 
 /// Counts one stream towards the node's limit.
 #[derive(Debug)]
-struct FollowPermit(#[expect(dead_code, reason = "dropping it releases the permit")] Reservation);
+struct FollowPermit(
+    #[expect(dead_code, reason = "dropping it releases the permit")] Permit<NamespaceKey>,
+);
 
 impl FollowPermit {
-    fn new(permit: Reservation) -> Self {
+    fn new(permit: Permit<NamespaceKey>) -> Self {
         metrics::followers().increment(1.0);
         Self(permit)
     }

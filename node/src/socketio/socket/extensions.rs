@@ -116,6 +116,8 @@ pub(crate) fn state<T: Clone + Send + Sync + 'static>(cluster: &Cluster) -> T {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_platform::limiter::table;
+
     use super::*;
 
     #[test]
@@ -124,7 +126,7 @@ mod tests {
             let auth = serde_json::json!({ "token": "t".repeat(length) });
             ConnectionState::of(auth.to_string().as_bytes(), None)
         };
-        let (pool, short) = (Pool::new("connections", 0), connection(3));
+        let (pool, short) = (Pool::new(&table::CONNECTIONS, 0), connection(3));
         assert_eq!(short.auth(&pool, "/")["token"], "ttt");
         assert!(pool.used() > 0, "the tree is counted");
         assert_eq!(

@@ -3,7 +3,7 @@
 use std::hash::Hash;
 use std::net::IpAddr;
 
-use roomcast_platform::shares::{Charge, User};
+use roomcast_platform::limiter::{Permit, User};
 
 use super::Socket;
 use crate::auth::jwt::Claims;
@@ -28,21 +28,22 @@ impl Connecting {
     pub(crate) async fn admission_permit(
         &self,
         claims: Option<&Claims>,
-    ) -> Result<Option<Charge>, Unadmitted> {
+    ) -> Result<Option<Permit<User>>, Unadmitted> {
         let Some(identity) = claims.and_then(Claims::subject) else {
             return Ok(None);
         };
+        let user = User::new(identity);
         tokio::select! {
             biased;
-            share = self.connect_queue.admissions.take(User::new(identity)) => Ok(Some(share)),
+            share = self.connect_queue.admissions.reserve(&user, 1) => Ok(Some(share)),
             _ = self.session.closed() => Err(Unadmitted::Later),
         }
     }
 
     /// Waits until the user may add one more connect to the node's queue.
-    pub(crate) async fn connect_permit(&self, identity: Option<&str>) -> Charge {
+    pub(crate) async fn connect_permit(&self, identity: Option<&str>) -> Permit<User> {
         let user = user_of(identity, self.handshake.remote.ip(), self.session.sid());
-        self.connect_queue.shares.take(user).await
+        self.connect_queue.shares.reserve(&user, 1).await
     }
 }
 
@@ -58,22 +59,22 @@ impl Socket {
 
     /// Whether the user's operations fill the user's share of the queue before the log.
     pub(crate) fn has_operations_backlog(&self) -> bool {
-        self.group.operation_shares().is_used_up(self.user())
+        self.group.operation_shares().is_used_up(&self.user())
     }
 
     /// Waits until [`Self::has_operations_backlog`] is false.
     pub(crate) async fn wait_for_operations(&self) {
-        drop(self.group.operation_shares().take(self.user()).await);
+        drop(self.group.operation_shares().reserve(&self.user(), 1).await);
     }
 
     /// Waits until the user may read one more page of history or members.
-    pub(crate) async fn history_permit(&self) -> Charge {
-        self.cluster.shares.history.take(self.user()).await
+    pub(crate) async fn history_permit(&self) -> Permit<User> {
+        self.cluster.history_reads.reserve(&self.user(), 1).await
     }
 
     /// Waits until the user may make one more call to a backend or a webhook.
-    pub(crate) async fn call_permit(&self) -> Charge {
-        self.cluster.shares.calls.take(self.user()).await
+    pub(crate) async fn call_permit(&self) -> Permit<User> {
+        self.cluster.calls.reserve(&self.user(), 1).await
     }
 }
 

@@ -1,9 +1,9 @@
 //! The limits that the namespaces of a node have in common
 //! (docs/guides/overload.md, "Limits that namespaces share").
 //!
-//! Namespaces share a node's counted resources by the rule of P13 (`Pool::of_slots`). Such a pool
-//! is at least a quarter larger than one namespace's limit. A queue of unlogged events has a second
-//! half that is divided by namespace, so an event still takes only one charge.
+//! Namespaces share a node's counted resources by the rule of P13. Such a resource is at least a
+//! quarter larger than one namespace's limit. A queue of unlogged events has a second half that is
+//! divided by namespace, so an event still takes only one permit.
 //! `rooms_per_namespace` counts the rooms of a node's pending operations. Other nodes cannot see
 //! them, so they are limited to 1/32.
 

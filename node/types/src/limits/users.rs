@@ -25,3 +25,6 @@ pub const ADMISSIONS_PER_USER_MAX: usize = super::WEBHOOKS_RUNNING_MAX / 4;
 pub const HISTORY_READS_PER_USER_MAX: usize = 16;
 /// Volatile events of one user in the queue of a fan-out or for a peer. Further ones are dropped.
 pub const VOLATILE_PER_USER_MAX: usize = super::RELAY_QUEUE_MAX / 2;
+/// After a namespace has used half of its rooms or of its publishes, a user gets this fraction of
+/// the limit. At least 16 users are then needed to use up the rest.
+pub const USER_SHARE_DIVISOR: usize = 32;

@@ -45,11 +45,11 @@ async fn a_user_with_a_backlog_waits_and_others_do_not() {
         ),
         (
             r#"["history","r"]"#,
-            &node.cluster.shares.history,
+            &node.cluster.history_reads,
             limits::HISTORY_READS_PER_USER_MAX,
         ),
     ] {
-        let backlog = shares.charge(user, max);
+        let backlog = shares.charge(&user, max);
         eve.send(&format!("421{request}")).await;
         assert_eq!(ada.ask(request).await["ok"], true);
         let early = timeout(Duration::from_millis(100), eve.next_but_pings()).await;
