@@ -10,7 +10,7 @@ use crate::group::Group;
 
 /// What the background tasks and the membership changes know of this node.
 #[derive(Debug)]
-pub(crate) struct LocalNode {
+pub(crate) struct LocalGroups {
     pub(crate) consensus: Consensus,
     /// Indexed by group id.
     pub(crate) groups: Vec<Arc<Group>>,
@@ -18,7 +18,7 @@ pub(crate) struct LocalNode {
     pub(crate) supported_level: u32,
 }
 
-impl LocalNode {
+impl LocalGroups {
     /// The group with this id, if it exists.
     pub(crate) fn group(&self, id: GroupId) -> Option<&Arc<Group>> {
         self.groups.get(id as usize)

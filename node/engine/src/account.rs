@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use roomcast_platform::admission::Work;
+use roomcast_platform::admission::RunningWork;
 use roomcast_platform::memory::{Memory, Pace, Reservation};
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
@@ -22,7 +22,7 @@ const UNIT_BYTES: usize = 4096;
 
 /// A part of an upload.
 #[derive(Debug, Clone, Copy)]
-pub enum Part {
+pub enum UploadPart {
     /// A WebSocket message, or the body of a POST.
     Message,
     /// Earlier messages that the handler keeps until their packet is complete.
@@ -50,7 +50,7 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Upload {
-    /// Indexed by [`Part`].
+    /// Indexed by [`UploadPart`].
     parts: [Option<Progress>; 2],
     granted: Option<(Reservation, Pace)>,
 }
@@ -97,7 +97,7 @@ impl Account {
     }
 
     /// Counts a connect, a join or a replay against further handshakes, if it is among the first.
-    pub fn first_work(&self, units: usize) -> Option<Work> {
+    pub fn first_work(&self, units: usize) -> Option<RunningWork> {
         let mut state = self.state.lock();
         let units = units.min((limits::NEW_CLIENT_UNITS - state.first_units).into());
         state.first_units += units as u16;
@@ -120,7 +120,7 @@ impl Account {
 
     /// Records that `received` of at most `expected` bytes have arrived. Waits for memory when the
     /// upload outgrows its allowance. After a cancellation, repeat the call or release the part.
-    pub async fn receive(&self, part: Part, received: usize, expected: usize) {
+    pub async fn receive(&self, part: UploadPart, received: usize, expected: usize) {
         let progress = Progress {
             received,
             expected,
@@ -148,7 +148,7 @@ impl Account {
         }
     }
 
-    fn record(&self, part: Part, progress: Progress) -> Need {
+    fn record(&self, part: UploadPart, progress: Progress) -> Need {
         let mut state = self.state.lock();
         let upload = state.upload.get_or_insert_default();
         upload.parts[part as usize] = Some(progress);
@@ -171,14 +171,14 @@ impl Account {
         let is_full = expected > reservation.amount() && self.memory.requests.free() == 0;
         match (is_full, part) {
             (false, _) => reservation.resize(expected),
-            (true, Part::Packet) => reservation.resize(received),
-            (true, Part::Message) => return Need::Growth,
+            (true, UploadPart::Packet) => reservation.resize(received),
+            (true, UploadPart::Message) => return Need::Growth,
         }
         Need::Nothing
     }
 
     /// Records that a part has arrived completely.
-    pub fn complete(&self, part: Part) {
+    pub fn complete(&self, part: UploadPart) {
         if let Some(upload) = &mut self.state.lock().upload
             && let Some(progress) = &mut upload.parts[part as usize]
         {
@@ -187,7 +187,7 @@ impl Account {
     }
 
     /// Records that a part was handled or abandoned.
-    pub fn release(&self, part: Part) {
+    pub fn release(&self, part: UploadPart) {
         let state = &mut *self.state.lock();
         state.is_waiting = false;
         let Some(upload) = &mut state.upload else {

@@ -30,7 +30,7 @@ pub enum Due {
 
 /// The next action that the heartbeat requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum HeartbeatAction {
     /// Nothing is due before this moment.
     Sleep(Instant),
     /// A PING is due now.
@@ -149,21 +149,21 @@ impl Heartbeat {
     }
 
     /// Advances the heartbeat to `now` and returns the next action.
-    pub(crate) fn next(&mut self, now: Instant, in_namespace: bool) -> Action {
+    pub(crate) fn next(&mut self, now: Instant, in_namespace: bool) -> HeartbeatAction {
         if in_namespace {
             self.connect_deadline = None;
         }
         if self.connect_deadline.is_some_and(|at| now >= at) {
-            return Action::Close(CloseReason::ConnectTimeout);
+            return HeartbeatAction::Close(CloseReason::ConnectTimeout);
         }
         let due = match self.phase {
             Phase::AwaitingPong(at) if now >= at && !self.was_reading_paused => {
-                return Action::Close(CloseReason::PingTimeout);
+                return HeartbeatAction::Close(CloseReason::PingTimeout);
             }
             Phase::Idle(at) | Phase::AwaitingPong(at) if now >= at && self.is_reversed => {
                 if self.was_reading_paused {
                     self.on_pong_sent(now);
-                    return Action::Pong;
+                    return HeartbeatAction::Pong;
                 }
                 self.phase = Phase::AwaitingPong(now + self.ping_timeout);
                 now + self.ping_timeout
@@ -176,11 +176,11 @@ impl Heartbeat {
                     .checked_sub(limits::TIMER_SLACK)
                     .map_or(at, |t| at.max(t));
                 self.phase = Phase::AwaitingPong(from + self.ping_timeout);
-                return Action::Ping;
+                return HeartbeatAction::Ping;
             }
             Phase::Idle(at) | Phase::AwaitingPong(at) => at,
         };
-        Action::Sleep(self.connect_deadline.map_or(due, |by| due.min(by)))
+        HeartbeatAction::Sleep(self.connect_deadline.map_or(due, |by| due.min(by)))
     }
 
     /// Records how many messages were written before the PING that is being sent.
@@ -257,22 +257,25 @@ mod tests {
     fn ping_follows_the_last_pong_by_one_interval() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
-        assert_eq!(beat.next(start, true), Action::Sleep(start + 25 * S));
-        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
+        assert_eq!(
+            beat.next(start, true),
+            HeartbeatAction::Sleep(start + 25 * S)
+        );
+        assert_eq!(beat.next(start + 25 * S, true), HeartbeatAction::Ping);
         beat.on_ping_sent(7);
         assert_eq!(
             beat.next(start + 25 * S, true),
-            Action::Sleep(start + 45 * S)
+            HeartbeatAction::Sleep(start + 45 * S)
         );
         assert_eq!(beat.on_pong(start + 40 * S), Some(7));
         assert_eq!(
             beat.next(start + 45 * S, true),
-            Action::Sleep(start + 65 * S)
+            HeartbeatAction::Sleep(start + 65 * S)
         );
-        assert_eq!(beat.next(start + 65 * S, true), Action::Ping);
+        assert_eq!(beat.next(start + 65 * S, true), HeartbeatAction::Ping);
         assert_eq!(
             beat.next(start + 85 * S, true),
-            Action::Close(CloseReason::PingTimeout)
+            HeartbeatAction::Close(CloseReason::PingTimeout)
         );
     }
 
@@ -282,12 +285,12 @@ mod tests {
         let at = |ms| start + Duration::from_millis(ms);
         for (opened, due) in [(1, 25_000), (24, 25_000), (25, 25_025), (49, 25_025)] {
             let mut beat = Heartbeat::new(start, at(opened), &CONFIG);
-            assert_eq!(beat.next(at(opened), true), Action::Sleep(at(due)));
-            assert_eq!(beat.next(at(due), true), Action::Ping);
+            assert_eq!(beat.next(at(opened), true), HeartbeatAction::Sleep(at(due)));
+            assert_eq!(beat.next(at(due), true), HeartbeatAction::Ping);
             beat.on_pong(at(due + 7));
             assert_eq!(
                 beat.next(at(due + 7), true),
-                Action::Sleep(at(due + 25_000))
+                HeartbeatAction::Sleep(at(due + 25_000))
             );
         }
     }
@@ -297,21 +300,21 @@ mod tests {
         let start = Instant::now();
         let mut beat = heartbeat(start);
         assert_eq!(beat.on_pong(start + 20 * S), None);
-        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
+        assert_eq!(beat.next(start + 25 * S, true), HeartbeatAction::Ping);
     }
 
     #[test]
     fn a_busy_handler_postpones_the_ping_timeout_but_does_not_cancel_it() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
-        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
+        assert_eq!(beat.next(start + 25 * S, true), HeartbeatAction::Ping);
         beat.pause_reading();
-        assert_eq!(beat.next(start + 45 * S, true), Action::Ping);
+        assert_eq!(beat.next(start + 45 * S, true), HeartbeatAction::Ping);
         beat.resume_reading();
-        assert_eq!(beat.next(start + 65 * S, true), Action::Ping);
+        assert_eq!(beat.next(start + 65 * S, true), HeartbeatAction::Ping);
         assert_eq!(
             beat.next(start + 85 * S, true),
-            Action::Close(CloseReason::PingTimeout)
+            HeartbeatAction::Close(CloseReason::PingTimeout)
         );
     }
 
@@ -320,7 +323,7 @@ mod tests {
         let start = Instant::now();
         let mut beat = heartbeat(start);
         let ping = |beat: &mut Heartbeat, second: u32| {
-            assert_eq!(beat.next(start + second * S, true), Action::Ping);
+            assert_eq!(beat.next(start + second * S, true), HeartbeatAction::Ping);
             beat.on_ping_sent(second.into());
         };
         beat.pause_reading();
@@ -340,25 +343,25 @@ mod tests {
     fn the_connect_timeout_applies_only_until_the_first_namespace_is_connected() {
         let start = Instant::now();
         let mut beat = heartbeat(start);
-        assert_eq!(beat.next(start + 25 * S, false), Action::Ping);
+        assert_eq!(beat.next(start + 25 * S, false), HeartbeatAction::Ping);
         beat.on_ping_sent(0);
         assert_eq!(beat.on_pong(start + 26 * S), Some(0));
         assert_eq!(
             beat.next(start + 26 * S, false),
-            Action::Sleep(start + 45 * S)
+            HeartbeatAction::Sleep(start + 45 * S)
         );
         assert_eq!(
             beat.next(start + 45 * S, false),
-            Action::Close(CloseReason::ConnectTimeout)
+            HeartbeatAction::Close(CloseReason::ConnectTimeout)
         );
         let mut beat = heartbeat(start);
         assert_eq!(
             beat.next(start + 10 * S, true),
-            Action::Sleep(start + 25 * S)
+            HeartbeatAction::Sleep(start + 25 * S)
         );
         assert_eq!(
             beat.next(start + 46 * S, false),
-            Action::Ping,
+            HeartbeatAction::Ping,
             "it has had one"
         );
     }
@@ -369,14 +372,26 @@ mod tests {
         let mut beat = heartbeat(start);
         assert_eq!(beat.due(start + 20 * S), Due::Ping(5 * S));
         let mut idle = heartbeat(start).after_move(start, Due::Ping(5 * S));
-        assert_eq!(idle.next(start, true), Action::Sleep(start + 5 * S));
-        assert_eq!(beat.next(start + 25 * S, true), Action::Ping);
+        assert_eq!(
+            idle.next(start, true),
+            HeartbeatAction::Sleep(start + 5 * S)
+        );
+        assert_eq!(beat.next(start + 25 * S, true), HeartbeatAction::Ping);
         assert_eq!(beat.due(start + 30 * S), Due::Pong(15 * S));
         let mut pinged = heartbeat(start).after_move(start, Due::Pong(15 * S));
-        assert_eq!(pinged.next(start, true), Action::Sleep(start + 15 * S));
+        assert_eq!(
+            pinged.next(start, true),
+            HeartbeatAction::Sleep(start + 15 * S)
+        );
         assert_eq!(pinged.on_pong(start + S), None, "not this node's PING");
-        assert_eq!(pinged.next(start + S, true), Action::Sleep(start + 26 * S));
+        assert_eq!(
+            pinged.next(start + S, true),
+            HeartbeatAction::Sleep(start + 26 * S)
+        );
         let mut forged = heartbeat(start).after_move(start, Due::Pong(1000 * S));
-        assert_eq!(forged.next(start, true), Action::Sleep(start + 20 * S));
+        assert_eq!(
+            forged.next(start, true),
+            HeartbeatAction::Sleep(start + 20 * S)
+        );
     }
 }

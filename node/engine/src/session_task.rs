@@ -23,13 +23,13 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
-use super::account::Part;
+use super::account::UploadPart;
 use super::close::CloseReason;
 use super::error::TransportError;
 use super::frames::Frames;
 use super::handler::{Handler, Message};
 use super::handover::{Departed, Departure, MovingSession};
-use super::heartbeat::{Action, Due, Heartbeat};
+use super::heartbeat::{Due, Heartbeat, HeartbeatAction};
 use super::outbox::{Batch, Outbox};
 use super::rate_limit::RateLimiter;
 use super::registry::Registry;
@@ -193,8 +193,8 @@ impl Drop for DeregisterGuard {
         }
         let reason = self.handle.finish_close(CloseReason::TransportError);
         self.handle.outbox().discard();
-        self.handle.account().release(Part::Message);
-        self.handle.account().release(Part::Packet);
+        self.handle.account().release(UploadPart::Message);
+        self.handle.account().release(UploadPart::Packet);
         self.handle.counters().session_closed(reason);
     }
 }
@@ -210,14 +210,14 @@ async fn run_heartbeat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> 
             .lock()
             .next(Instant::now(), handle.is_in_namespace());
         match due {
-            Action::Close(reason) => return reason,
-            Action::Ping => {
+            HeartbeatAction::Close(reason) => return reason,
+            HeartbeatAction::Ping => {
                 if let Some(written) = handle.outbox().push_ping(Arc::clone(&PING)) {
                     heartbeat.lock().on_ping_sent(written);
                 }
             }
-            Action::Pong => send_pong(handle),
-            Action::Sleep(until) => {
+            HeartbeatAction::Pong => send_pong(handle),
+            HeartbeatAction::Sleep(until) => {
                 timer.as_mut().reset(until);
                 poll_fn(|cx| {
                     handle.outbox().register_task(cx);

@@ -25,7 +25,7 @@ pub enum DenialKind {
 
 /// The known details of a rejected caller.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Caller {
+pub struct DeniedCaller {
     /// The namespace.
     pub namespace: Option<String>,
     /// The client's identity. If its token was rejected, this is an unverified claim.
@@ -49,12 +49,12 @@ pub struct Denial {
     pub message: String,
     /// The rejected caller.
     #[serde(flatten)]
-    pub caller: Caller,
+    pub caller: DeniedCaller,
 }
 
 static RECENT: Mutex<VecDeque<Denial>> = Mutex::new(VecDeque::new());
 
-impl Caller {
+impl DeniedCaller {
     /// Truncates all names to the stored length.
     fn truncate(mut self) -> Self {
         let Self {
@@ -76,7 +76,7 @@ fn truncate(text: &str, chars_max: usize) -> String {
 }
 
 /// Records a rejection.
-pub fn record(kind: DenialKind, caller: Caller, code: &str, message: &str) {
+pub fn record(kind: DenialKind, caller: DeniedCaller, code: &str, message: &str) {
     let at_ms = unix_ms();
     let denial = Denial {
         at_ms,
@@ -106,12 +106,12 @@ mod tests {
     #[test]
     fn denials_are_listed_newest_first_and_the_oldest_are_evicted() {
         let event = "y".repeat(1 << 20);
-        let of = |name: &str| Caller {
+        let of = |name: &str| DeniedCaller {
             identity: Some(name.to_owned()),
             event: Some(event[..limits::DENIAL_NAME_CHARS_MAX].to_owned()),
-            ..Caller::default()
+            ..DeniedCaller::default()
         };
-        let sent = Caller {
+        let sent = DeniedCaller {
             event: Some(event.clone()),
             ..of("denied")
         };

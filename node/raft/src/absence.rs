@@ -24,7 +24,7 @@ use roomcast_types::ids::{GroupId, NodeId};
 use tokio::time::timeout;
 
 use crate::consensus::Consensus;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::peers::Class;
 use crate::settings::{BACKFILL_ENTRY_COUNT_MAX, READ_TIMEOUT};
 
@@ -81,7 +81,7 @@ impl Consensus {
     async fn absent_at(
         &self,
         member: NodeId,
-        group: &Group,
+        group: &RaftGroup,
         query: &pb::AbsenceQuery,
         indexes: &[u64],
     ) -> Option<Vec<u64>> {

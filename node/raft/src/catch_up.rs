@@ -14,14 +14,14 @@ use roomcast_wal::Wal;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::identify::other_cluster;
 use crate::identify::survey::{identify_all, survey};
 use crate::local::LocalNode;
 use crate::peers::QUERY_TIMEOUT;
 use crate::progress::{ROUND, WaitReporter};
 use crate::rules::PeerResponses;
-use crate::rules::rejoin::{self, Disk, Needs, SoleVoter};
+use crate::rules::rejoin::{self, DiskState, Needs, SoleVoter};
 use crate::safety::barrier::VoteBarrier;
 use crate::types::{LeaderId, LogId, NO_NODE, Vote, log_id};
 
@@ -47,14 +47,18 @@ impl From<Needs> for Furthest {
 }
 
 /// Enables elections at start-up, unless the node has to ask its peers first.
-pub(crate) fn allow_elections(barrier: &VoteBarrier, groups: &[Arc<Group>], has_run_before: bool) {
+pub(crate) fn allow_elections(
+    barrier: &VoteBarrier,
+    groups: &[Arc<RaftGroup>],
+    has_run_before: bool,
+) {
     if has_run_before && groups.iter().any(|group| group.is_sole_voter()) {
         barrier.begin_check();
     }
     enable_elections(groups, !barrier.is_closed());
 }
 
-fn enable_elections(groups: &[Arc<Group>], is_allowed: bool) {
+fn enable_elections(groups: &[Arc<RaftGroup>], is_allowed: bool) {
     for group in groups {
         group.raft.runtime_config().elect(is_allowed);
     }
@@ -196,7 +200,7 @@ async fn catch_up(local: &Arc<LocalNode>, wal: &Wal) {
     gauge.set(0.0);
 }
 
-fn heartbeat(groups: &[Arc<Group>], is_allowed: bool) {
+fn heartbeat(groups: &[Arc<RaftGroup>], is_allowed: bool) {
     for group in groups {
         group.raft.runtime_config().heartbeat(is_allowed);
     }
@@ -234,7 +238,7 @@ async fn query_furthest(local: &LocalNode, wal: &Wal) -> Vec<Furthest> {
 fn record_rollbacks(
     local: &LocalNode,
     wal: &Wal,
-    disk: Disk<'_>,
+    disk: DiskState<'_>,
     responses: &PeerResponses,
     needs: &mut [Needs],
 ) {
@@ -255,7 +259,7 @@ fn record_rollbacks(
 /// Reports a rollback that damage has caused. No node knows what the missing entries contained, so
 /// readers cannot be told of a gap. The metric is a gauge, because a counter would increase before
 /// its first scrape.
-fn report_possible_loss(group: &Group, shared_through: u64) {
+fn report_possible_loss(group: &RaftGroup, shared_through: u64) {
     tracing::error!(
         group = group.id,
         shared_through,
@@ -269,7 +273,7 @@ fn report_possible_loss(group: &Group, shared_through: u64) {
 ///
 /// If all disks are in doubt, the furthest logs of two groups may be on different nodes. No node
 /// would ever catch up unless each could lead its group.
-fn enable_caught_up_groups(groups: &[Arc<Group>], furthest: &[Furthest]) -> bool {
+fn enable_caught_up_groups(groups: &[Arc<RaftGroup>], furthest: &[Furthest]) -> bool {
     let mut has_all = true;
     for (group, furthest) in groups.iter().zip(furthest) {
         let has_it = group.last() >= furthest.last;
@@ -281,7 +285,7 @@ fn enable_caught_up_groups(groups: &[Arc<Group>], furthest: &[Furthest]) -> bool
 
 /// Advances a group to the peers' highest term, with a vote for no node. This node may have voted
 /// in that term and forgotten it. It then follows no leader of an earlier term.
-async fn advance_term(group: &Group, furthest: &Furthest) -> Result<(), String> {
+async fn advance_term(group: &RaftGroup, furthest: &Furthest) -> Result<(), String> {
     if group.term() >= furthest.term {
         return Ok(());
     }

@@ -52,7 +52,7 @@ const SNAPSHOT_RETRY: Duration = Duration::from_millis(500);
 const TRANSFER_LAG_MAX: u64 = 512;
 
 /// One Raft group on a member.
-pub(crate) struct Group {
+pub(crate) struct RaftGroup {
     pub(crate) id: GroupId,
     pub(crate) raft: Raft<TypeConfig, Machine>,
     pub(super) state: Arc<dyn StateMachine>,
@@ -93,7 +93,7 @@ pub(crate) fn start_error(group: GroupId, error: &dyn Display) -> StartError {
     StartError::Group { group, reason }
 }
 
-impl Group {
+impl RaftGroup {
     /// Restores the newest snapshot, replays the log and starts.
     pub(crate) async fn start(
         files: GroupFiles,
@@ -537,9 +537,9 @@ impl Group {
     }
 }
 
-impl std::fmt::Debug for Group {
+impl std::fmt::Debug for RaftGroup {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Group")
+        f.debug_struct("RaftGroup")
             .field("id", &self.id)
             .field("status", &self.status())
             .finish()

@@ -17,11 +17,11 @@ use tonic::Status;
 
 use crate::api::Config;
 use crate::convert::{log_id_to_wire, membership_to_wire};
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::peers::{PeerAddress, Peers};
 use crate::rules::Listened;
 use crate::rules::bootstrap::canonical;
-use crate::rules::rejoin::Disk;
+use crate::rules::rejoin::DiskState;
 use crate::safety::generation::Generations;
 use crate::storage::group_files::GroupFiles;
 use crate::storage::identity::{Identity, Stage};
@@ -56,9 +56,9 @@ pub(crate) struct LocalNode {
     /// Set before the groups start, so that damaged nodes can repair each other.
     pub(crate) group_files: OnceLock<Vec<GroupFiles>>,
     /// The groups that have loaded their state. Each can create a snapshot for a damaged node.
-    pub(crate) loaded: Mutex<BTreeMap<GroupId, Weak<Group>>>,
+    pub(crate) loaded: Mutex<BTreeMap<GroupId, Weak<RaftGroup>>>,
     /// Set once all groups have started.
-    pub(crate) groups: OnceLock<Vec<Arc<Group>>>,
+    pub(crate) groups: OnceLock<Vec<Arc<RaftGroup>>>,
     /// Detects that this node runs on an old disk.
     pub(crate) generations: Arc<Generations>,
     /// Another cluster that this node has met recently.
@@ -143,7 +143,7 @@ impl LocalNode {
     }
 
     /// A started group.
-    pub(crate) fn group(&self, id: GroupId) -> Result<&Arc<Group>, Status> {
+    pub(crate) fn group(&self, id: GroupId) -> Result<&Arc<RaftGroup>, Status> {
         let groups = self
             .groups
             .get()
@@ -153,7 +153,7 @@ impl LocalNode {
     }
 
     /// All groups once they have started, none before.
-    pub(crate) fn started(&self) -> &[Arc<Group>] {
+    pub(crate) fn started(&self) -> &[Arc<RaftGroup>] {
         self.groups.get().map_or(&[], Vec::as_slice)
     }
 
@@ -202,8 +202,8 @@ impl LocalNode {
     }
 
     /// The input of [`crate::rules::rejoin`].
-    pub(super) fn disk<'a>(&'a self, logs: &'a [pb::LogEnd]) -> Disk<'a> {
-        Disk {
+    pub(super) fn disk<'a>(&'a self, logs: &'a [pb::LogEnd]) -> DiskState<'a> {
+        DiskState {
             node_id: self.peers.node_id(),
             cluster_id: self.peers.cluster_id(),
             logs,
@@ -223,7 +223,8 @@ impl LocalNode {
             || matches!(voters[..], [(only, _)] if only != self.peers.node_id());
         let voters = if is_old { 0 } else { voters.len() };
         let recently: Duration = self.timings.election_max * 2;
-        let is_led = |first: &Arc<Group>| first.status().leading || first.heard.is_within(recently);
+        let is_led =
+            |first: &Arc<RaftGroup>| first.status().leading || first.heard.is_within(recently);
         Some(pb::ClusterInfo {
             created_ms: origin.created_ms,
             founder_tokens: origin.founder_tokens,
@@ -247,7 +248,7 @@ impl LocalNode {
 }
 
 /// What this node reports about its log of one group.
-pub(super) fn log_end(group: &Group) -> pb::LogEnd {
+pub(super) fn log_end(group: &RaftGroup) -> pb::LogEnd {
     let membership = group.stored_membership();
     pb::LogEnd {
         term: group.term(),

@@ -7,16 +7,16 @@ use futures_util::future::join_all;
 use roomcast_platform::cadence::Cadence;
 use tokio_util::sync::CancellationToken;
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 
 /// Runs until the node stops. A group that is too busy for its trigger delays no other.
-pub(crate) async fn run(groups: Vec<Arc<Group>>, cadence: Cadence, stop: CancellationToken) {
+pub(crate) async fn run(groups: Vec<Arc<RaftGroup>>, cadence: Cadence, stop: CancellationToken) {
     let groups = groups.iter().map(|group| tick(group, cadence));
     stop.run_until_cancelled(join_all(groups)).await;
 }
 
 /// Runs until the group stops.
-async fn tick(Group { raft, .. }: &Group, cadence: Cadence) {
+async fn tick(RaftGroup { raft, .. }: &RaftGroup, cadence: Cadence) {
     loop {
         cadence.tick().await;
         // The trigger ignores this switch.

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::task::AbortHandle;
 
 use super::call::{CallError, DeferredAck};
-use crate::api::messages::{self, Payload};
+use crate::api::messages::{self, EventArguments};
 use crate::socketio::{Ack, Code, Refusal, Socket, error_json};
 
 /// The deferred acknowledgements of one socket, oldest first. Dropping this cancels them.
@@ -87,7 +87,7 @@ async fn send_in_order(socket: &Socket, ack: Ack, response: done::Answer) {
 
 fn send(ack: Ack, response: done::Answer) {
     match messages::json("answer", response.args, response.attachments) {
-        Ok(Payload { json, attachments }) => ack.send_raw(&json, attachments),
+        Ok(EventArguments { json, attachments }) => ack.send_raw(&json, attachments),
         Err(wrong) => {
             tracing::warn!(%wrong, "a backend's acknowledgement is invalid");
             ack.refuse(&Refusal::new(Code::Internal, "the handler failed"));

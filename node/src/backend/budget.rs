@@ -22,14 +22,14 @@ pub(super) type Held = Option<OwnedSemaphorePermit>;
 
 /// Bytes for queued messages. A message that exceeds them is queued alone.
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(super) struct StreamBudget {
     capacity: usize,
     /// One permit per byte. It is never closed.
     free: Arc<Semaphore>,
     order: Mutex<()>,
 }
 
-impl Budget {
+impl StreamBudget {
     pub(super) fn new(memory: &Memory) -> Self {
         let capacity = (memory.limit() / 512).min(u32::MAX as usize / 8);
         Self {

@@ -94,7 +94,7 @@ fn json(text: &str) -> Option<Option<Value>> {
 pub(super) fn payload(
     event: Option<api::Event>,
     is_numeric: bool,
-) -> Result<messages::Payload, Refusal> {
+) -> Result<messages::EventArguments, Refusal> {
     let number = event
         .as_ref()
         .filter(|_| is_numeric)

@@ -21,8 +21,8 @@ use super::backend_events;
 use super::convert;
 use super::hub::Hub;
 use super::registry::Backend;
-use crate::api::messages::{self, Payload};
-use crate::socketio::{self, Broadcast, Class, Code, Io, Refusal, Socket, replay_request};
+use crate::api::messages::{self, EventArguments};
+use crate::socketio::{self, Broadcast, Code, EventClass, Io, Refusal, Socket, replay_request};
 
 /// On whose behalf the operations run.
 #[derive(Debug)]
@@ -239,10 +239,10 @@ impl Executor {
 
     fn emit(&self, emit: Emit) -> Result<Started, Refusal> {
         let class = messages::class(emit.class)?;
-        if class != Class::Logged {
+        if class != EventClass::Logged {
             self.io(String::new())?.check_writable()?;
         }
-        let Payload { json, attachments } = convert::payload(emit.event, emit.numeric_name)?;
+        let EventArguments { json, attachments } = convert::payload(emit.event, emit.numeric_name)?;
         let broadcast = self.to(emit.target)?.key(emit.key);
         let logged = broadcast.emit_as(class, json, attachments)?;
         Ok(logged.map_or(Started::Done, |logged| Started::Logged(Box::new(logged))))
@@ -250,7 +250,8 @@ impl Executor {
 
     fn emit_with_ack(&self, request: Ask) -> Result<Started, Refusal> {
         self.check_order()?;
-        let Payload { json, attachments } = convert::payload(request.event, request.numeric_name)?;
+        let EventArguments { json, attachments } =
+            convert::payload(request.event, request.numeric_name)?;
         let timeout = match (&self.backend.channels, request.timeout_ms) {
             (Some(_), ms @ 1..) => {
                 Duration::from_millis(ms.into()).min(limits::BACKEND_ACK_WAIT_MAX)

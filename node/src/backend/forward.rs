@@ -16,7 +16,7 @@ use super::handler::is_unread;
 use super::registry::Binding;
 use crate::api::messages;
 use crate::socketio::Answer;
-use crate::socketio::{Ack, Code, Event, Incoming, Socket, has_numeric_name};
+use crate::socketio::{Ack, Code, Event, HandlerInput, Socket, has_numeric_name};
 
 impl LockedSocket<'_> {
     /// Passes an event on. Returns false if it must be offered to the socket's next backend.
@@ -128,10 +128,10 @@ fn ack_packet(ack_id: u64, ack: Answer) -> SocketEvent {
 }
 
 /// Converts a queued packet. Returns `None` unless it is meant for the backend.
-fn queued_packet(binding: &Binding, socket: &Socket, queued: Incoming) -> Option<SocketEvent> {
+fn queued_packet(binding: &Binding, socket: &Socket, queued: HandlerInput) -> Option<SocketEvent> {
     let registered = binding.registered();
     match queued {
-        Incoming::Event {
+        HandlerInput::Event {
             event,
             ack,
             is_numeric,
@@ -140,7 +140,7 @@ fn queued_packet(binding: &Binding, socket: &Socket, queued: Incoming) -> Option
                 registered.wants(&event.name) && !registered.leaves_acknowledgement(socket, &event);
             is_wanted.then(|| event_packet(event, ack, is_numeric))
         }
-        Incoming::ChannelAck { id, ack } => Some(ack_packet(id, ack)),
-        Incoming::Disconnected { .. } => None,
+        HandlerInput::ChannelAck { id, ack } => Some(ack_packet(id, ack)),
+        HandlerInput::Disconnected { .. } => None,
     }
 }

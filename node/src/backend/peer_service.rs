@@ -25,7 +25,7 @@ use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::budget::{Budget, reserve_calls};
+use super::budget::{StreamBudget, reserve_calls};
 use super::call_table::{OpenError, Replies, Reply, ReplyKind, keeps_call_open};
 use super::hub::Hub;
 use super::registry::Transport;
@@ -170,7 +170,7 @@ async fn take(
     mut steps: BoxStream<'static, Result<BackendRequest, Status>>,
 ) {
     let stream = Arc::clone(&calls.stream);
-    let stalled = stream.add_tunnel(&replies, Budget::new(&calls.memory));
+    let stalled = stream.add_tunnel(&replies, StreamBudget::new(&calls.memory));
     let mut route = None;
     let mut over = pin!(async {
         stream.ended().await;
@@ -192,7 +192,7 @@ async fn take(
                 match message {
                     Some(message) if call == 0 => {
                         if let to_backend::Message::Route(opened) = &message {
-                            let budget = Budget::new(&calls.memory);
+                            let budget = StreamBudget::new(&calls.memory);
                             stream.routes.insert(opened.id, replies.clone(), budget);
                             route = Some(*opened);
                         }

@@ -12,7 +12,7 @@ use roomcast_types::limits;
 use tokio::task::unconstrained;
 use tokio::time::timeout;
 
-use super::budget::Budget;
+use super::budget::StreamBudget;
 use super::call_table::{Replies, Reply, ReplyKind};
 
 /// The other nodes' tunnels to one backend, by route ID.
@@ -23,13 +23,13 @@ pub(super) struct Routes(Mutex<HashMap<u32, Arc<Route>>>);
 struct Route {
     replies: Replies,
     /// Separate from the budget for replies, because a reply without room closes the tunnel.
-    budget: Budget,
+    budget: StreamBudget,
     /// Set while the node does not read, so that it delays the other nodes' packets only once.
     is_stalled: AtomicBool,
 }
 
 impl Routes {
-    pub(super) fn insert(&self, id: u32, replies: Replies, budget: Budget) {
+    pub(super) fn insert(&self, id: u32, replies: Replies, budget: StreamBudget) {
         let is_stalled = AtomicBool::new(false);
         self.0.lock().insert(
             id,

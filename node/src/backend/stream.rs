@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::budget::{Budget, Held};
+use super::budget::{Held, StreamBudget};
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
 use super::routes::Routes;
 
@@ -26,9 +26,9 @@ pub(super) type Sent = BoxStream<'static, Result<ToBackend, Status>>;
 #[derive(Debug)]
 pub(super) struct BackendStream {
     out: mpsc::Sender<(Result<ToBackend, Status>, Held)>,
-    outgoing: Budget,
+    outgoing: StreamBudget,
     /// For the replies that wait for callers on this node.
-    incoming: Budget,
+    incoming: StreamBudget,
     remote_callers: Mutex<Vec<Arc<RemoteCaller>>>,
     calls: Arc<CallTable>,
     pub(super) routes: Routes,
@@ -42,7 +42,7 @@ pub(super) struct BackendStream {
 #[derive(Debug)]
 struct RemoteCaller {
     replies: mpsc::WeakSender<Reply>,
-    budget: Budget,
+    budget: StreamBudget,
     stalled: CancellationToken,
 }
 
@@ -68,8 +68,8 @@ impl BackendStream {
         let (out, sent) = mpsc::channel(limits::BACKEND_QUEUE_MAX);
         let stream = Arc::new(Self {
             out,
-            outgoing: Budget::new(memory),
-            incoming: Budget::new(memory),
+            outgoing: StreamBudget::new(memory),
+            incoming: StreamBudget::new(memory),
             remote_callers: Mutex::default(),
             routes: Routes::default(),
             calls: Arc::new(CallTable::default()),
@@ -92,7 +92,7 @@ impl BackendStream {
     }
 
     /// Gives a tunnel's replies their own budget. The tunnel must end when the token is cancelled.
-    pub(super) fn add_tunnel(&self, replies: &Replies, budget: Budget) -> CancellationToken {
+    pub(super) fn add_tunnel(&self, replies: &Replies, budget: StreamBudget) -> CancellationToken {
         let stalled = CancellationToken::new();
         let mut callers = self.remote_callers.lock();
         callers.retain(|caller| caller.replies.strong_count() > 0);
@@ -311,7 +311,7 @@ mod tests {
     async fn a_frozen_node_loses_its_tunnel_and_blocks_no_other_caller() {
         let (stream, _sent) = stream();
         let ((remote, _frozen), (local, _received)) = (mpsc::channel(16), mpsc::channel(16));
-        let stalled = stream.add_tunnel(&remote, Budget::new(&Memory::new(512 << 20, true)));
+        let stalled = stream.add_tunnel(&remote, StreamBudget::new(&Memory::new(512 << 20, true)));
         let remote = stream.open(event(1), 0, remote).await.unwrap();
         let local = stream.open(event(1), 0, local).await.unwrap();
         let reply = from_backend::Message::Operation(Operation {

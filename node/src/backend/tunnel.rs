@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::budget::{Budget, Held};
+use super::budget::{Held, StreamBudget};
 use super::call_table::{CallTable, OpenError, Replies, Reply, ReplyKind, must_always_send};
 use super::channels::Channels;
 use super::hub::Hub;
@@ -62,7 +62,7 @@ pub(super) struct Tunnel {
 #[derive(Debug)]
 pub(super) struct OpenTunnel {
     steps: mpsc::Sender<Step>,
-    outgoing: Budget,
+    outgoing: StreamBudget,
     calls: Arc<CallTable>,
 }
 
@@ -161,12 +161,12 @@ impl OpenTunnel {
         let answers = answers.await?;
         let tunnel = Arc::new(Self {
             steps,
-            outgoing: Budget::new(hub.cluster.memory()),
+            outgoing: StreamBudget::new(hub.cluster.memory()),
             calls,
         });
         edge::spawn(read(
             answers,
-            Budget::new(hub.cluster.memory()),
+            StreamBudget::new(hub.cluster.memory()),
             Arc::clone(&tunnel.calls),
             backend.channels.clone(),
         ));
@@ -219,7 +219,7 @@ impl OpenTunnel {
 /// Passes replies to their callers until the stream ends. Calls that are still open are then lost.
 async fn read(
     mut answers: Streaming<BackendResponse>,
-    incoming: Budget,
+    incoming: StreamBudget,
     calls: Arc<CallTable>,
     channels: Option<Arc<Channels>>,
 ) {

@@ -22,13 +22,13 @@ use super::events;
 use super::file::{Encoder, Part, new_header};
 
 /// The contents of a stopped node's data directory.
-pub(crate) struct Disk {
+pub(crate) struct DirectoryContents {
     node: StoppedNode,
-    groups: Vec<Group>,
+    groups: Vec<StoredGroup>,
 }
 
 /// One group's state as of its last entry on disk.
-pub(crate) struct Group {
+pub(crate) struct StoredGroup {
     state: GroupState,
     /// The last entry that the node knew to be committed.
     committed: u64,
@@ -40,7 +40,7 @@ pub(crate) struct Group {
     pub(crate) lacking: Vec<u64>,
 }
 
-impl Group {
+impl StoredGroup {
     /// Summarizes the group for the backup header.
     pub(crate) fn summary(&self) -> pb::Group {
         let summary = events::summary(&self.state);
@@ -54,7 +54,7 @@ impl Group {
     }
 }
 
-impl Disk {
+impl DirectoryContents {
     /// Reads a data directory without modifying it. Blocks for about as long as a node's startup.
     pub(crate) fn read(dir: &Path) -> Result<Self, BackupError> {
         let node = StoppedNode::open(dir)?;
@@ -80,7 +80,7 @@ impl Disk {
         self.node.may_be_old()
     }
 
-    pub(crate) fn groups(&self) -> &[Group] {
+    pub(crate) fn groups(&self) -> &[StoredGroup] {
         &self.groups
     }
 
@@ -145,14 +145,14 @@ impl Disk {
     fn header(&self) -> pb::Header {
         pb::Header {
             of_a_disk: true,
-            groups: self.groups.iter().map(Group::summary).collect(),
+            groups: self.groups.iter().map(StoredGroup::summary).collect(),
             ..new_header(&Entropy::from_os(), self.cluster_id(), self.node_id())
         }
     }
 }
 
 /// Rebuilds a group's state by applying all entries after its snapshot.
-fn read_group(node: &StoppedNode, group: GroupId) -> Result<Group, BackupError> {
+fn read_group(node: &StoppedNode, group: GroupId) -> Result<StoredGroup, BackupError> {
     let invalid = |reason: String| BackupError::State { group, reason };
     let snapshot = node.snapshot(group)?;
     let behind = node.behind(group, snapshot.as_ref().map(|(end, _)| *end))?;
@@ -179,7 +179,7 @@ fn read_group(node: &StoppedNode, group: GroupId) -> Result<Group, BackupError> 
     let snapshot = snapshot.map(|(end, _)| end);
     let end = node.end(group).max(snapshot);
     let committed = node.committed(group).max(snapshot.map(|end| end.index));
-    Ok(Group {
+    Ok(StoredGroup {
         state,
         committed: committed.unwrap_or(0),
         end,

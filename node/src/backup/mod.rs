@@ -24,7 +24,7 @@ mod tests;
 use std::io::{self, Read};
 use std::time::{Duration, UNIX_EPOCH};
 
-pub(crate) use disk::Disk;
+pub(crate) use disk::DirectoryContents;
 pub(crate) use file::FileError;
 pub(crate) use node::stream;
 pub(crate) use restore::{NewCluster, Restored, restore};
@@ -108,7 +108,7 @@ fn date(unix_ms: u64) -> String {
 /// # Errors
 /// The data cannot be read or written. The directory is then unchanged.
 pub(crate) fn recover(
-    disk: &Disk,
+    disk: &DirectoryContents,
     dir: &std::path::Path,
     cluster: &NewCluster,
 ) -> Result<Restored, BackupError> {

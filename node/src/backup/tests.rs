@@ -136,7 +136,10 @@ fn fuzz_backup_check_and_restore() {
             return true;
         }
         let mut again = Vec::new();
-        match Disk::read(dir.path()).unwrap().write(&mut again) {
+        match DirectoryContents::read(dir.path())
+            .unwrap()
+            .write(&mut again)
+        {
             Ok(()) => drop(check(&again[..]).unwrap()),
             // A restore does not decode the entries.
             Err(error) => assert!(matches!(error, BackupError::State { .. }), "{error}"),

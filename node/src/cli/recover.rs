@@ -13,7 +13,7 @@ use super::Failure;
 use super::restore::{describe_cluster, invalid_flag, members, random_cluster_token, wait};
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::app::stored_state;
-use crate::backup::{self, Disk, NewCluster};
+use crate::backup::{self, DirectoryContents, NewCluster};
 use crate::config::RecoverSettings;
 
 /// The settings of `serve` that locate the node.
@@ -43,7 +43,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
     if args.pause {
         return wait::pause();
     }
-    let disk = Disk::read(&config.data_dir)?;
+    let disk = DirectoryContents::read(&config.data_dir)?;
     let dir = config.data_dir.display().to_string();
     let mut output = report(&dir, &disk);
     if !args.accept_missing_events {
@@ -90,7 +90,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
 }
 
 /// This node's ID and address in the new cluster.
-fn own(config: &RecoverSettings, disk: &Disk) -> Result<PeerAddress, Failure> {
+fn own(config: &RecoverSettings, disk: &DirectoryContents) -> Result<PeerAddress, Failure> {
     let id = disk.node_id();
     let given = config.initial_cluster.as_deref().map(members);
     let advertised = config.address.clone();
@@ -103,7 +103,7 @@ fn own(config: &RecoverSettings, disk: &Disk) -> Result<PeerAddress, Failure> {
     })
 }
 
-fn save(disk: &Disk, path: &str) -> Result<(), Failure> {
+fn save(disk: &DirectoryContents, path: &str) -> Result<(), Failure> {
     let part = format!("{path}.part");
     let mut options = File::options();
     // Anyone who can read a backup can impersonate any client.
@@ -115,7 +115,7 @@ fn save(disk: &Disk, path: &str) -> Result<(), Failure> {
     Ok(std::fs::rename(&part, path)?)
 }
 
-fn report(dir: &str, disk: &Disk) -> String {
+fn report(dir: &str, disk: &DirectoryContents) -> String {
     let mut output = format!(
         "{dir} is the disk of node {} of cluster {}\
          \ngroup  term  last entry  events  sessions  written",

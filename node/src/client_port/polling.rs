@@ -14,7 +14,7 @@ use http::header::{
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
-use roomcast_engine::account::{Account, Part};
+use roomcast_engine::account::{Account, UploadPart};
 use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
 use roomcast_platform::memory::{Pace, Pool, Reservation, download};
 use roomcast_platform::metrics;
@@ -244,7 +244,11 @@ impl Payer<'_> {
     ) -> Result<T, ReceiveError> {
         match self {
             _ if received < limits::UPLOAD_ALLOWANCE_BYTES => {}
-            Self::Session(account) => account.receive(Part::Message, received, expected).await,
+            Self::Session(account) => {
+                account
+                    .receive(UploadPart::Message, received, expected)
+                    .await
+            }
             Self::Forwarder(..) if received == expected => {}
             Self::Forwarder(pool, granted) => {
                 let (_, pace) = match granted {

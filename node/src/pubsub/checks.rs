@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::reply::{Code, Refusal};
 use super::request::Publish;
 use crate::auth::policy::{EventFacts, Grants, Rights, Room, Violation, check_event_name};
-use crate::socketio::{Class, Socket};
+use crate::socketio::{EventClass, Socket};
 
 /// Checks that a client may read a room's members, presence or history. This is never allowed for a
 /// session's private room.
@@ -60,7 +60,7 @@ pub(super) fn check_publish(
         // The excluded names are stored too.
         bytes: bytes + except.iter().map(String::len).sum::<usize>(),
         excludes_others: except.iter().any(|room| room != socket.id()),
-        is_volatile: publish.class != Class::Logged,
+        is_volatile: publish.class != EventClass::Logged,
     };
     for name in &publish.target.rooms {
         let room = match socket.is_private_room(name) {

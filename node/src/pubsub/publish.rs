@@ -8,7 +8,7 @@ use super::request::Publish;
 use super::room_limit::PendingRooms;
 use super::{Pubsub, checks};
 use crate::auth::policy::Grants;
-use crate::socketio::{Ack, AckTiming, Class, Event, Socket};
+use crate::socketio::{Ack, AckTiming, Event, EventClass, Socket};
 
 impl Pubsub {
     /// Handles a publish. If it has to wait for the room limit, returns the rest of the work.
@@ -28,7 +28,7 @@ impl Pubsub {
             Err(refusal) => reply(ack, Err(refusal)),
             Ok((_, Some(rate_limited))) => reply(ack, Ok(rate_limited)),
             // An unlogged event creates no room.
-            Ok((publish, None)) if publish.class != Class::Logged => {
+            Ok((publish, None)) if publish.class != EventClass::Logged => {
                 send(socket, publish, ack, None)
             }
             Ok((publish, None)) => {

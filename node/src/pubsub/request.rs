@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::reply::{Code, Refusal};
-use crate::socketio::{Class, Event, Socket, Target, UnloggedClass};
+use crate::socketio::{Event, EventClass, Socket, Target, UnloggedClass};
 use crate::spelling::{self, Name, Names};
 
 /// The maximum JSON depth of a published event.
@@ -128,7 +128,7 @@ pub(crate) fn parse_offset(text: &str) -> Result<ResumeOffset, Refusal> {
 pub(crate) struct Publish {
     pub(crate) target: Target,
     pub(crate) key: Option<String>,
-    pub(crate) class: Class,
+    pub(crate) class: EventClass,
     pub(crate) name: String,
     /// A JSON array that starts with the event name.
     pub(crate) event: Bytes,
@@ -199,8 +199,8 @@ impl Publish {
             target: Target { rooms, except },
             key: target.key,
             class: match target.volatile {
-                true => Class::Unlogged(UnloggedClass::Volatile),
-                false => Class::Logged,
+                true => EventClass::Unlogged(UnloggedClass::Volatile),
+                false => EventClass::Logged,
             },
             name: named,
             event: event_json,

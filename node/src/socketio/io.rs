@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_cluster::{Cluster, Group};
-use roomcast_platform::admission::Admission;
+use roomcast_platform::admission::AdmissionControl;
 use roomcast_proto::command::SetData;
 use roomcast_proto::command::op::Kind;
 use roomcast_types::ids::SocketId;
 use serde::Serialize;
 
 use super::emit::broadcast::{Broadcast, Unlogged};
-use super::emit::target::{Origin, Rooms, Target};
+use super::emit::target::{OperationOrigin, Rooms, Target};
 use super::handler::Event;
 use super::operation::{Operation, OperationError};
 use super::socket::extensions;
@@ -47,7 +47,7 @@ impl Io {
         self.admission().turns.take(units, owner).await;
     }
 
-    pub(crate) fn admission(&self) -> &Admission {
+    pub(crate) fn admission(&self) -> &AdmissionControl {
         &self.cluster.memory().admission
     }
 
@@ -92,7 +92,7 @@ impl Io {
 
     /// Selects the sockets that match a [`Target`].
     pub fn publish(&self, target: Target) -> Broadcast {
-        let origin = Origin {
+        let origin = OperationOrigin {
             cluster: Arc::clone(&self.cluster),
             group: Arc::clone(self.group()),
             namespace: Arc::clone(&self.namespace),
@@ -154,14 +154,18 @@ impl Io {
     }
 }
 
-pub(super) fn set_data(origin: Origin, socket: SocketId, data: &impl Serialize) -> Operation {
+pub(super) fn set_data(
+    origin: OperationOrigin,
+    socket: SocketId,
+    data: &impl Serialize,
+) -> Operation {
     match serde_json::to_vec(data) {
         Ok(data) => set_data_raw(origin, socket, data.into()),
         Err(_) => Operation::rejected(origin.group, OperationError::Arguments),
     }
 }
 
-fn set_data_raw(origin: Origin, socket: SocketId, data: Bytes) -> Operation {
+fn set_data_raw(origin: OperationOrigin, socket: SocketId, data: Bytes) -> Operation {
     let set = SetData {
         namespace: origin.namespace.to_string(),
         socket_id: socket.0.to_vec().into(),

@@ -42,8 +42,8 @@ pub use arguments::{Answer, Answers, ArgumentError, Binary};
 pub(crate) use connect::admission::TokenPolicy;
 #[doc(hidden)]
 pub use connection::client::{Clients, Door};
-pub(crate) use connection::slot::Incoming;
-pub(crate) use emit::broadcast::Class;
+pub(crate) use connection::slot::HandlerInput;
+pub(crate) use emit::broadcast::EventClass;
 pub use emit::broadcast::{Broadcast, Unlogged};
 pub use emit::target::{Rooms, Target};
 pub(crate) use handler::callbacks::{Callbacks, ConnectAttempt, SharedCallbacks, callbacks};

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use roomcast_platform::denials::{self, Caller, DenialKind};
+use roomcast_platform::denials::{self, DenialKind, DeniedCaller};
 use roomcast_platform::metrics;
 use roomcast_state::Fence;
 use roomcast_types::limits;
@@ -156,7 +156,7 @@ impl Refusal {
         metrics::refusals(code).increment(1);
         let (kind, caller) = match event_context::current() {
             Some(caller) => (DenialKind::Event, (&caller).into()),
-            None => (DenialKind::Request, Caller::default()),
+            None => (DenialKind::Request, DeniedCaller::default()),
         };
         // A caller without a token has no identity to record.
         if code != UNAUTHENTICATED {

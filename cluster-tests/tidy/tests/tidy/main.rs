@@ -3,6 +3,7 @@
 //! - `api`: the public API matches its listing and contains every released path.
 //! - `layers`: modules import only from lower layers.
 //! - `maps`: the maps of `.ci/` and `cluster-tests/` are complete.
+//! - `names`: no two shared types of the server have the same name.
 //! - `pages`: the names and links in the manual exist.
 //! - `parsers`: every use of a JSON parser is reviewed.
 //! - `surface`: finds the public API in the source.
@@ -14,6 +15,7 @@
 mod api;
 mod layers;
 mod maps;
+mod names;
 mod pages;
 mod parsers;
 mod surface;

@@ -29,11 +29,11 @@ use roomcast_types::limits;
 
 use crate::fanout::requests::{AckArguments, Requests};
 use crate::group::Group;
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::peers::api_requests::ApiRequestHandler;
 use crate::peers::backends::BackendPeers;
 use crate::peers::gateways::GatewayDirectory;
-use crate::peers::members::Membership;
+use crate::peers::members::MembershipChanger;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::{ServerAnswers, ServerEvent, ServerEvents};
 use crate::socket::unlogged::UnloggedClass;
@@ -55,7 +55,7 @@ pub struct Cluster {
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct ClusterParts {
-    pub(crate) local: Arc<LocalNode>,
+    pub(crate) local: Arc<LocalGroups>,
     parser: Parser,
     entropy: Entropy,
     requests: Arc<Requests>,
@@ -74,7 +74,7 @@ pub struct ClusterParts {
     settings: Late<Arc<SettingsTracker>>,
     leaders: Arc<LeaderBalancer>,
     pinned: PinnedStates,
-    pub membership: Membership,
+    pub membership: MembershipChanger,
 }
 
 impl Deref for Cluster {

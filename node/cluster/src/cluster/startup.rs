@@ -23,9 +23,9 @@ use super::{Cluster, ClusterParts};
 use crate::fanout::expiries::Expiries;
 use crate::fanout::requests::Requests;
 use crate::group::{Group, GroupSetup};
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::peers::gateways::{self, GatewayDirectory};
-use crate::peers::members::Membership;
+use crate::peers::members::MembershipChanger;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::ServerEvents;
 use crate::propose::submissions::WriteMemory;
@@ -136,7 +136,7 @@ impl Cluster {
         let groups: Vec<_> = std::iter::zip(created, 0..)
             .map(|((replica, applied), id)| Group::start(&setup, id, replica, applied))
             .collect();
-        let local = Arc::new(LocalNode {
+        let local = Arc::new(LocalGroups {
             consensus,
             groups,
             supported_level: start.supported_level,
@@ -145,7 +145,7 @@ impl Cluster {
             digests: Digests::new(local.groups.len()),
             scanning: Arc::default(),
             relay: Relay::new(local.consensus.clone()),
-            membership: Membership::new(Arc::clone(&local), start.entropy.clone()),
+            membership: MembershipChanger::new(Arc::clone(&local), start.entropy.clone()),
             local,
             parser: start.parser,
             entropy: start.entropy,

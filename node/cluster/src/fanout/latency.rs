@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use roomcast_platform::admission::Gate;
+use roomcast_platform::admission::WorkGate;
 use roomcast_platform::memory::Memory;
 use roomcast_platform::traces;
 use roomcast_proto::offset::Offset;
@@ -13,7 +13,7 @@ use roomcast_state::Event;
 pub(crate) struct FanoutLatency {
     taken: metrics::Histogram,
     /// New clients wait while the fan-out lags.
-    handshakes: Arc<Gate>,
+    handshakes: Arc<WorkGate>,
     /// When the current entry was applied.
     applied: Instant,
     /// Whether the current entry has events.

@@ -33,7 +33,7 @@ use tokio::task::coop::consume_budget;
 
 use crate::propose::completion::{Completion, DecidedBy};
 use crate::propose::lease::Lease;
-use crate::propose::pending::Pending;
+use crate::propose::pending::PendingBatches;
 use crate::propose::result::{OperationError, result_of};
 use crate::replica::offset;
 use crate::replica::{Applied, Replica};
@@ -117,7 +117,7 @@ pub(crate) struct Fanout<S> {
     /// The packet encoding that this node's clients use.
     pub(crate) parser: Parser,
     pub(crate) replica: Arc<Replica>,
-    pub(crate) pending: Arc<Pending>,
+    pub(crate) pending: Arc<PendingBatches>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) requests: Arc<Requests>,
     pub(crate) recent_requests: RecentRequests,

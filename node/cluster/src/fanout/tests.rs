@@ -45,7 +45,7 @@ impl SocketHooks for Noted {
 }
 
 fn fanout() -> Fanout<Noted> {
-    let pending = Pending::default();
+    let pending = PendingBatches::default();
     pending.begin(OURS);
     pending.registered(OURS);
     Fanout {

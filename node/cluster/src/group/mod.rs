@@ -34,7 +34,7 @@ use crate::propose::disconnection::Disconnection;
 use crate::propose::leader_link::{Leader, LeaderLink};
 use crate::propose::leadership::Leadership;
 use crate::propose::lease::Lease;
-use crate::propose::pending::Pending;
+use crate::propose::pending::PendingBatches;
 use crate::propose::proposer::Proposer;
 use crate::propose::result::OperationError;
 use crate::propose::submissions::{Submissions, WriteMemory};
@@ -66,7 +66,7 @@ pub struct GroupParts {
     /// `None` on a thin gateway.
     leadership: Option<Arc<Leadership>>,
     pub(crate) lease: Arc<Lease>,
-    pub(crate) pending: Arc<Pending>,
+    pub(crate) pending: Arc<PendingBatches>,
     pub history: Arc<History>,
     pub(crate) queries: Arc<Queries>,
     pub(crate) recent_changes: RecentChanges,
@@ -139,7 +139,7 @@ impl Group {
         replica: Arc<Replica>,
         applied: mpsc::Receiver<Applied>,
     ) -> Arc<Self> {
-        let pending = Arc::new(Pending::default());
+        let pending = Arc::new(PendingBatches::default());
         let lease = Arc::new(Lease::new());
         let progress = Arc::new(Progress::default());
         let history = History::new(id, setup.consensus.clone(), Arc::clone(&replica));

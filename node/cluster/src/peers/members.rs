@@ -24,7 +24,7 @@ use roomcast_types::limits::NODE_ID_MAX;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::propose::encode;
 
 /// How long a request may wait for a leader, and for a majority.
@@ -38,8 +38,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Changes the cluster's membership.
 #[derive(Debug)]
-pub struct Membership {
-    local: Arc<LocalNode>,
+pub struct MembershipChanger {
+    local: Arc<LocalGroups>,
     entropy: Entropy,
     /// The nodes that this leader has added: the term of group 0 and the id, by address. Nodes
     /// retry their requests, and a second request must not replace the node of the first. The lock
@@ -76,8 +76,8 @@ impl From<MembersError> for Status {
     }
 }
 
-impl Membership {
-    pub(crate) fn new(local: Arc<LocalNode>, entropy: Entropy) -> Self {
+impl MembershipChanger {
+    pub(crate) fn new(local: Arc<LocalGroups>, entropy: Entropy) -> Self {
         Self {
             local,
             entropy,

@@ -17,7 +17,7 @@ use roomcast_proto::command::{Command, command::Body};
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use tokio::time::Instant;
 
-use super::window::{Lane, Permit, Window};
+use super::window::{Lane, LanePermit, Window};
 
 /// How long a grant waits for its batch. A later batch counts as one without a grant.
 const GRANT_LASTS: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ pub(super) enum Sequence {
 
 /// One group's grants, and its batches between append and apply.
 #[derive(Debug)]
-pub(super) struct Admission {
+pub(super) struct GroupGrants {
     window: Arc<Window>,
     /// The batches without a grant.
     direct: Arc<Lane>,
@@ -70,12 +70,12 @@ struct Inner {
     /// The term of `appended`. Another leader may have removed the entries of earlier terms.
     term: u64,
     /// In log order, with their indexes.
-    appended: VecDeque<(u64, BatchId, Option<Permit>)>,
-    grants: BTreeMap<u64, (Instant, Permit)>,
+    appended: VecDeque<(u64, BatchId, Option<LanePermit>)>,
+    grants: BTreeMap<u64, (Instant, LanePermit)>,
     last_grant: u64,
 }
 
-impl Admission {
+impl GroupGrants {
     pub(super) fn new(window: Arc<Window>) -> Self {
         Self {
             window,
@@ -96,12 +96,12 @@ impl Admission {
     }
 
     /// Takes the room that a grant holds.
-    pub(super) fn redeem(&self, grant: u64) -> Option<Permit> {
+    pub(super) fn redeem(&self, grant: u64) -> Option<LanePermit> {
         Some(self.inner.lock().grants.remove(&grant)?.1)
     }
 
     /// Waits for room for a batch without a grant.
-    pub(super) async fn enter(&self, bytes: usize) -> Permit {
+    pub(super) async fn enter(&self, bytes: usize) -> LanePermit {
         self.window.enter(&self.direct, bytes, bytes).await
     }
 
@@ -138,7 +138,7 @@ impl Admission {
     }
 
     /// Records that a batch was appended after [`Self::check`].
-    pub(super) fn appended(&self, term: u64, index: u64, batch: BatchId, permit: Permit) {
+    pub(super) fn appended(&self, term: u64, index: u64, batch: BatchId, permit: LanePermit) {
         let mut inner = self.inner.lock();
         if inner.term == term {
             inner.appended.push_back((index, batch, Some(permit)));
@@ -150,7 +150,7 @@ impl Admission {
         let appended = &mut self.inner.lock().appended;
         let count = appended.partition_point(|it| it.0 <= applied);
         let permits = appended.drain(..count).filter_map(|it| it.2);
-        permits.for_each(Permit::applied);
+        permits.for_each(LanePermit::applied);
     }
 
     /// Releases the room of the grants whose batches have not arrived.
@@ -177,8 +177,8 @@ mod tests {
     use super::*;
     use crate::propose::encode;
 
-    fn admission() -> Admission {
-        Admission::new(Window::new(&Timings::regional(), 0))
+    fn admission() -> GroupGrants {
+        GroupGrants::new(Window::new(&Timings::regional(), 0))
     }
 
     fn batch(sequence: u64) -> BatchId {

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use roomcast_engine::SessionHandle;
-use roomcast_platform::admission::Work;
+use roomcast_platform::admission::RunningWork;
 use roomcast_proto::peer::{MovedChannel, SenderRooms};
 use roomcast_state::{Refusal, ResumeRefusal};
 use roomcast_types::ids::{Pid, SocketId};
@@ -49,7 +49,7 @@ impl fmt::Debug for Completion {
 
 impl Completion {
     /// Keeps `work` until the callback runs.
-    pub(super) fn holding(self, work: Option<Work>) -> Self {
+    pub(super) fn holding(self, work: Option<RunningWork>) -> Self {
         match (self, work) {
             (Self::Call(call), Some(work)) => Self::Call(Box::new(move |result, by| {
                 drop(work);

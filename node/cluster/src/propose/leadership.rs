@@ -28,7 +28,7 @@ use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::admission::{Admission, BatchId, Sequence};
+use super::admission::{BatchId, GroupGrants, Sequence};
 use super::encode;
 use super::lease_table::LeaseTable;
 use super::state_memory::{Capacities, due_limit};
@@ -59,7 +59,7 @@ pub(crate) struct Leadership {
     clock: Mutex<LogClock>,
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
-    admission: Admission,
+    admission: GroupGrants,
     lease_table: Mutex<LeaseTable>,
     /// Signals that the state has a backlog.
     backlog: Notify,
@@ -139,7 +139,7 @@ impl Leadership {
             supported_level,
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
-            admission: Admission::new(window),
+            admission: GroupGrants::new(window),
             lease_table: Mutex::default(),
             backlog: Notify::new(),
             leads: Notify::new(),

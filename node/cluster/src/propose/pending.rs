@@ -14,7 +14,7 @@ const NO_INCARNATION: Incarnation = 0;
 
 /// The in-flight batches. The proposer adds them, and the fan-out completes them in log order.
 #[derive(Debug, Default)]
-pub(crate) struct Pending {
+pub(crate) struct PendingBatches {
     inner: Mutex<Inner>,
     /// Wakes the proposer after a change that it must act on.
     pub(crate) changed: Notify,
@@ -39,7 +39,7 @@ struct Batch {
     is_begun: bool,
 }
 
-impl Pending {
+impl PendingBatches {
     /// Starts a new incarnation. Returns the completions of the old one, which the caller must
     /// fail.
     pub(crate) fn begin(&self, incarnation: Incarnation) -> Vec<Completion> {
@@ -243,8 +243,8 @@ mod tests {
         (Completion::Attach(Box::new(attach)), attached)
     }
 
-    fn registered(incarnation: Incarnation) -> Pending {
-        let pending = Pending::default();
+    fn registered(incarnation: Incarnation) -> PendingBatches {
+        let pending = PendingBatches::default();
         assert!(pending.begin(incarnation).is_empty());
         pending.registered(incarnation);
         pending

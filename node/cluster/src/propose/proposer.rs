@@ -32,12 +32,12 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::group_commit::GroupCommit;
-use self::queue::{Budget, Queue};
+use self::queue::{BatchBudget, Queue};
 use self::storm::Storm;
 use super::encode;
 use super::leader_link::Leader;
 use super::lease::Lease;
-use super::pending::Pending;
+use super::pending::PendingBatches;
 use super::result::OperationError;
 use super::submissions::Submission;
 use super::window::bytes_within;
@@ -81,7 +81,7 @@ pub(crate) struct Proposer<L> {
     /// This node's peer address if it is a gateway; otherwise empty.
     pub(crate) address: String,
     pub(crate) entropy: Entropy,
-    pub(crate) pending: Arc<Pending>,
+    pub(crate) pending: Arc<PendingBatches>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) leader: L,
     pub(crate) submissions: mpsc::Receiver<Submission>,
@@ -140,7 +140,7 @@ impl<L: Leader> Proposer<L> {
     pub(crate) fn new(
         node: NodeId,
         entropy: Entropy,
-        pending: Arc<Pending>,
+        pending: Arc<PendingBatches>,
         lease: Arc<Lease>,
         leader: L,
         submissions: mpsc::Receiver<Submission>,
@@ -291,7 +291,7 @@ impl<L: Leader> Proposer<L> {
             && let Some((_, requested)) = self.request.take()
         {
             // Small operations of other namespaces must not displace the one that has waited.
-            let budget = Budget::Any(grant.bytes as usize + SMALL_BATCH_BYTES / 8);
+            let budget = BatchBudget::Any(grant.bytes as usize + SMALL_BATCH_BYTES / 8);
             if !self.send_batch(incarnation, budget, Some((grant.id, requested))) && grant.id > 0 {
                 self.leader.send(Bytes::new(), grant.id);
             }
@@ -302,8 +302,8 @@ impl<L: Leader> Proposer<L> {
             .max(SMALL_BATCH_BYTES);
         let is_fast = allowance >= limits::BATCH_BYTES_MAX;
         let budget = match is_fast {
-            true => Budget::Any(allowance),
-            false => Budget::Small(allowance),
+            true => BatchBudget::Any(allowance),
+            false => BatchBudget::Small(allowance),
         };
         while self.may_send(now) && self.send_batch(incarnation, budget, None) {}
         let bytes = self.queue.totals().bytes;
@@ -358,7 +358,7 @@ impl<L: Leader> Proposer<L> {
     fn send_batch(
         &mut self,
         incarnation: Incarnation,
-        budget: Budget,
+        budget: BatchBudget,
         grant: Option<(u64, Instant)>,
     ) -> bool {
         let taken = self.queue.take(budget);

@@ -40,7 +40,7 @@ pub(super) struct Lane {
 
 /// Bytes of a lane, which are released when this is dropped.
 #[derive(Debug)]
-pub(super) struct Permit {
+pub(super) struct LanePermit {
     window: Arc<Window>,
     lane: Arc<Lane>,
     pub(super) bytes: usize,
@@ -69,7 +69,7 @@ impl Window {
         lane: &Arc<Lane>,
         min: usize,
         max: usize,
-    ) -> Permit {
+    ) -> LanePermit {
         let _turn = lane.turn.lock().await;
         while lane.used.load(Relaxed) >= self.limit.load(Relaxed) {
             lane.released.notified().await;
@@ -77,7 +77,7 @@ impl Window {
         // With two batches in the window, one is transferred while the other is written.
         let bytes = (self.limit.load(Relaxed) / 2).min(max).max(min);
         lane.used.fetch_add(bytes, Relaxed);
-        Permit {
+        LanePermit {
             window: Arc::clone(self),
             lane: Arc::clone(lane),
             bytes,
@@ -86,7 +86,7 @@ impl Window {
     }
 }
 
-impl Permit {
+impl LanePermit {
     /// Records that the batch was appended, and its real size.
     pub(super) fn appended(&mut self, bytes: usize) {
         self.lane.used.fetch_add(bytes, Relaxed);
@@ -116,7 +116,7 @@ impl Permit {
     }
 }
 
-impl Drop for Permit {
+impl Drop for LanePermit {
     fn drop(&mut self) {
         if self.appended.is_some() {
             self.window.appended.fetch_sub(self.bytes, Relaxed);

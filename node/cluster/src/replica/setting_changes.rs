@@ -17,7 +17,7 @@ use crate::settings::SETTINGS;
 
 /// The origin of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct SettingChange {
     /// The node whose configuration supplied the value. `None` for the bootstrap value, and for a
     /// change by an older version, which does not record the node.
     pub(crate) node: Option<NodeId>,
@@ -37,7 +37,7 @@ pub(crate) struct Changes {
 struct Seen {
     settings: Settings,
     /// Keyed by flag. A value that came from a snapshot has no entry.
-    last: BTreeMap<&'static str, Change>,
+    last: BTreeMap<&'static str, SettingChange>,
 }
 
 impl Default for Changes {
@@ -75,7 +75,7 @@ impl Changes {
         let change = |origin: &SettingOrigin| {
             let setting = SETTINGS.iter().find(|it| it.flag == origin.flag)?;
             let (node, at_ms) = (origin.node, origin.at_ms);
-            Some((setting.flag, Change { node, at_ms }))
+            Some((setting.flag, SettingChange { node, at_ms }))
         };
         let given = Seen {
             settings: settings.clone(),
@@ -91,7 +91,7 @@ impl Changes {
 
     /// Returns the last change of each setting, for a thin gateway.
     pub(crate) fn origins(&self) -> Vec<SettingOrigin> {
-        let origin = |(flag, change): (&&str, &Change)| SettingOrigin {
+        let origin = |(flag, change): (&&str, &SettingChange)| SettingOrigin {
             flag: (*flag).to_owned(),
             node: change.node,
             at_ms: change.at_ms,
@@ -105,13 +105,13 @@ impl Changes {
     }
 
     /// The last change of a setting, if this process has seen it.
-    pub(crate) fn last(&self, flag: &str) -> Option<Change> {
+    pub(crate) fn last(&self, flag: &str) -> Option<SettingChange> {
         self.seen.lock().last.get(flag).copied()
     }
 }
 
 impl Seen {
-    fn move_to(&mut self, settings: &Settings, change: Option<Change>) {
+    fn move_to(&mut self, settings: &Settings, change: Option<SettingChange>) {
         let (before, after) = (self.settings.to_command(), settings.to_command());
         let is_other = |flag: &&crate::settings::Setting| flag.text(&before) != flag.text(&after);
         for setting in SETTINGS.iter().filter(is_other) {
@@ -124,13 +124,13 @@ impl Seen {
     }
 }
 
-fn change_of(entry: &Bytes) -> Option<Change> {
+fn change_of(entry: &Bytes) -> Option<SettingChange> {
     let command = Command::decode(entry.clone()).ok()?;
     let node = match command.body {
         Some(Body::Configure(command::Configure { node_id, .. })) => node_id,
         _ => 0,
     };
-    Some(Change {
+    Some(SettingChange {
         node: (node != 0).then_some(node),
         at_ms: command.wall_ms,
     })

@@ -12,7 +12,7 @@ use roomcast_types::limits;
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
-use super::quota::Quota;
+use super::quota::FrameQuota;
 
 /// Tracks the operations that handlers have issued for a socket. An acknowledgement is sent only
 /// after the operations that were issued before it have completed.
@@ -143,7 +143,7 @@ impl LocalSocket {
 
     /// Reserves quota for frames that cannot be replayed. They must not be dropped, so the
     /// transport is closed if the quota or the socket's share of `deliveries` is exhausted.
-    pub(super) fn reserve(&self, quota: &mut Quota, frames: &Frames) -> bool {
+    pub(super) fn reserve(&self, quota: &mut FrameQuota, frames: &Frames) -> bool {
         let (account, held) = (self.session.account(), quota.cost());
         let is_keeping_up = held <= limits::BURST_BYTES
             || held <= limits::SOCKET_ANSWERS_HELD_BYTES_MAX && self.session.is_writable();

@@ -13,11 +13,11 @@ use tokio::sync::Notify;
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
-use super::quota::Quota;
+use super::quota::FrameQuota;
 use super::replay::Advanced;
 
 /// The quota for logged events that wait between a channel's packets.
-const EVENTS_HELD: Quota = Quota::new(
+const EVENTS_HELD: FrameQuota = FrameQuota::new(
     limits::CHANNEL_EVENTS_HELD_MAX,
     limits::CHANNEL_EVENT_BYTES_HELD_MAX,
 );

@@ -13,14 +13,14 @@ use super::ack_requests::{OpenAckRequests, PendingAck};
 use super::acks::Operations;
 use super::channel::Channel;
 use super::encoded::replayed_offset;
-use super::quota::Quota;
+use super::quota::FrameQuota;
 use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
 use super::unlogged::HeldTransients;
 use crate::replica::offset;
 
 /// The quota for frames that cannot be replayed.
-const HELD: Quota = Quota::new(
+const HELD: FrameQuota = FrameQuota::new(
     limits::SOCKET_ANSWERS_HELD_MAX,
     limits::SOCKET_ANSWERS_HELD_BYTES_MAX,
 );
@@ -58,7 +58,7 @@ pub(super) struct Delivery {
     /// The operations issued for this socket, and the acknowledgements that wait for them.
     pub(super) operations: Operations,
     /// Limits the ack requests and acknowledgements in `operations` and in the [`Backlog`].
-    pub(super) quota: Quota,
+    pub(super) quota: FrameQuota,
     /// The channel of the socket's backend, if that backend uses channels.
     pub(super) channel: Option<Box<Channel>>,
 }

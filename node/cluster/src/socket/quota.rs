@@ -5,14 +5,14 @@ use roomcast_types::limits;
 
 /// A limit on frames and bytes, with the current usage.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Quota {
+pub(super) struct FrameQuota {
     frames: usize,
     frames_max: usize,
     bytes: usize,
     bytes_max: usize,
 }
 
-impl Quota {
+impl FrameQuota {
     pub(super) const fn new(frames_max: usize, bytes_max: usize) -> Self {
         Self {
             frames: 0,
@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn frames_and_bytes_are_limited_but_one_oversized_frame_is_accepted() {
         let (small, giant) = (text("123"), text("x".repeat(100)));
-        let mut quota = Quota::new(3, 20);
+        let mut quota = FrameQuota::new(3, 20);
         assert!(quota.try_acquire(&giant));
         assert!(!quota.try_acquire(&small), "bytes");
         quota.release(&giant);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use roomcast_engine::Frames;
 use roomcast_types::ids::Position;
 
-use super::quota::Quota;
+use super::quota::FrameQuota;
 
 /// Buffered frames and their log position.
 #[derive(Debug)]
@@ -24,14 +24,14 @@ pub(super) struct BufferedFrames {
 pub(super) struct ReorderBuffer {
     queue: VecDeque<BufferedFrames>,
     /// The quota for events; `None` while events are left to the replay.
-    events: Option<Quota>,
+    events: Option<FrameQuota>,
     /// The position at which the connection closes. Frames that follow the close are dropped.
     end: Option<Position>,
 }
 
 impl ReorderBuffer {
     /// Starts to buffer events too, within this quota.
-    pub(super) fn hold_events(&mut self, quota: Quota) {
+    pub(super) fn hold_events(&mut self, quota: FrameQuota) {
         self.events.get_or_insert(quota);
     }
 

@@ -12,10 +12,10 @@ use roomcast_types::limits;
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
-use super::quota::Quota;
+use super::quota::FrameQuota;
 
 /// The quota for live events that are buffered near the end of a replay.
-const EVENTS_HELD: Quota = Quota::new(
+const EVENTS_HELD: FrameQuota = FrameQuota::new(
     limits::SOCKET_EVENTS_HELD_MAX,
     limits::SOCKET_EVENTS_HELD_BYTES_MAX,
 );
@@ -153,7 +153,7 @@ impl LocalSocket {
         self.hold_live_within(EVENTS_HELD);
     }
 
-    pub(super) fn hold_live_within(&self, quota: Quota) {
+    pub(super) fn hold_live_within(&self, quota: FrameQuota) {
         if let Mode::CatchingUp(backlog) = &mut self.delivery.lock().mode {
             backlog.early.hold_events(quota);
         }

@@ -15,7 +15,7 @@ use roomcast_types::limits;
 
 use crate::fanout::OwnedSockets;
 use crate::group::Group;
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::propose::disconnection::socket_ref;
 use crate::socket::LocalSocket;
 use crate::socket::receipt::Receipt;
@@ -35,7 +35,7 @@ struct Reporter {
 }
 
 /// Runs until the node stops.
-pub(crate) async fn run(local: Arc<LocalNode>, every: Duration) {
+pub(crate) async fn run(local: Arc<LocalGroups>, every: Duration) {
     let mut ticks = tokio::time::interval(every);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let groups = local.groups.iter();

@@ -23,7 +23,7 @@ use roomcast_types::limits;
 use tokio::sync::oneshot;
 
 use crate::group::Group;
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::propose::completion::Completion;
 use crate::propose::result::{OperationError, OperationResult};
 use crate::replica::whole::WholeReplica;
@@ -37,7 +37,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 const LOSSES_IN_FLIGHT: usize = 128;
 
 /// Runs until the node stops.
-pub(crate) async fn run(local: Arc<LocalNode>, replicas: Vec<WholeReplica>) {
+pub(crate) async fn run(local: Arc<LocalGroups>, replicas: Vec<WholeReplica>) {
     let mut is_complete = false;
     let mut absences = Vec::from_iter(replicas.iter().map(|_| Absence::default()));
     loop {
@@ -85,7 +85,7 @@ pub(crate) async fn run(local: Arc<LocalNode>, replicas: Vec<WholeReplica>) {
 }
 
 /// Whether this node has all retained events and holds its leases.
-fn has_everything(local: &LocalNode) -> bool {
+fn has_everything(local: &LocalGroups) -> bool {
     let mut groups = local.groups.iter();
     groups.all(|group| !group.replica.lacks_entries()) && local.serves().is_ok()
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::pinned::catch_up;
 use crate::group::Group;
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::propose::encode;
 
 /// How long a group may take to apply a confirmation. It allows for several elections.
@@ -60,14 +60,14 @@ impl GraceSummary {
 }
 
 /// The periods that run now. A thin gateway knows none.
-pub(crate) fn summary(local: &LocalNode) -> GraceSummary {
+pub(crate) fn summary(local: &LocalGroups) -> GraceSummary {
     let views = local.groups.iter().filter_map(|it| it.replica.whole_view());
     GraceSummary::total(views.map(|view| GraceSummary::of(&view)))
 }
 
 /// Counts what `proposed` would remove from each group. `scanning` admits one scan at a time.
 pub(crate) async fn preview(
-    local: &LocalNode,
+    local: &LocalGroups,
     scanning: &Arc<tokio::sync::Mutex<()>>,
     proposed: Settings,
 ) -> Result<Vec<Removals>, String> {
@@ -88,7 +88,7 @@ pub(crate) async fn preview(
 }
 
 /// Ends the periods that began before the call, and waits until this node has applied that.
-pub(crate) async fn confirm(local: &LocalNode) -> Result<GraceSummary, String> {
+pub(crate) async fn confirm(local: &LocalGroups) -> Result<GraceSummary, String> {
     check_current(local)?;
     catch_up(local).await?;
     let deadline = Instant::now() + PROPAGATION_DEADLINE;
@@ -106,7 +106,7 @@ pub(crate) async fn confirm(local: &LocalNode) -> Result<GraceSummary, String> {
 }
 
 /// Returns a group whose period has yet to begin. A change reaches the groups one after another.
-fn lagging_group(local: &LocalNode) -> Option<GroupId> {
+fn lagging_group(local: &LocalGroups) -> Option<GroupId> {
     let settings = |group: &Group| group.with_state(|state| state.settings().clone());
     let first = settings(&local.groups[0]);
     let lags = |group: &&Arc<Group>| first.retains_less_than(&settings(group));
@@ -143,7 +143,7 @@ async fn end_periods(group: &Group, node_id: NodeId) -> Result<GraceSummary, Str
 }
 
 /// Without a lease, this node's state may be arbitrarily old.
-fn check_current(local: &LocalNode) -> Result<(), String> {
+fn check_current(local: &LocalGroups) -> Result<(), String> {
     for group in &local.groups {
         view(group)?;
         if !group.holds_lease() {

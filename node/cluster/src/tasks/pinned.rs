@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::group::Group;
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::propose::completion::Completion;
 use crate::propose::result::OperationError;
 
@@ -42,7 +42,10 @@ impl Drop for PinnedEvents {
 }
 
 /// Catches up with the leaders, then pins the current state of every group.
-pub(crate) async fn pin(local: &LocalNode, states: &PinnedStates) -> Result<PinnedEvents, String> {
+pub(crate) async fn pin(
+    local: &LocalGroups,
+    states: &PinnedStates,
+) -> Result<PinnedEvents, String> {
     let in_progress = || Err("a backup of this node is already in progress".to_owned());
     // This check spares a thin gateway the transfer of the state. The one under the lock decides.
     if states.lock().is_some() {
@@ -82,7 +85,7 @@ async fn fetch_state(group: &Group) -> Result<GroupState, String> {
 }
 
 /// Waits until this node has applied everything that is committed now, in every group.
-pub(super) async fn catch_up(local: &LocalNode) -> Result<(), String> {
+pub(super) async fn catch_up(local: &LocalGroups) -> Result<(), String> {
     let barriers = join_all(local.groups.iter().map(|group| pass_barrier(group)));
     if timeout(limits::BACKUP_CATCH_UP_DEADLINE, barriers)
         .await

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::leaders::LeaderBalancer;
 use crate::group::{Group, lease_length};
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::propose::lease::Renewal;
 
 /// How often leases are renewed and checked. By default, it rounds to three heartbeats: 450 ms.
@@ -24,7 +24,7 @@ const SUSPECT_AFTER: Duration = Duration::from_millis(1500);
 const RENEW_DEADLINE: Duration = Duration::from_millis(1500);
 
 /// Runs until the node stops.
-pub(crate) async fn run(local: Arc<LocalNode>, balancer: Arc<LeaderBalancer>) {
+pub(crate) async fn run(local: Arc<LocalGroups>, balancer: Arc<LeaderBalancer>) {
     let mut has_warned = false;
     loop {
         for group in &local.groups {
@@ -54,7 +54,7 @@ pub(crate) async fn run(local: Arc<LocalNode>, balancer: Arc<LeaderBalancer>) {
     }
 }
 
-fn renew_all(local: &Arc<LocalNode>, balancer: &Arc<LeaderBalancer>) {
+fn renew_all(local: &Arc<LocalGroups>, balancer: &Arc<LeaderBalancer>) {
     if local.consensus.is_stalled() {
         return;
     }
@@ -90,12 +90,12 @@ fn renew_all(local: &Arc<LocalNode>, balancer: &Arc<LeaderBalancer>) {
 }
 
 /// A node that takes no entries lets its lease expire, so that its clients move to other nodes.
-fn is_renewable(local: &LocalNode, group: &Group) -> bool {
+fn is_renewable(local: &LocalGroups, group: &Group) -> bool {
     group.pending.is_registered() && local.consensus.takes_entries(group.id)
 }
 
 async fn renew_at(
-    local: Arc<LocalNode>,
+    local: Arc<LocalGroups>,
     balancer: Arc<LeaderBalancer>,
     leader: NodeId,
     groups: Vec<Arc<Group>>,
@@ -155,6 +155,6 @@ async fn renew_at(
 }
 
 /// The last entry of a group that this node has applied.
-fn applied_here(local: &LocalNode, group: &Group) -> u64 {
+fn applied_here(local: &LocalGroups, group: &Group) -> u64 {
     local.consensus.status(group.id).applied
 }

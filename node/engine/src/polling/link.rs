@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 
-use crate::account::Part;
+use crate::account::UploadPart;
 use crate::error::RequestError;
 use crate::handover::Departure;
 use crate::outbox::{Outbox, Output};
@@ -285,7 +285,7 @@ impl PollingLink {
         match std::mem::take(&mut state.post) {
             // If the client has disconnected, the next GET detects that.
             Post::Handling(done) => {
-                outbox.account.release(Part::Message);
+                outbox.account.release(UploadPart::Message);
                 done.send(()).ok();
             }
             other => state.post = other,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use roomcast_proto::engineio::payload;
 
 use super::link::PollingLink;
-use crate::account::Part;
+use crate::account::UploadPart;
 use crate::close::CloseReason;
 use crate::error::RequestError;
 use crate::session::SessionHandle;
@@ -103,14 +103,15 @@ impl Upload<'_> {
     pub async fn handle(mut self, body: Bytes) -> Result<(), RequestError> {
         let polling = self.guard.polling;
         self.guard.armed = false;
-        polling.session.account().complete(Part::Message);
+        polling.session.account().complete(UploadPart::Message);
         if polling.session.is_closed() && !polling.session.is_draining() {
             // The session is closing, so the body is ignored. The client learns that from a GET.
             self.refuse();
             return Ok(());
         }
         let handled = polling.link().queue_post(body, polling.session.outbox());
-        let handled = handled.inspect_err(|_| polling.session.account().release(Part::Message))?;
+        let handled =
+            handled.inspect_err(|_| polling.session.account().release(UploadPart::Message))?;
         // An error means that the session closed meanwhile. The next GET reports that.
         handled.await.ok();
         Ok(())
@@ -119,7 +120,11 @@ impl Upload<'_> {
     /// Rejects the body without closing the session.
     pub fn refuse(mut self) {
         self.guard.armed = false;
-        self.guard.polling.session.account().release(Part::Message);
+        self.guard
+            .polling
+            .session
+            .account()
+            .release(UploadPart::Message);
         self.guard.polling.link().cancel_post();
     }
 

@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::PushError;
-use crate::account::{Account, Part};
+use crate::account::{Account, UploadPart};
 use crate::outbox::Outbox;
 
 fn frame(bytes: usize) -> Arc<Frames> {
@@ -97,9 +97,9 @@ async fn a_stalled_client_is_closed_only_when_its_memory_is_needed() {
 #[tokio::test(start_paused = true)]
 async fn an_attachment_does_not_enlarge_its_reservation_in_a_full_pool() {
     let account = Account::new(Memory::unlimited());
-    account.receive(Part::Packet, 9_000, 9_000).await;
+    account.receive(UploadPart::Packet, 9_000, 9_000).await;
     let _others = fill(&account.memory().requests);
-    let attachment = account.receive(Part::Message, 9_000, 1_000_000);
+    let attachment = account.receive(UploadPart::Message, 9_000, 1_000_000);
     assert!(timeout(seconds(5), attachment).await.is_err());
     assert!(account.is_stalled());
 }

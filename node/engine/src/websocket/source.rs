@@ -13,7 +13,7 @@ use roomcast_proto::websocket::{Decoder, Event, Limits};
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
-use crate::account::{Account, Part};
+use crate::account::{Account, UploadPart};
 use crate::deflate::inflate;
 use crate::error::TransportError;
 use crate::frames::Frames;
@@ -78,7 +78,7 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
         let mut bytes_max = limit.min(limits::UPLOAD_ALLOWANCE_BYTES);
         if self.upload == Upload::Arriving {
             (self.upload, bytes_max) = (Upload::Complete, limit);
-            account.complete(Part::Message);
+            account.complete(UploadPart::Message);
         }
         if !self.decoder.is_compressed() {
             return Some(self.decode(message, is_text));
@@ -100,7 +100,9 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
         let (received, expected) = self.decoder.progress();
         let received = received.max(limits::UPLOAD_ALLOWANCE_BYTES);
         self.upload = Upload::Arriving;
-        account.receive(Part::Message, received, expected).await;
+        account
+            .receive(UploadPart::Message, received, expected)
+            .await;
         match self.deflated.take() {
             Some(deflated) => self.packet(deflated.0, deflated.1, account),
             None => self.fill().await.err().map(Err),
@@ -175,7 +177,7 @@ impl<R: AsyncRead + Unpin + Send> PacketSource for WebSocketSource<R> {
     async fn next(&mut self, outbox: &Outbox) -> Result<Packet, TransportError> {
         if self.upload == Upload::Complete {
             self.upload = Upload::None;
-            outbox.account.release(Part::Message);
+            outbox.account.release(UploadPart::Message);
         }
         loop {
             if let Some(packet) = self.next_received(outbox)? {

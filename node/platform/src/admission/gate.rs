@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::pacer::Pacer;
 use super::queue::{Queue, Waiter};
-use super::rate::Rate;
+use super::rate::RateEstimate;
 use crate::memory::Pool;
 use crate::{edge, metrics};
 
@@ -32,7 +32,7 @@ const LONG_QUEUE: usize = 512;
 
 /// Admits one kind of work. A unit of work costs about as much as one small event.
 #[derive(Debug)]
-pub struct Gate {
+pub struct WorkGate {
     name: &'static str,
     wait_max: Duration,
     pool: Arc<Pool>,
@@ -43,7 +43,7 @@ pub struct Gate {
 struct State {
     running: usize,
     running_count: usize,
-    finished: Rate,
+    finished: RateEstimate,
     /// The shortest time that any work has taken.
     fastest: Option<Duration>,
     queue: Queue,
@@ -58,13 +58,13 @@ struct State {
 /// Running work, which has finished when this is dropped.
 #[derive(Debug)]
 #[must_use]
-pub struct Work {
-    gate: Arc<Gate>,
+pub struct RunningWork {
+    gate: Arc<WorkGate>,
     units: usize,
     began: Instant,
 }
 
-impl Gate {
+impl WorkGate {
     pub(super) fn for_requests(name: &'static str, pool: &Arc<Pool>) -> Arc<Self> {
         Self::new(name, limits::REQUEST_WAIT_MAX, pool, None)
     }
@@ -92,7 +92,7 @@ impl Gate {
     }
 
     /// Waits until the work may begin. Returns `None` if it is rejected. Cancel safe.
-    pub async fn enter(self: &Arc<Self>, units: usize) -> Option<Work> {
+    pub async fn enter(self: &Arc<Self>, units: usize) -> Option<RunningWork> {
         let admitted = {
             let (state, since) = (&mut *self.state.lock(), Instant::now());
             if state.queue.waiters.is_empty() && state.admit(since) {
@@ -135,7 +135,7 @@ impl Gate {
     }
 
     /// Counts work that an admitted request has caused later.
-    pub fn charge(self: &Arc<Self>, units: usize) -> Work {
+    pub fn charge(self: &Arc<Self>, units: usize) -> RunningWork {
         self.begin(&mut self.state.lock(), units)
     }
 
@@ -156,11 +156,11 @@ impl Gate {
         }
     }
 
-    fn begin(self: &Arc<Self>, state: &mut State, units: usize) -> Work {
+    fn begin(self: &Arc<Self>, state: &mut State, units: usize) -> RunningWork {
         state.running += units;
         state.running_count += usize::from(units > 0);
         let (gate, began) = (Arc::clone(self), Instant::now());
-        Work { gate, units, began }
+        RunningWork { gate, units, began }
     }
 
     fn keep_ticking(self: &Arc<Self>, state: &mut State, now: Instant) {
@@ -257,7 +257,7 @@ impl State {
     }
 }
 
-impl Drop for Work {
+impl Drop for RunningWork {
     fn drop(&mut self) {
         if self.units > 0 {
             let (state, now) = (&mut *self.gate.state.lock(), Instant::now());

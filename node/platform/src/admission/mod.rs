@@ -33,7 +33,7 @@ mod turns;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-pub use gate::{Gate, Work};
+pub use gate::{RunningWork, WorkGate};
 use parking_lot::Mutex;
 pub use turns::Turns;
 
@@ -41,27 +41,27 @@ use crate::memory::Pool;
 
 /// The admission control of one node.
 #[derive(Debug)]
-pub struct Admission {
+pub struct AdmissionControl {
     /// Holds handshakes back until the node has served earlier new clients.
-    pub handshakes: Arc<Gate>,
+    pub handshakes: Arc<WorkGate>,
     /// Admits API requests with a batch of publishes.
-    pub batches: Gates,
+    pub batches: NamespaceGates,
     /// Admits requests for history.
-    pub history: Gates,
+    pub history: NamespaceGates,
     /// Shares the CPU between incoming messages and all other tasks.
     pub turns: Arc<Turns>,
 }
 
-impl Admission {
+impl AdmissionControl {
     /// The pools are those whose memory the waiting requests and handshakes occupy.
     pub(crate) fn new(requests: &Arc<Pool>, connections: &Arc<Pool>) -> Self {
-        let gates = |name| Gates {
+        let gates = |name| NamespaceGates {
             name,
             pool: Arc::clone(requests),
             state: Mutex::default(),
         };
         Self {
-            handshakes: Gate::for_handshakes(connections),
+            handshakes: WorkGate::for_handshakes(connections),
             batches: gates("batches"),
             history: gates("history"),
             turns: Arc::default(),
@@ -71,7 +71,7 @@ impl Admission {
 
 /// A gate for each namespace that has running or waiting work of one kind.
 #[derive(Debug)]
-pub struct Gates {
+pub struct NamespaceGates {
     name: &'static str,
     pool: Arc<Pool>,
     state: Mutex<State>,
@@ -79,13 +79,13 @@ pub struct Gates {
 
 #[derive(Debug, Default)]
 struct State {
-    gates: BTreeMap<String, Weak<Gate>>,
+    gates: BTreeMap<String, Weak<WorkGate>>,
     /// The number of entries above which the unused ones are removed.
     prune_above: usize,
     last_rejected: Option<String>,
 }
 
-impl Gates {
+impl NamespaceGates {
     /// The label in metrics.
     pub fn name(&self) -> &'static str {
         self.name
@@ -96,8 +96,8 @@ impl Gates {
         self.state.lock().last_rejected.clone()
     }
 
-    /// Like [`Gate::enter`], at the namespace's gate.
-    pub async fn enter(&self, namespace: &str, units: usize) -> Option<Work> {
+    /// Like [`WorkGate::enter`], at the namespace's gate.
+    pub async fn enter(&self, namespace: &str, units: usize) -> Option<RunningWork> {
         let work = self.gate_of(namespace).enter(units).await;
         if work.is_none() {
             self.note_rejection(namespace);
@@ -124,7 +124,7 @@ impl Gates {
         namespace.clone_into(self.state.lock().last_rejected.get_or_insert_default());
     }
 
-    fn gate_of(&self, namespace: &str) -> Arc<Gate> {
+    fn gate_of(&self, namespace: &str) -> Arc<WorkGate> {
         let state = &mut *self.state.lock();
         if let Some(gate) = state.gates.get(namespace).and_then(Weak::upgrade) {
             return gate;
@@ -133,7 +133,7 @@ impl Gates {
             state.gates.retain(|_, gate| gate.strong_count() > 0);
             state.prune_above = 2 * state.gates.len();
         }
-        let gate = Gate::for_requests(self.name, &self.pool);
+        let gate = WorkGate::for_requests(self.name, &self.pool);
         state.gates.insert(namespace.into(), Arc::downgrade(&gate));
         gate
     }

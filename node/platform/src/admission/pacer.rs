@@ -18,11 +18,11 @@ const LAG_LASTS_MAX: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(super) struct Pacer {
     lags_until: Option<Instant>,
-    bucket: Option<Bucket>,
+    bucket: Option<HandshakeTokens>,
 }
 
 #[derive(Debug)]
-struct Bucket {
+struct HandshakeTokens {
     tokens: f64,
     filled: Instant,
     emptied: Instant,
@@ -43,7 +43,7 @@ impl Pacer {
         if keeps_up && self.bucket.is_none() {
             return true;
         }
-        let bucket = self.bucket.get_or_insert(Bucket {
+        let bucket = self.bucket.get_or_insert(HandshakeTokens {
             tokens: BURST_MIN,
             filled: now,
             emptied: now,

@@ -11,8 +11,8 @@ use roomcast_types::limits;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::gate::Work;
-use super::rate::Rate;
+use super::gate::RunningWork;
+use super::rate::RateEstimate;
 
 /// A queue is overloaded after it has grown in two periods of this length.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -26,14 +26,14 @@ pub(super) struct Waiter {
     pub(super) since: Instant,
     pub(super) units: usize,
     /// Dropping it rejects the request.
-    pub(super) reply: oneshot::Sender<Work>,
+    pub(super) reply: oneshot::Sender<RunningWork>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     pub(super) waiters: VecDeque<Waiter>,
     /// The admitted requests.
-    pub(super) passed: Rate,
+    pub(super) passed: RateEstimate,
     /// Begins again when a request finds the queue empty.
     period: Option<Period>,
     overloaded_until: Option<Instant>,

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 const MEMORY_S: f64 = 0.5;
 
 #[derive(Debug, Default)]
-pub(super) struct Rate(Option<(f64, Instant)>);
+pub(super) struct RateEstimate(Option<(f64, Instant)>);
 
-impl Rate {
+impl RateEstimate {
     pub(super) fn add(&mut self, now: Instant, amount: usize) {
         self.0 = Some((self.per_second(now) + amount as f64 / MEMORY_S, now));
     }

@@ -27,7 +27,7 @@ impl Server {
         Arc::new(Self { memory, busy })
     }
 
-    async fn run(&self, _work: Work) {
+    async fn run(&self, _work: RunningWork) {
         let _busy = self.busy.lock().await;
         sleep(10 * MS).await;
     }
@@ -129,7 +129,7 @@ async fn bursts_fixed_callers_and_pauses_cost_only_latency() {
 async fn a_pause_or_a_long_round_trip_rejects_no_handshake() {
     for (pause, round_trip) in [(2 * SECOND, 10 * MS), (Duration::ZERO, 400 * MS)] {
         let (memory, pause_at) = (Memory::unlimited(), Instant::now() + 2 * SECOND);
-        let connect = async move |gate: Arc<Gate>| {
+        let connect = async move |gate: Arc<WorkGate>| {
             drop(gate.enter(0).await?);
             let _work = gate.charge(10);
             sleep(round_trip).await;

@@ -47,7 +47,7 @@ use bytes::Bytes;
 use roomcast_types::limits;
 pub use transfer::{Pace, download};
 
-use crate::admission::Admission;
+use crate::admission::AdmissionControl;
 use crate::limiter::{Limiter, Permit, table};
 
 /// A part of a node's memory: a limiter whose unit is one byte.
@@ -92,7 +92,7 @@ pub struct Memory {
     /// The fixed costs of client connections.
     pub connections: Arc<Pool>,
     /// Decides when new work may begin to use the pools.
-    pub admission: Admission,
+    pub admission: AdmissionControl,
 }
 
 impl Memory {
@@ -121,7 +121,7 @@ impl Memory {
         Arc::new(Self {
             limit,
             state_parts,
-            admission: Admission::new(&requests, &connections),
+            admission: AdmissionControl::new(&requests, &connections),
             requests,
             writes: table::WRITES.limiter_from(part),
             reads: table::READS.limiter_from(part),

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Consensus, MemberState, Role};
 use crate::api::ChangeError;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::identify::survey::identify_members;
 use crate::members::{memberships, set_voters};
 use crate::peers::{PeerAddress, QUERY_TIMEOUT};
@@ -278,7 +278,7 @@ impl MemberState {
     }
 
     /// Returns group 0 if this node leads it.
-    fn led_group_zero(&self) -> Result<&Arc<Group>, ChangeError> {
+    fn led_group_zero(&self) -> Result<&Arc<RaftGroup>, ChangeError> {
         let first = self.group(0);
         let status = first.status();
         match status.leading {

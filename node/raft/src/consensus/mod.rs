@@ -35,7 +35,7 @@ use crate::api::{
 };
 use crate::catch_up;
 use crate::gateways::{Gateway, StatusReports};
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::identify::{other_cluster, search};
 use crate::local::LocalNode;
 use crate::members;
@@ -74,7 +74,7 @@ pub(super) enum Role {
 pub(super) struct MemberState {
     pub(super) local: Arc<LocalNode>,
     /// The groups, indexed by id.
-    pub(super) groups: Vec<Arc<Group>>,
+    pub(super) groups: Vec<Arc<RaftGroup>>,
     /// The log that all groups share.
     pub(super) wal: Wal,
     port: PortHandle,
@@ -83,7 +83,7 @@ pub(super) struct MemberState {
 }
 
 impl MemberState {
-    pub(super) fn group(&self, group: GroupId) -> &Arc<Group> {
+    pub(super) fn group(&self, group: GroupId) -> &Arc<RaftGroup> {
         let group = self.groups.get(group as usize);
         group.expect("the group id is below group_count()")
     }
@@ -272,7 +272,7 @@ impl Consensus {
     }
 
     /// Returns a group, or `None` on a gateway.
-    pub(super) fn group(&self, group: GroupId) -> Option<&Arc<Group>> {
+    pub(super) fn group(&self, group: GroupId) -> Option<&Arc<RaftGroup>> {
         Some(self.member_state()?.group(group))
     }
 
@@ -806,7 +806,7 @@ async fn start_groups(
     wal: &Wal,
     local: &LocalNode,
     machine: NewMachine<'_>,
-) -> Result<Vec<Arc<Group>>, StartError> {
+) -> Result<Vec<Arc<RaftGroup>>, StartError> {
     let mut groups = Vec::new();
     let started = async {
         let states = Vec::from_iter((0..identity.groups).map(machine));
@@ -814,7 +814,7 @@ async fn start_groups(
         while let Some(files) = repair.next_complete().await? {
             let (generations, peers) = (local.generations.clone(), local.peers.clone());
             let (writes, state) = (local.writes.clone(), states[files.id as usize].clone());
-            let group = Group::start(files, config, wal, writes, generations, peers, state);
+            let group = RaftGroup::start(files, config, wal, writes, generations, peers, state);
             let group = Arc::new(group.await?);
             local.loaded.lock().insert(group.id, Arc::downgrade(&group));
             groups.push(group);
@@ -832,7 +832,7 @@ async fn start_groups(
 }
 
 /// Stops the groups, then closes their log.
-async fn stop_groups(groups: &[Arc<Group>], wal: &Wal) {
+async fn stop_groups(groups: &[Arc<RaftGroup>], wal: &Wal) {
     futures_util::future::join_all(groups.iter().map(|group| group.stop())).await;
     let wal = wal.clone();
     if let Err(e) = edge::spawn_blocking(move || wal.close()).await {

@@ -24,7 +24,7 @@ use tonic::Status;
 
 use super::reports::StatusReports;
 use crate::convert::entry_to_wire;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::peers::Peers;
 use crate::settings::SNAPSHOT_CHUNK_BYTES;
 use crate::storage::blocking::blocking;
@@ -34,7 +34,7 @@ use crate::types::{Content, LogEntry};
 /// The stream of one group to one gateway.
 pub(crate) struct Feed {
     gateway: NodeId,
-    group: Arc<Group>,
+    group: Arc<RaftGroup>,
     peers: Arc<Peers>,
     /// This node's last applied index.
     applied: watch::Receiver<u64>,
@@ -51,7 +51,7 @@ pub(crate) struct Feed {
 impl Feed {
     /// Starts a stream for a gateway that has applied the entries up to `has` (0 for no state).
     pub(crate) async fn begin(
-        group: &Arc<Group>,
+        group: &Arc<RaftGroup>,
         peers: &Arc<Peers>,
         gateway: NodeId,
         has: u64,

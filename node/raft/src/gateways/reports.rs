@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Status;
 
 use crate::api::GroupStatus;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::peers::Peers;
 
 /// The maximum interval between status messages. A gateway that hears nothing switches to another
@@ -21,7 +21,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
 /// The status reports of one group for one gateway.
 pub struct StatusReports {
-    group: Arc<Group>,
+    group: Arc<RaftGroup>,
     peers: Arc<Peers>,
     status: watch::Receiver<GroupStatus>,
     /// The leader and term that were reported last, and when.
@@ -38,7 +38,7 @@ impl std::fmt::Debug for StatusReports {
 
 impl StatusReports {
     pub(crate) async fn begin(
-        group: &Arc<Group>,
+        group: &Arc<RaftGroup>,
         peers: &Arc<Peers>,
         has: u64,
         has_fallback: bool,

@@ -49,7 +49,7 @@ use roomcast_types::limits::VOTER_SILENT_AFTER;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::ChangeError;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::identify::survey::identify_members;
 use crate::local::LocalNode;
 use crate::peers::QUERY_TIMEOUT;
@@ -78,7 +78,7 @@ pub(crate) fn memberships(local: &LocalNode) -> Vec<Membership> {
 /// Makes exactly these members voters in a group that this node leads, if the quorum check passes.
 pub(crate) async fn set_voters(
     local: &LocalNode,
-    group: &Group,
+    group: &RaftGroup,
     voters: BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
     if !is_planted("removal-without-quorum-check") || voters.is_empty() {
@@ -91,7 +91,7 @@ pub(crate) async fn set_voters(
 /// for a voter that fetches events.
 async fn check_change(
     local: &LocalNode,
-    group: &Group,
+    group: &RaftGroup,
     voters: &BTreeSet<NodeId>,
 ) -> Result<(), ChangeError> {
     // One entry for all rounds, because a distant voter never stores a new entry first.
@@ -119,7 +119,7 @@ async fn check_change(
 /// Returns the index of that entry.
 async fn check_quorum(
     local: &LocalNode,
-    group: &Group,
+    group: &RaftGroup,
     voters: &BTreeSet<NodeId>,
 ) -> Result<u64, ChangeError> {
     let mut others = local.other_members();
@@ -154,7 +154,7 @@ async fn check_quorum(
 /// cannot supply them, and may leave. `index` is an entry that was written for this change.
 async fn is_needed_for_events(
     local: &LocalNode,
-    group: &Group,
+    group: &RaftGroup,
     voters: &BTreeSet<NodeId>,
     index: u64,
 ) -> bool {
@@ -180,7 +180,11 @@ async fn is_needed_for_events(
     stored.iter().filter(has_all).count() * 2 < voters.len() && leaving.iter().any(is_running)
 }
 
-fn unsafe_change(group: &Group, voters: &BTreeSet<NodeId>, able: &BTreeSet<NodeId>) -> ChangeError {
+fn unsafe_change(
+    group: &RaftGroup,
+    voters: &BTreeSet<NodeId>,
+    able: &BTreeSet<NodeId>,
+) -> ChangeError {
     let unable = Vec::from_iter(voters.difference(able));
     let reason = match voters.is_empty() {
         true => "the last voter cannot be removed: that would leave no majority".to_owned(),
@@ -196,7 +200,7 @@ fn unsafe_change(group: &Group, voters: &BTreeSet<NodeId>, able: &BTreeSet<NodeI
     }
 }
 
-impl Group {
+impl RaftGroup {
     /// The newest membership in this node's log.
     pub(crate) fn membership(&self) -> Membership {
         let metrics = self.raft.metrics();

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{memberships, readiness, removal, set_voters};
 use crate::api::ChangeError;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::identify::survey::identify_members;
 use crate::local::{LocalNode, log_end};
 use crate::peers::QUERY_TIMEOUT;
@@ -87,7 +87,7 @@ async fn learn_addresses(local: &LocalNode) {
     }
 }
 
-async fn reconcile(local: &LocalNode, group: &Group, led: &mut Option<Leadership>) {
+async fn reconcile(local: &LocalNode, group: &RaftGroup, led: &mut Option<Leadership>) {
     if !group.status().leading {
         if group.id == 0 {
             local.leaving.lock().clear();
@@ -136,7 +136,7 @@ async fn reconcile(local: &LocalNode, group: &Group, led: &mut Option<Leadership
 /// The next step in group 0.
 async fn lead(
     local: &LocalNode,
-    group: &Group,
+    group: &RaftGroup,
     membership: &Membership,
     since: Instant,
 ) -> Result<(), ChangeError> {
@@ -198,7 +198,7 @@ fn moved(local: &LocalNode, membership: &Membership) -> BTreeMap<NodeId, String>
 /// The members as this leader sees them.
 async fn member_views(
     local: &LocalNode,
-    group: &Group,
+    group: &RaftGroup,
     membership: &Membership,
     since: Instant,
 ) -> Vec<MemberView> {
@@ -225,7 +225,7 @@ async fn member_views(
 /// Brings another group to the membership of group 0.
 async fn follow(
     local: &LocalNode,
-    group: &Group,
+    group: &RaftGroup,
     membership: &Membership,
 ) -> Result<(), ChangeError> {
     let first = &local.started()[0];
@@ -265,7 +265,7 @@ async fn follow(
 
 /// Whether this membership is the newest one that group 0 has committed. Following an older one
 /// would undo a change.
-async fn is_current(local: &LocalNode, first: &Group, membership: &Membership) -> bool {
+async fn is_current(local: &LocalNode, first: &RaftGroup, membership: &Membership) -> bool {
     let Some(index) = request_read_index(local, first, membership).await else {
         return false;
     };
@@ -280,7 +280,7 @@ async fn is_current(local: &LocalNode, first: &Group, membership: &Membership) -
 /// for silent members after a majority has responded.
 async fn request_read_index(
     local: &LocalNode,
-    first: &Group,
+    first: &RaftGroup,
     membership: &Membership,
 ) -> Option<u64> {
     let own = LogReport::of(first.status().leading, &log_end(first));

@@ -27,7 +27,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-use crate::peers::{Peers, Receipt};
+use crate::peers::{HeartbeatReceipt, Peers};
 use crate::storage::log_store::LogStore;
 
 /// The heartbeats of one group whose responses can be pending.
@@ -39,8 +39,8 @@ type Response = Result<pb::AppendResponse, Status>;
 
 /// The heartbeats of one leader to one node.
 pub(crate) struct Heartbeats {
-    sender: mpsc::Sender<Receipt>,
-    receipts: mpsc::Receiver<Receipt>,
+    sender: mpsc::Sender<HeartbeatReceipt>,
+    receipts: mpsc::Receiver<HeartbeatReceipt>,
     /// The last response if it was a success, and when its heartbeat was sent.
     confirmed: Option<(Instant, pb::AppendResponse)>,
     /// When a success was last assumed. The receipts of earlier heartbeats must not count again.
@@ -112,8 +112,12 @@ impl Heartbeats {
     }
 
     /// Returns a receipt's response if it is news for the current heartbeat.
-    fn read(&mut self, receipt: Receipt, prev_log_id: Option<pb::LogId>) -> Option<Response> {
-        let Receipt { sent, response, .. } = receipt;
+    fn read(
+        &mut self,
+        receipt: HeartbeatReceipt,
+        prev_log_id: Option<pb::LogId>,
+    ) -> Option<Response> {
+        let HeartbeatReceipt { sent, response, .. } = receipt;
         let success = response.as_ref().ok().filter(|it| is_success(it));
         self.confirmed = success.map(|success| (sent, *success));
         let is_reported = self.assumed_at.is_some_and(|at| sent <= at);
@@ -207,7 +211,7 @@ mod tests {
                 outcome: outcome.into(),
                 ..pb::AppendResponse::default()
             });
-            let receipt = Receipt {
+            let receipt = HeartbeatReceipt {
                 sent,
                 prev_log_id,
                 response,
@@ -249,7 +253,7 @@ mod tests {
         let respond = |_| {
             let (sent, response) = (Instant::now(), Err(Status::unavailable("in doubt")));
             receipts
-                .try_send(Receipt {
+                .try_send(HeartbeatReceipt {
                     sent,
                     prev_log_id: None,
                     response,

@@ -58,7 +58,7 @@ pub use handlers::{
     BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
     UpgradeStream,
 };
-pub(crate) use heartbeats::Receipt;
+pub(crate) use heartbeats::HeartbeatReceipt;
 pub use peers::PeerAddress;
 pub use peers::{Class, Directory};
 pub(crate) use peers::{Peers, connect_lazily, peer_client};

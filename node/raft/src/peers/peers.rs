@@ -30,7 +30,7 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 
 use super::bandwidth::Bandwidth;
 use super::contacts::{Contacts, PeerContact, Waits};
-use super::heartbeats::Call;
+use super::heartbeats::HeartbeatStream;
 use super::liveness::{Liveness, Watched};
 use super::settings::{
     CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_DATA_INTERVAL,
@@ -96,7 +96,7 @@ pub struct Peers {
     /// Notified when the control connection to a node ends.
     lost: Mutex<BTreeMap<NodeId, Arc<Notify>>>,
     /// The heartbeat stream to each member.
-    pub(super) heartbeats: Mutex<BTreeMap<NodeId, Call>>,
+    pub(super) heartbeats: Mutex<BTreeMap<NodeId, HeartbeatStream>>,
     /// The instants of this node's heartbeats.
     pub(crate) cadence: Cadence,
     /// The rate limit for sending snapshots and history.

@@ -87,13 +87,13 @@ pub(crate) enum Step<'a> {
     /// Join this member's cluster under the id that an operator has added.
     Join(&'a pb::IdentifyResponse),
     /// Ask these members of one cluster to admit this node under a new id.
-    Apply(Vec<Member<'a>>),
+    Apply(Vec<RespondingMember<'a>>),
     /// Do not start: this member knows the node's id, and the data of that id is lost.
     Refuse(&'a pb::IdentifyResponse),
 }
 
 /// A node that has a cluster, and the address at which it responded.
-pub(crate) type Member<'a> = (&'a str, &'a pb::IdentifyResponse);
+pub(crate) type RespondingMember<'a> = (&'a str, &'a pb::IdentifyResponse);
 
 /// Decides from the answers of every address that this node knows.
 pub(crate) fn decide<'a>(me: Candidate<'_>, responses: &'a [PeerResponse]) -> Step<'a> {
@@ -152,8 +152,8 @@ pub(crate) fn decide<'a>(me: Candidate<'_>, responses: &'a [PeerResponse]) -> St
 fn members_of_one_cluster<'a>(
     configured: &[PeerAddress],
     responses: &'a [PeerResponse],
-) -> Vec<Member<'a>> {
-    let mut members: Vec<Member<'_>> = responses
+) -> Vec<RespondingMember<'a>> {
+    let mut members: Vec<RespondingMember<'_>> = responses
         .iter()
         .filter_map(|(peer, response)| Some((peer.address.as_str(), response.as_ref().ok()?)))
         .filter(|(_, response)| response.stage() == pb::Stage::Member)
@@ -174,7 +174,7 @@ fn members_of_one_cluster<'a>(
     members
 }
 
-fn join<'a>(me: Candidate<'_>, members: Vec<Member<'a>>) -> Step<'a> {
+fn join<'a>(me: Candidate<'_>, members: Vec<RespondingMember<'a>>) -> Step<'a> {
     let find = |which: &dyn Fn(&pb::IdentifyResponse) -> bool| {
         members
             .iter()

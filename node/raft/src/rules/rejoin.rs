@@ -29,11 +29,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::{Listened, PeerResponse, first_silent, received};
 
 /// The term and index of an entry. Positions compare as Raft compares the ends of logs.
-pub(crate) type Position = Option<(u64, u64)>;
+pub(crate) type TermAndIndex = Option<(u64, u64)>;
 
 /// What this node's disk says.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Disk<'a> {
+pub(crate) struct DiskState<'a> {
     pub(crate) node_id: NodeId,
     pub(crate) cluster_id: &'a str,
     /// One entry per group.
@@ -46,13 +46,13 @@ pub(crate) struct Needs {
     /// The highest term in which it may have voted.
     pub(crate) term: u64,
     /// A log that ends here has every acknowledged entry.
-    pub(crate) last: Position,
+    pub(crate) last: TermAndIndex,
 }
 
 /// The other nodes of this cluster that have reported their logs, by id.
 type Witnesses<'a> = BTreeMap<NodeId, &'a pb::IdentifyResponse>;
 
-fn witnesses<'a>(disk: Disk<'_>, responses: &'a [PeerResponse]) -> Witnesses<'a> {
+fn witnesses<'a>(disk: DiskState<'_>, responses: &'a [PeerResponse]) -> Witnesses<'a> {
     received(responses)
         .filter(|response| {
             response.cluster_id == disk.cluster_id && response.node_id != disk.node_id
@@ -62,16 +62,16 @@ fn witnesses<'a>(disk: Disk<'_>, responses: &'a [PeerResponse]) -> Witnesses<'a>
         .collect()
 }
 
-fn position(id: Option<&pb::LogId>) -> Position {
+fn position(id: Option<&pb::LogId>) -> TermAndIndex {
     id.map(|id| (id.term, id.index))
 }
 
-fn membership_at(log: &pb::LogEnd) -> Position {
+fn membership_at(log: &pb::LogEnd) -> TermAndIndex {
     position(log.membership_log_id.as_ref())
 }
 
 /// The log that has the newest membership of a group.
-fn newest<'a>(group: usize, disk: Disk<'a>, witnesses: &Witnesses<'a>) -> &'a pb::LogEnd {
+fn newest<'a>(group: usize, disk: DiskState<'a>, witnesses: &Witnesses<'a>) -> &'a pb::LogEnd {
     let logs = witnesses.values().map(|response| &response.log_ends[group]);
     logs.fold(&disk.logs[group], |newest, log| {
         match membership_at(log) > membership_at(newest) {
@@ -96,7 +96,7 @@ fn lists(log: &pb::LogEnd, node: NodeId) -> bool {
 
 /// What a node whose disk is in doubt needs of each group. The error completes "waiting for".
 pub(crate) fn needs(
-    disk: Disk<'_>,
+    disk: DiskState<'_>,
     responses: &[PeerResponse],
     called_by: &[NodeId],
     listened: Listened,
@@ -181,7 +181,7 @@ fn is_vouched_for(config: &BTreeSet<NodeId>, witnesses: &Witnesses) -> bool {
 /// The epoch is a hash of the voters' runs. All nodes therefore choose the same one, and another
 /// start from the same copies gets a different one.
 pub(crate) fn new_epoch(
-    disk: Disk<'_>,
+    disk: DiskState<'_>,
     run: u64,
     responses: &[PeerResponse],
     group: usize,
@@ -238,7 +238,7 @@ pub(crate) enum SoleVoter {
 /// A sole voter needs no vote to lead, so no peer could stop it later. It asks first. The wait is
 /// bounded, because a silent address is no evidence against the disk.
 pub(crate) fn sole_voter(
-    disk: Disk<'_>,
+    disk: DiskState<'_>,
     responses: &[PeerResponse],
     called_by: &[NodeId],
     listened: Listened,
@@ -269,7 +269,7 @@ pub(crate) fn sole_voter(
 /// grown. Its log has then forked, and Raft cannot repair that. `leads` says whether the node has
 /// led in this run.
 pub(crate) fn forked_from<'a>(
-    disk: Disk<'_>,
+    disk: DiskState<'_>,
     responses: &'a [PeerResponse],
     leads: bool,
 ) -> Option<&'a pb::IdentifyResponse> {
@@ -288,7 +288,7 @@ pub(crate) fn forked_from<'a>(
 
 /// Whether a leader reports that this node was removed, and no later membership lists the node.
 /// `disk.logs` is empty if the node cannot read its log.
-pub(crate) fn was_removed(disk: Disk<'_>, responses: &[PeerResponse]) -> bool {
+pub(crate) fn was_removed(disk: DiskState<'_>, responses: &[PeerResponse]) -> bool {
     let ours = || received(responses).filter(|response| response.cluster_id == disk.cluster_id);
     let logs = ours().filter_map(|response| response.log_ends.first());
     let listing = logs

@@ -4,7 +4,7 @@ use roomcast_proto::peer as pb;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::local::LocalNode;
 use crate::peers::QUERY_TIMEOUT;
 
@@ -15,7 +15,7 @@ impl LocalNode {
     /// entry counts after its file has been replaced.
     pub(crate) async fn absent(
         &self,
-        group: &Group,
+        group: &RaftGroup,
         query: &pb::AbsenceQuery,
         mut indexes: Vec<u64>,
     ) -> Result<Vec<u64>, Status> {

@@ -26,7 +26,7 @@ use crate::convert::{
     vote_request_from_wire, vote_response_to_wire,
 };
 use crate::gateways::Feed;
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
 use crate::network::heartbeat::{UNANSWERED_MAX, report_disk};
@@ -44,7 +44,7 @@ fn in_doubt() -> Status {
 
 /// No other node can lead beside a sole voter. If one tries, the voter's disk is an old one, and
 /// following would hide that its log has forked. [`crate::identify::other_cluster`] finds that out.
-fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
+fn reject_if_leading_alone(group: &RaftGroup) -> Result<(), Status> {
     match group.raft.is_leader() && group.is_sole_voter() {
         true => Err(Status::unavailable("this node leads as the only voter")),
         false => Ok(()),
@@ -53,7 +53,7 @@ fn reject_if_leading_alone(group: &Group) -> Result<(), Status> {
 
 /// Rejects a request whose vote names this node. openraft would make it the leader without an
 /// election.
-fn reject_own_vote(group: &Group, vote: Option<pb::Vote>) -> Result<(), Status> {
+fn reject_own_vote(group: &RaftGroup, vote: Option<pb::Vote>) -> Result<(), Status> {
     match vote.is_some_and(|vote| vote.node_id == *group.raft.node_id()) {
         true => Err(Status::invalid_argument(
             "the sender's vote names the recipient",
@@ -70,7 +70,7 @@ fn second_leader() -> Status {
 fn admit_append(
     peers: &Peers,
     generations: &Generations,
-    group: &Group,
+    group: &RaftGroup,
     request: pb::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
     peers.check(request.header.as_ref())?;

@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::convert::{check_leader, snapshot_meta_from_wire, vote_from_wire, vote_to_wire};
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::network::promises;
 use crate::storage::space::has_room_for_snapshot;
 use crate::transfer::{Offered, TransferId};
@@ -19,7 +19,7 @@ use crate::types::{LogId, Vote};
 
 /// One call that receives a snapshot.
 pub(super) struct Incoming {
-    group: Arc<Group>,
+    group: Arc<RaftGroup>,
     /// The sender's vote.
     vote: Vote,
     requests: Streaming<pb::SnapshotRequest>,
@@ -40,7 +40,7 @@ impl Incoming {
     /// Accepts an offer.
     pub(super) async fn begin(
         from: NodeId,
-        group: &Arc<Group>,
+        group: &Arc<RaftGroup>,
         offer: pb::SnapshotOffer,
         requests: Streaming<pb::SnapshotRequest>,
     ) -> Result<Self, Status> {

@@ -14,7 +14,7 @@ use crate::progress::{ROUND, WaitReporter};
 use crate::rules::bootstrap::{Candidate, Step, decide};
 use crate::rules::{Listened, PeerResponses};
 use crate::startup::seeds::Seeds;
-use crate::storage::identity::{Identity, Origin, Stage};
+use crate::storage::identity::{ClusterOrigin, Identity, Stage};
 
 /// How long a node that restarts with data waits for a peer's response.
 const RESTART_TIMEOUT: Duration = Duration::from_millis(500);
@@ -93,14 +93,14 @@ async fn find_cluster(
             Step::Bootstrap { tokens } => {
                 let cluster = cluster_id(config);
                 tracing::info!(cluster, "bootstrapping a cluster");
-                let origin = Origin {
+                let origin = ClusterOrigin {
                     created_ms: roomcast_platform::clock::unix_ms(),
                     founder_tokens: tokens,
                 };
                 return Ok(founder().entering(&cluster, origin));
             }
             Step::Enter(member) => {
-                return Ok(founder().entering(&member.cluster_id, Origin::of(member)));
+                return Ok(founder().entering(&member.cluster_id, ClusterOrigin::of(member)));
             }
             Step::Join(member) => return Ok(Identity::added(config.node_id, member)),
             Step::Apply(members) => {

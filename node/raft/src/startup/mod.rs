@@ -19,7 +19,7 @@ use roomcast_types::ids::NodeId;
 use roomcast_wal::Wal;
 
 use crate::api::{Config, StartError};
-use crate::group::Group;
+use crate::group::RaftGroup;
 use crate::safety::generation::Generations;
 use crate::settings::raft_config;
 use crate::startup::seeds::Seeds;
@@ -131,7 +131,7 @@ pub(crate) async fn initialize(
     files: &SmallFiles,
     identity: &Identity,
     wal: &Wal,
-    groups: &[Arc<Group>],
+    groups: &[Arc<RaftGroup>],
 ) -> Result<(), StartError> {
     if identity.initialized {
         return Ok(());

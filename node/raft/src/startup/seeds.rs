@@ -12,7 +12,7 @@ use roomcast_types::ids::NodeId;
 use crate::api::{Config, StartError};
 use crate::identify::other_cluster;
 use crate::peers::{Outside, PeerAddress, Peers, connect_lazily, peer_client, root_cause};
-use crate::rules::bootstrap::Member;
+use crate::rules::bootstrap::RespondingMember;
 use crate::safety::generation;
 use crate::storage::blocking::blocking;
 use crate::storage::identity::{self, Identity};
@@ -69,7 +69,7 @@ impl Seeds {
     pub(crate) async fn apply(
         &self,
         peers: &Peers,
-        members: &[Member<'_>],
+        members: &[RespondingMember<'_>],
     ) -> Result<Identity, String> {
         let mut obstacle = String::new();
         for (address, member) in members {

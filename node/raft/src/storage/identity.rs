@@ -49,19 +49,19 @@ pub(crate) struct Identity {
     pub(crate) token: u64,
     /// How the cluster came to be; zero and empty if version 0.1 created it.
     #[serde(default)]
-    pub(crate) origin: Origin,
+    pub(crate) origin: ClusterOrigin,
 }
 
 /// How a cluster came to be. Every member stores it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Origin {
+pub(crate) struct ClusterOrigin {
     /// When it was bootstrapped or restored, in milliseconds since 1970.
     pub(crate) created_ms: u64,
     /// The tokens of its founders; none if it was restored.
     pub(crate) founder_tokens: Vec<u64>,
 }
 
-impl Origin {
+impl ClusterOrigin {
     /// The origin that a member reports.
     pub(crate) fn of(member: &pb::IdentifyResponse) -> Self {
         let cluster = member.cluster.clone().unwrap_or_default();
@@ -99,7 +99,7 @@ impl Identity {
             initialized: false,
             founders: members.iter().map(founder).collect(),
             token: 0,
-            origin: Origin {
+            origin: ClusterOrigin {
                 created_ms: roomcast_platform::clock::unix_ms(),
                 founder_tokens: Vec::new(),
             },
@@ -108,11 +108,12 @@ impl Identity {
 
     /// Returns the identity of a node that was added to this member's cluster.
     pub(crate) fn added(node_id: NodeId, member: &pb::IdentifyResponse) -> Self {
-        Self::ready(node_id, member.groups, &[]).entering(&member.cluster_id, Origin::of(member))
+        Self::ready(node_id, member.groups, &[])
+            .entering(&member.cluster_id, ClusterOrigin::of(member))
     }
 
     /// Returns this identity as a member of a cluster.
-    pub(crate) fn entering(self, cluster_id: &str, origin: Origin) -> Self {
+    pub(crate) fn entering(self, cluster_id: &str, origin: ClusterOrigin) -> Self {
         Self {
             stage: Stage::Member,
             cluster_id: cluster_id.to_owned(),
@@ -319,7 +320,9 @@ mod tests {
     fn the_log_owner_depends_only_on_the_cluster_and_the_node() {
         let owner = |cluster: &str, node, groups| {
             let ready = Identity::ready(node, groups, &[]);
-            ready.entering(cluster, Origin::default()).log_owner()
+            ready
+                .entering(cluster, ClusterOrigin::default())
+                .log_owner()
         };
         assert_eq!(owner("a", 11, 1), owner("a", 11, 2));
         for (cluster, node) in [("a", 12), ("b", 11), ("a1", 1)] {

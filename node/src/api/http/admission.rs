@@ -17,7 +17,7 @@ use axum::response::Response;
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use roomcast_platform::admission::Admission;
+use roomcast_platform::admission::AdmissionControl;
 use roomcast_platform::memory::{Memory, Pace, Pool, Reservation, download};
 use roomcast_types::limits;
 use tokio::time::timeout;
@@ -82,7 +82,7 @@ pub(super) async fn serve(
     request: Request,
     next: Next,
 ) -> Result<Response, Refusal> {
-    let Admission { batches, turns, .. } = &memory.admission;
+    let AdmissionControl { batches, turns, .. } = &memory.admission;
     let caller = Caller::of(request.extensions());
     let rejects = |start: &[u8]| {
         rule.path == batch::PATH

@@ -10,7 +10,7 @@ use crate::socketio::{Event, Refusal};
 
 /// A JSON array and the attachments that its placeholders refer to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Payload {
+pub(crate) struct EventArguments {
     /// The array. For an event, the first element is the name.
     pub(crate) json: Bytes,
     /// Indexed by placeholder number.
@@ -22,7 +22,7 @@ pub(crate) struct Payload {
 ///
 /// # Errors
 /// `invalid`, with a message that names the invalid part.
-pub(crate) fn payload(event: Option<api::Event>) -> Result<Payload, Refusal> {
+pub(crate) fn payload(event: Option<api::Event>) -> Result<EventArguments, Refusal> {
     let event = event.ok_or_else(|| Refusal::invalid("the event is missing"))?;
     let json = args::with_name(
         &event.name,
@@ -38,7 +38,7 @@ pub(crate) fn payload(event: Option<api::Event>) -> Result<Payload, Refusal> {
         error => Refusal::invalid(format!("the event's args: {error}")),
     })?;
     check_attachments("the event", &json, &event.attachments)?;
-    Ok(Payload {
+    Ok(EventArguments {
         json,
         attachments: event.attachments,
     })
@@ -48,7 +48,11 @@ pub(crate) fn payload(event: Option<api::Event>) -> Result<Payload, Refusal> {
 ///
 /// # Errors
 /// `invalid`, with a message that names the invalid part.
-pub(crate) fn json(what: &str, array: String, attachments: Vec<Bytes>) -> Result<Payload, Refusal> {
+pub(crate) fn json(
+    what: &str,
+    array: String,
+    attachments: Vec<Bytes>,
+) -> Result<EventArguments, Refusal> {
     let array = if is_absent(&array) {
         Bytes::from_static(b"[]")
     } else {
@@ -57,7 +61,7 @@ pub(crate) fn json(what: &str, array: String, attachments: Vec<Bytes>) -> Result
     let json = args::check_array(&array, Limits::SERVER.json_depth_max)
         .map_err(|error| Refusal::invalid(format!("{what}'s args: {error}")))?;
     check_attachments(what, &json, &attachments)?;
-    Ok(Payload { json, attachments })
+    Ok(EventArguments { json, attachments })
 }
 
 /// Converts an event from the Raft log.

@@ -19,7 +19,7 @@ mod report;
 mod target;
 
 pub(crate) use answers::{answers, server_answers};
-pub(crate) use event::{Payload, event_of, handled_event_of, json, payload, text};
+pub(crate) use event::{EventArguments, event_of, handled_event_of, json, payload, text};
 pub(crate) use follow::followed;
 pub(crate) use lists::{member, remote_socket};
 pub(crate) use refusal::{

@@ -10,7 +10,7 @@ use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde_json::value::RawValue;
 
-use crate::socketio::{Class, Refusal, Target, UnloggedClass};
+use crate::socketio::{EventClass, Refusal, Target, UnloggedClass};
 use crate::spelling;
 
 /// Validates a namespace name. An empty name means `/`.
@@ -62,11 +62,11 @@ pub(crate) fn room(room: String) -> Result<String, Refusal> {
 }
 
 /// Converts a delivery class from its protobuf number.
-pub(crate) fn class(number: i32) -> Result<Class, Refusal> {
+pub(crate) fn class(number: i32) -> Result<EventClass, Refusal> {
     match api::Class::try_from(number) {
-        Ok(api::Class::Logged) => Ok(Class::Logged),
-        Ok(api::Class::Volatile) => Ok(Class::Unlogged(UnloggedClass::Volatile)),
-        Ok(api::Class::Transient) => Ok(Class::Unlogged(UnloggedClass::Transient)),
+        Ok(api::Class::Logged) => Ok(EventClass::Logged),
+        Ok(api::Class::Volatile) => Ok(EventClass::Unlogged(UnloggedClass::Volatile)),
+        Ok(api::Class::Transient) => Ok(EventClass::Unlogged(UnloggedClass::Transient)),
         Err(_) => Err(Refusal::invalid("class is unknown")),
     }
 }

@@ -4,7 +4,7 @@ use std::mem::take;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, future};
-use roomcast_platform::admission::Work;
+use roomcast_platform::admission::RunningWork;
 use roomcast_platform::edge;
 use roomcast_proto::api::{
     self, PublishBatchResponse, PublishRequest, PublishResponse,
@@ -15,7 +15,7 @@ use tokio::task::unconstrained;
 
 use super::{Operations, check_names, to_refusal};
 use crate::api::messages;
-use crate::socketio::{Class, Io, OperationError, OperationResult, Refusal};
+use crate::socketio::{EventClass, Io, OperationError, OperationResult, Refusal};
 
 /// The reason why the state machine rejects a publish that passed validation here.
 const INVALID: &str = "the cluster has reached its limit of namespaces";
@@ -46,7 +46,7 @@ impl Operations {
         &self,
         namespace: Option<String>,
         count: usize,
-    ) -> Result<Option<Work>, Refusal> {
+    ) -> Result<Option<RunningWork>, Refusal> {
         let Some(io) = self.io.get() else {
             return Ok(None);
         };
@@ -72,7 +72,7 @@ impl Operations {
     pub(crate) async fn publish_batch(
         &self,
         requests: Vec<Result<PublishRequest, Refusal>>,
-        work: Option<Work>,
+        work: Option<RunningWork>,
         error_of: fn(&Refusal) -> api::Error,
     ) -> Result<PublishBatchResponse, Refusal> {
         if requests.len() > limits::PUBLISH_BATCH_MAX {
@@ -111,7 +111,7 @@ impl Operations {
         let target = messages::target(request.target)?;
         check_names(&io, &target)?;
         let class = messages::class(request.class)?;
-        if class != Class::Logged {
+        if class != EventClass::Logged {
             io.check_writable()?;
         }
         check_key(class, request.key.as_deref())?;
@@ -139,11 +139,11 @@ fn to_response(io: &Io, result: OperationResult) -> Result<PublishResponse, Refu
     }
 }
 
-fn check_key(class: Class, key: Option<&str>) -> Result<(), Refusal> {
+fn check_key(class: EventClass, key: Option<&str>) -> Result<(), Refusal> {
     let Some(key) = key.filter(|key| !key.is_empty()) else {
         return Ok(());
     };
-    if class != Class::Logged {
+    if class != EventClass::Logged {
         return Err(Refusal::invalid("key is allowed only for logged events"));
     }
     let max = limits::KEY_BYTES_MAX;

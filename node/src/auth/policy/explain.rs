@@ -24,13 +24,13 @@ pub(crate) enum Action<'a> {
 
 /// The verdict on an action.
 #[derive(Debug)]
-pub(crate) struct Explanation {
+pub(crate) struct ActionVerdict {
     pub(crate) is_allowed: bool,
     /// One sentence for each rule that concerns the action, in the order of the file.
     pub(crate) reasons: Vec<String>,
 }
 
-impl Explanation {
+impl ActionVerdict {
     fn new(is_allowed: bool, reason: impl Into<String>) -> Self {
         Self {
             is_allowed,
@@ -46,9 +46,9 @@ impl Permissions {
         namespace: &str,
         claims: Option<&Claims>,
         action: Action<'_>,
-    ) -> Result<Explanation, TooMany> {
+    ) -> Result<ActionVerdict, TooMany> {
         let Some(all) = self.rules(namespace) else {
-            return Ok(Explanation::new(
+            return Ok(ActionVerdict::new(
                 false,
                 "the namespace is not in the policy file",
             ));
@@ -62,7 +62,7 @@ impl Permissions {
             Action::Use(wanted, room) => (wanted, room, None),
             Action::Publish(room, event) => match check_event_name(event.name, true) {
                 Ok(()) => (Rights::PUBLISH, room, Some(event)),
-                Err(reserved) => return Ok(Explanation::new(false, reserved)),
+                Err(reserved) => return Ok(ActionVerdict::new(false, reserved)),
             },
         };
         let check = |grants: &Grants| match (grants.rights_in(room), event) {
@@ -100,7 +100,7 @@ impl Permissions {
         if reasons.is_empty() {
             reasons.push("no line matches the room".to_owned());
         }
-        Ok(Explanation {
+        Ok(ActionVerdict {
             is_allowed: check(&grants).is_ok(),
             reasons,
         })
@@ -131,11 +131,11 @@ impl Section {
         namespace: &str,
         claims: Option<&Claims>,
         is_allowed: bool,
-    ) -> Explanation {
+    ) -> ActionVerdict {
         let mut checks = match claims {
             Some(claims) => self.checks(namespace, claims),
             None if is_allowed => Vec::new(),
-            None => return Explanation::new(false, "the namespace allows no guests"),
+            None => return ActionVerdict::new(false, "the namespace allows no guests"),
         };
         checks.retain(|(_, _, problem)| is_allowed || problem.is_some());
         if checks.is_empty() {
@@ -145,21 +145,21 @@ impl Section {
             .into_iter()
             .map(|(line, key, problem)| verdict(line, key, problem))
             .collect();
-        Explanation {
+        ActionVerdict {
             is_allowed,
             reasons,
         }
     }
 
-    fn explain_subscriber(&self, claims: Option<&Claims>) -> Explanation {
+    fn explain_subscriber(&self, claims: Option<&Claims>) -> ActionVerdict {
         let Some(claims) = claims else {
-            return Explanation::new(false, "a durable subscriber needs a token");
+            return ActionVerdict::new(false, "a durable subscriber needs a token");
         };
         let Some(rule) = &self.subscribers else {
-            return Explanation::new(true, format!("the namespace has no `{SUBSCRIBERS}` line"));
+            return ActionVerdict::new(true, format!("the namespace has no `{SUBSCRIBERS}` line"));
         };
         let problem = rule.problem(claims);
-        Explanation::new(problem.is_none(), verdict(rule.line, SUBSCRIBERS, problem))
+        ActionVerdict::new(problem.is_none(), verdict(rule.line, SUBSCRIBERS, problem))
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::message::{Emit, EventError, EventResponse, SocketOperation};
 use crate::api::messages;
 use crate::socketio::{
-    Class, Operation, Refusal, Socket, Target, UnloggedClass, error_ack, replay_request,
+    EventClass, Operation, Refusal, Socket, Target, UnloggedClass, error_ack, replay_request,
 };
 
 /// Runs the operations and waits until they are applied. Returns the acknowledgement as a JSON
@@ -86,8 +86,8 @@ fn emitted(socket: &Socket, emit: Emit) -> Result<Option<Operation>, Refusal> {
         socket.io().check_writable()?;
     }
     let class = match emit.volatile {
-        true => Class::Unlogged(UnloggedClass::Volatile),
-        false => Class::Logged,
+        true => EventClass::Unlogged(UnloggedClass::Volatile),
+        false => EventClass::Logged,
     };
     let broadcast = socket.publish(target).key(emit.key);
     Ok(broadcast.emit_as(class, event.json, event.attachments)?)

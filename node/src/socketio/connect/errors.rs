@@ -93,10 +93,10 @@ impl Rejection {
     /// Records the rejection in the list of denials.
     pub(crate) fn note(&self, namespace: &str, identity: Option<String>) {
         let code = self.data.as_ref().and_then(|data| data["code"].as_str());
-        let caller = denials::Caller {
+        let caller = denials::DeniedCaller {
             namespace: Some(namespace.to_owned()),
             identity,
-            ..denials::Caller::default()
+            ..denials::DeniedCaller::default()
         };
         let code = code.unwrap_or("rejected");
         denials::record(DenialKind::Connect, caller, code, &self.message);

@@ -13,7 +13,7 @@ use roomcast_types::limits;
 
 /// The connections of a node, in total and by customer.
 #[derive(Debug)]
-pub(crate) struct Capacity {
+pub(crate) struct ConnectionCapacity {
     sessions_max: usize,
     /// The pool `connections`, which can fill before `sessions_max` is reached.
     memory: Arc<Pool>,
@@ -24,11 +24,11 @@ pub(crate) struct Capacity {
 /// Counts one connection until it is dropped.
 #[derive(Debug)]
 pub(crate) struct CountedConnection {
-    capacity: Arc<Capacity>,
+    capacity: Arc<ConnectionCapacity>,
     customers: Mutex<Vec<Permit<Customer>>>,
 }
 
-impl Capacity {
+impl ConnectionCapacity {
     pub(crate) fn new(sessions_max: usize, memory: &Arc<Pool>) -> Arc<Self> {
         Arc::new(Self {
             sessions_max,
@@ -95,7 +95,7 @@ mod tests {
     fn a_customer_leaves_a_fifth_of_the_connections_or_of_their_memory() {
         for (sessions_max, bytes) in [(100, 1 << 30), (100_000, 1016)] {
             let pool = Pool::new(&table::CONNECTIONS, bytes);
-            let capacity = Capacity::new(sessions_max, &pool);
+            let capacity = ConnectionCapacity::new(sessions_max, &pool);
             let connect = |customer: Customer| {
                 let (connection, memory) = (capacity.open(), pool.charge("any", 10));
                 // Two namespaces of a customer share the connection.
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn pending_connects_count_towards_the_share() {
-        let capacity = Capacity::new(100, &Pool::new(&table::CONNECTIONS, 1 << 30));
+        let capacity = ConnectionCapacity::new(100, &Pool::new(&table::CONNECTIONS, 1 << 30));
         let open = Vec::from_iter((0..90).map(|_| capacity.open()));
         let pending = Vec::from_iter(open.iter().map(|it| it.reserve(Customer::new(1))));
         assert_eq!(pending.iter().flatten().count(), 40);

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use roomcast_cluster::{Application, Cluster, Disconnection, connect_response};
-use roomcast_engine::account::Part;
+use roomcast_engine::account::UploadPart;
 use roomcast_engine::moving::{Adopted, Departed};
 use roomcast_engine::{
     Acceptor, CloseReason, Denied, Handler, Handshake, Message, Refused, SessionHandle,
@@ -27,9 +27,9 @@ use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-use super::capacity::{Capacity, CountedConnection};
+use super::capacity::{ConnectionCapacity, CountedConnection};
 use super::cursor::AckAllowance;
-use super::slot::{Incoming, Slot, Slots};
+use super::slot::{HandlerInput, Slot, Slots};
 use super::unfinished::UnfinishedSockets;
 use super::wrong_parser;
 use crate::auth::namespace_query;
@@ -62,7 +62,7 @@ pub struct Clients {
     connects: Option<Rate>,
     /// Prioritizes resumes when many clients connect at once.
     connect_queue: Arc<ConnectQueue>,
-    capacity: Arc<Capacity>,
+    capacity: Arc<ConnectionCapacity>,
     unfinished: UnfinishedSockets,
 }
 
@@ -83,7 +83,7 @@ impl Clients {
         sessions_max: usize,
     ) -> Arc<Self> {
         let clients = Arc::new(Self {
-            capacity: Capacity::new(sessions_max, &cluster.memory().connections),
+            capacity: ConnectionCapacity::new(sessions_max, &cluster.memory().connections),
             cluster,
             namespaces,
             event_bytes_max,
@@ -188,7 +188,7 @@ impl Acceptor for Door {
             .clients
             .get()
             .expect("`admit` accepts no client before `unlock`");
-        let mut client = Client::new(clients, handshake, session);
+        let mut client = ClientConnection::new(clients, handshake, session);
         if client.session.sid().is_eio3()
             && let Err(reason) = client.connect_implicitly()
         {
@@ -202,7 +202,7 @@ impl Acceptor for Door {
     }
 }
 
-pub(crate) struct Client {
+pub(crate) struct ClientConnection {
     pub(crate) clients: Arc<Clients>,
     pub(crate) session: SessionHandle,
     pub(crate) handshake: Arc<Handshake>,
@@ -221,7 +221,7 @@ pub(crate) struct Client {
 }
 
 #[async_trait]
-impl Handler for Client {
+impl Handler for ClientConnection {
     async fn on_message(&mut self, message: Message) -> Result<(), CloseReason> {
         let message_bytes = message.len();
         let was_pending = self.decoder.is_pending();
@@ -248,12 +248,12 @@ impl Handler for Client {
             };
             self.session
                 .account()
-                .receive(Part::Packet, bytes, expected)
+                .receive(UploadPart::Packet, bytes, expected)
                 .await;
             return Ok(());
         }
         if was_pending {
-            self.session.account().complete(Part::Packet);
+            self.session.account().complete(UploadPart::Packet);
         }
         let handled = match assembled {
             Ok(None) => Ok(()),
@@ -275,7 +275,7 @@ impl Handler for Client {
             }
         };
         if was_pending {
-            self.session.account().release(Part::Packet);
+            self.session.account().release(UploadPart::Packet);
         }
         handled?;
         // A message that waited before it was handled would be lost if the transport closed.
@@ -321,7 +321,7 @@ impl Handler for Client {
     }
 }
 
-impl Client {
+impl ClientConnection {
     pub(crate) fn new(
         clients: &Arc<Clients>,
         handshake: Handshake,
@@ -378,7 +378,7 @@ impl Client {
                 };
                 self.acks
                     .examine(&event, id.is_some(), || self.session.pushed_count());
-                let event = Incoming::Event {
+                let event = HandlerInput::Event {
                     event,
                     ack: id,
                     is_numeric,
@@ -419,7 +419,7 @@ impl Client {
         let Some(Socket { local, .. }) = slot.socket() else {
             // A socket that is moving here may have a channel.
             return slot
-                .dispatch(Incoming::ChannelAck { id, ack }, self.session.account())
+                .dispatch(HandlerInput::ChannelAck { id, ack }, self.session.account())
                 .await;
         };
         if let Some(request) = local.take_ack_request(id) {
@@ -427,7 +427,7 @@ impl Client {
             let ack = roomcast_cluster::AckArguments { data, attachments };
             self.clients.cluster.route_ack(request, local.id, ack);
         } else if local.channel().is_some() {
-            slot.dispatch(Incoming::ChannelAck { id, ack }, self.session.account())
+            slot.dispatch(HandlerInput::ChannelAck { id, ack }, self.session.account())
                 .await;
         }
     }

@@ -12,12 +12,12 @@ use roomcast_engine::{CloseReason, Frames};
 use roomcast_platform::edge;
 use tokio::time::timeout;
 
-use super::client::{Client, MAIN};
+use super::client::{ClientConnection, MAIN};
 
 /// The first and the longest interval for checking whether a backend has come to serve [`MAIN`].
 const CHECK_INTERVALS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(16));
 
-impl Client {
+impl ClientConnection {
     /// Connects a new Socket.IO 2 client to the main namespace, or only acknowledges that.
     pub(crate) fn connect_implicitly(&mut self) -> Result<(), CloseReason> {
         self.defer_main_if_unserved();

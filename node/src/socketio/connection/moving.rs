@@ -28,7 +28,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::client::{Client, Clients};
+use super::client::{ClientConnection, Clients};
 use super::slot::Slot;
 use crate::auth::jwt::{Claims, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
@@ -38,7 +38,7 @@ use crate::socketio::handler::ServedBy;
 use crate::socketio::socket::Socket;
 use crate::socketio::socket::extensions::ConnectionState;
 
-impl Client {
+impl ClientConnection {
     /// Waits until no socket has work in progress, then freezes all sockets and serializes them.
     pub(crate) async fn leave(&mut self) -> Option<Departed> {
         while !self.is_quiescent() {
@@ -130,7 +130,7 @@ impl Clients {
     pub(crate) fn adopt(self: &Arc<Self>, state: Bytes, session: SessionHandle) -> Option<Adopted> {
         let moved = MovedClient::decode(state).ok()?;
         session.set_client(ClientKind::numbered(moved.kind));
-        let mut client = Client::new(self, handshake_from_wire(&moved)?, session);
+        let mut client = ClientConnection::new(self, handshake_from_wire(&moved)?, session);
         if moved.parser != client.decoder.parser().name() {
             return None;
         }

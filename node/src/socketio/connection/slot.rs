@@ -34,7 +34,7 @@ const KICKED: &str = "server namespace disconnect";
 
 /// An event or a disconnect that waits for the socket's handler.
 #[derive(Debug, Clone)]
-pub(crate) enum Incoming {
+pub(crate) enum HandlerInput {
     Event {
         event: Event,
         ack: Option<u64>,
@@ -50,7 +50,7 @@ pub(crate) enum Incoming {
     },
 }
 
-impl Incoming {
+impl HandlerInput {
     /// Returns the memory that it holds while it is queued.
     fn bytes(&self) -> usize {
         match self {
@@ -85,7 +85,7 @@ impl fmt::Debug for Slot {
 }
 
 /// A queued item, with the memory that it holds until its handler returns.
-type Queued = (Incoming, Option<Reservation>);
+type Queued = (HandlerInput, Option<Reservation>);
 
 /// Returns the memory of an event.
 fn cost(bytes: usize) -> usize {
@@ -139,7 +139,7 @@ impl Inner {
     fn pop(&mut self) -> Option<Queued> {
         let next = self.queue.pop_front()?;
         self.queued_bytes -= next.0.bytes();
-        if let Incoming::Disconnected { .. } = next.0 {
+        if let HandlerInput::Disconnected { .. } = next.0 {
             self.unfinished.finish_events();
         }
         Some(next)
@@ -233,7 +233,7 @@ impl Slot {
 
     /// Handles or queues an event. Waits while the queue or the user's share of operations is full,
     /// which stops reading from the client.
-    pub(crate) async fn dispatch(self: &Arc<Self>, incoming: Incoming, account: &Account) {
+    pub(crate) async fn dispatch(self: &Arc<Self>, incoming: HandlerInput, account: &Account) {
         let bytes = incoming.bytes();
         let socket = loop {
             let space = self.space.notified();
@@ -298,7 +298,7 @@ impl Slot {
         inner.ended = Some(how);
         inner
             .queue
-            .push_back((Incoming::Disconnected { reason }, None));
+            .push_back((HandlerInput::Disconnected { reason }, None));
         self.space.notify_one();
         if let (false, Some(socket)) = (inner.busy, inner.socket.clone()) {
             inner.busy = true;
@@ -371,7 +371,7 @@ impl Socket {
 
     /// Returns copies of the next queued packets, up to the first one that the slot handles itself.
     /// Only the running handler may call this and [`Self::skip_queued`].
-    pub(crate) fn peek_queued(&self) -> Vec<Incoming> {
+    pub(crate) fn peek_queued(&self) -> Vec<HandlerInput> {
         let Some(slot) = self.slot.upgrade() else {
             return Vec::new();
         };
@@ -380,7 +380,7 @@ impl Socket {
         let next = next.map(|(incoming, _)| incoming).take_while(|incoming| {
             bytes += incoming.bytes();
             let is_renewal =
-                matches!(incoming, Incoming::Event { event, .. } if self.is_renewed_by(event));
+                matches!(incoming, HandlerInput::Event { event, .. } if self.is_renewed_by(event));
             bytes <= limits::CHANNEL_BATCH_BYTES_MAX && !is_renewal
         });
         next.cloned().collect()
@@ -435,9 +435,9 @@ fn stop(socket: &Socket, how: &Disconnection) {
     }
 }
 
-async fn handle(handler: &SharedCallbacks, socket: &Socket, incoming: Incoming) {
+async fn handle(handler: &SharedCallbacks, socket: &Socket, incoming: HandlerInput) {
     match incoming {
-        Incoming::Event {
+        HandlerInput::Event {
             event,
             ack,
             is_numeric,
@@ -454,8 +454,8 @@ async fn handle(handler: &SharedCallbacks, socket: &Socket, incoming: Incoming) 
                 panicked("event", event_context::scope(context, handling)).await;
             }
         }
-        Incoming::ChannelAck { id, ack } => handler.on_channel_ack(socket, id, ack).await,
-        Incoming::Disconnected { reason } => {
+        HandlerInput::ChannelAck { id, ack } => handler.on_channel_ack(socket, id, ack).await,
+        HandlerInput::Disconnected { reason } => {
             panicked("disconnect", handler.on_disconnect(socket, reason)).await;
         }
     }

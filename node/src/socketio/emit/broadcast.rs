@@ -14,7 +14,7 @@ use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use serde::Serialize;
 
-use super::target::{Origin, Rooms, Target};
+use super::target::{OperationOrigin, Rooms, Target};
 use crate::socketio::Answers;
 use crate::socketio::arguments;
 use crate::socketio::handler::Event;
@@ -22,7 +22,7 @@ use crate::socketio::operation::{Operation, OperationError};
 
 /// The delivery class of an event, chosen by its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Class {
+pub(crate) enum EventClass {
     /// Delivered in log order, and replayed to sessions that recover.
     Logged,
     /// Not written to the log.
@@ -49,7 +49,7 @@ pub(crate) enum Class {
 #[must_use = "nothing is sent until `emit`"]
 #[derive(Debug, Clone)]
 pub struct Broadcast {
-    pub(crate) origin: Origin,
+    pub(crate) origin: OperationOrigin,
     pub(crate) target: Target,
     key: Option<String>,
     timeout: Duration,
@@ -57,7 +57,7 @@ pub struct Broadcast {
 }
 
 impl Broadcast {
-    pub(crate) fn new(origin: Origin, target: Target) -> Self {
+    pub(crate) fn new(origin: OperationOrigin, target: Target) -> Self {
         Self {
             origin,
             target,
@@ -162,13 +162,13 @@ impl Broadcast {
     /// As for [`Unlogged::emit`]. The errors of a logged event are reported by its operation.
     pub(crate) fn emit_as(
         self,
-        class: Class,
+        class: EventClass,
         event: Bytes,
         attachments: Vec<Bytes>,
     ) -> Result<Option<Operation>, OperationError> {
         match class {
-            Class::Logged => Ok(Some(self.emit_raw(event, attachments))),
-            Class::Unlogged(class) => {
+            EventClass::Logged => Ok(Some(self.emit_raw(event, attachments))),
+            EventClass::Unlogged(class) => {
                 self.unlogged(class).emit_raw(event, attachments)?;
                 Ok(None)
             }
@@ -228,7 +228,7 @@ impl Broadcast {
     }
 
     fn publish(self, event: Bytes, attachments: Vec<Bytes>, request: Option<u64>) -> Operation {
-        let Origin {
+        let OperationOrigin {
             group,
             namespace,
             socket,
@@ -355,7 +355,7 @@ impl Unlogged {
             source,
             ..
         } = self.broadcast;
-        let Origin {
+        let OperationOrigin {
             cluster,
             group,
             namespace,

@@ -70,7 +70,7 @@ numbers! { i32 u32 i64 u64 }
 
 /// The origin of an operation: a socket on this node, or the server itself.
 #[derive(Debug, Clone)]
-pub(crate) struct Origin {
+pub(crate) struct OperationOrigin {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) group: Arc<Group>,
     pub(crate) namespace: Arc<str>,

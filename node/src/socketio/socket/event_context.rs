@@ -68,7 +68,7 @@ pub(crate) fn run_with<T>(context: Option<EventContext>, then: impl FnOnce() -> 
     }
 }
 
-impl From<&EventContext> for denials::Caller {
+impl From<&EventContext> for denials::DeniedCaller {
     fn from(context: &EventContext) -> Self {
         let EventContext { socket, name, .. } = context;
         let name = std::str::from_utf8(&name[..usize::from(context.name_bytes)]);

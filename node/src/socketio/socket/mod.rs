@@ -35,7 +35,7 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::slot::Slot;
 use super::emit::broadcast::{Broadcast, Unlogged};
-use super::emit::target::{Origin, Rooms, Target};
+use super::emit::target::{OperationOrigin, Rooms, Target};
 use super::handler::Event;
 use super::io::{Io, set_data};
 use super::operation::{Operation, OperationError};
@@ -372,8 +372,8 @@ impl Socket {
         }
     }
 
-    fn origin(&self) -> Origin {
-        Origin {
+    fn origin(&self) -> OperationOrigin {
+        OperationOrigin {
             cluster: Arc::clone(&self.cluster),
             group: Arc::clone(&self.group),
             namespace: Arc::clone(&self.local.namespace),

@@ -17,12 +17,12 @@ use tokio::time::Instant;
 pub(super) struct GroupCommit {
     /// How many batches in a row have overlapped with other operations.
     busy_rounds: u32,
-    window: Option<Window>,
+    window: Option<CollectionPeriod>,
 }
 
 /// The time after a commit in which operations are collected.
 #[derive(Debug, Clone, Copy)]
-struct Window {
+struct CollectionPeriod {
     until: Instant,
     /// The operations that were in flight or waiting at the commit. With as many in the queue,
     /// callers that wait for their acknowledgements have nothing more to send.
@@ -38,7 +38,7 @@ impl GroupCommit {
             true => self.busy_rounds.saturating_add(1),
             false => 0,
         };
-        self.window = (self.busy_rounds >= GROUP_COMMIT_ROUNDS_MIN).then(|| Window {
+        self.window = (self.busy_rounds >= GROUP_COMMIT_ROUNDS_MIN).then(|| CollectionPeriod {
             until: now + GROUP_COMMIT_DELAY,
             expected: committed + waiting,
         });

@@ -40,7 +40,7 @@ const COST_MIN: usize = limits::BATCH_BYTES_MAX / limits::BATCH_OPS_MAX;
 
 /// How large the next batch may be.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Budget {
+pub(super) enum BatchBudget {
     /// The first operation may have any size.
     Any(usize),
     /// Larger operations wait for a grant. So do most publishes while the queue has more bytes.
@@ -159,8 +159,8 @@ impl Queue {
     }
 
     /// Removes the operations of the next batch, and returns them in the order of their arrival.
-    pub(super) fn take(&mut self, budget: Budget) -> Vec<Submission> {
-        let (Budget::Any(bytes_max) | Budget::Small(bytes_max)) = budget;
+    pub(super) fn take(&mut self, budget: BatchBudget) -> Vec<Submission> {
+        let (BatchBudget::Any(bytes_max) | BatchBudget::Small(bytes_max)) = budget;
         let mut taken: Vec<Waiting> = Vec::new();
         let (mut batch, mut skipped) = (Totals::default(), Vec::new());
         // The next turn of a lane that has no rival.
@@ -174,7 +174,7 @@ impl Queue {
             let is_heavy =
                 next.is_publish() && self.totals.bytes > bytes_max && lane.bytes > bytes_max / 64;
             let needs_grant = next.bytes > bytes_max || is_heavy && larger.bytes > bytes_max / 8;
-            if is_early || needs_grant && matches!(budget, Budget::Small(_)) {
+            if is_early || needs_grant && matches!(budget, BatchBudget::Small(_)) {
                 skipped.push((turn, name));
                 continue;
             }
@@ -300,7 +300,7 @@ mod tests {
             });
             queue.sweep(now + OTHER_WAIT_MAX, true);
         }
-        let batch = queue.take(Budget::Any(usize::MAX));
+        let batch = queue.take(BatchBudget::Any(usize::MAX));
         assert!(batch.len() == 2 && batch.iter().all(|it| it.is_ordered));
     }
 
@@ -312,7 +312,7 @@ mod tests {
                 let kind = Kind::Away(Default::default());
                 queue.push(Submission::new(lane.into(), kind));
             }
-            let batch = queue.take(Budget::Any(usize::MAX));
+            let batch = queue.take(BatchBudget::Any(usize::MAX));
             assert_eq!(&*batch[place].namespace, ADMIN);
         }
     }

@@ -113,7 +113,7 @@ type Outcomes = Arc<Mutex<Vec<(String, OperationResult)>>>;
 
 struct Rig {
     post: Arc<Post>,
-    pending: Arc<Pending>,
+    pending: Arc<PendingBatches>,
     lease: Arc<Lease>,
     submissions: mpsc::Sender<Submission>,
     outcomes: Outcomes,
@@ -123,7 +123,10 @@ struct Rig {
 impl Rig {
     fn start() -> Self {
         let (submissions, submitted) = mpsc::channel(8192);
-        let (post, pending) = (Arc::new(Post::default()), Arc::new(Pending::default()));
+        let (post, pending) = (
+            Arc::new(Post::default()),
+            Arc::new(PendingBatches::default()),
+        );
         let lease = Arc::new(Lease::new());
         let proposer = Proposer::new(
             1,

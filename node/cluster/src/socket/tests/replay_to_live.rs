@@ -10,7 +10,7 @@ use roomcast_types::ids::Position;
 
 use super::channels::{bind, packet};
 use crate::socket::local::LocalSocket;
-use crate::socket::quota::Quota;
+use crate::socket::quota::FrameQuota;
 use crate::socket::replay::{Advanced, Interrupted};
 use crate::testing::{Begun, Reader, identity, session, text};
 
@@ -216,7 +216,7 @@ impl Model {
                 Err(interrupted) => full(interrupted),
             },
             Stage::HoldLive(page) => {
-                let quota = Quota::new(self.bounds.events_held, usize::MAX);
+                let quota = FrameQuota::new(self.bounds.events_held, usize::MAX);
                 self.socket.hold_live_within(quota);
                 Stage::Play(page)
             }

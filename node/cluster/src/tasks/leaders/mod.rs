@@ -41,7 +41,7 @@ use tokio::time::{Instant, timeout};
 
 use self::backoff::LeadershipBackoff;
 use self::rule::{LeaderView, Transfer};
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 
 /// How often a node checks the distribution of leaders.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -105,7 +105,7 @@ impl LeaderBalancer {
     }
 
     /// Whether this node currently declines to lead any group.
-    pub(crate) fn declines(&self, local: &LocalNode) -> bool {
+    pub(crate) fn declines(&self, local: &LocalGroups) -> bool {
         let is_backing_off = self
             .backoff
             .lock()
@@ -137,7 +137,7 @@ impl LeaderBalancer {
     }
 
     /// This node's view of the leaders and eligible nodes, and whether any voter is absent.
-    fn view(&self, local: &LocalNode) -> (LeaderView, bool) {
+    fn view(&self, local: &LocalGroups) -> (LeaderView, bool) {
         let consensus = &local.consensus;
         let groups = local.groups.iter().map(|group| group.id);
         let voters = groups.clone().map(|group| consensus.voters(group));
@@ -163,7 +163,7 @@ impl LeaderBalancer {
     /// Transfers leadership of a group, and waits up to a deadline until another node leads it.
     async fn transfer_group(
         &self,
-        local: &LocalNode,
+        local: &LocalGroups,
         transfer: Transfer,
         reason: &'static str,
     ) -> Result<(), ProposeError> {
@@ -181,7 +181,7 @@ impl LeaderBalancer {
 
     /// Transfers every group that this node leads. Prefers nodes that accept leadership. If this
     /// node is shutting down or unreachable, falls back to any node that responds.
-    async fn transfer_all(&self, local: &LocalNode, reason: &'static str) {
+    async fn transfer_all(&self, local: &LocalGroups, reason: &'static str) {
         let own = local.consensus.node_id();
         let (mut view, _) = self.view(local);
         view.eligible.remove(&own);
@@ -222,7 +222,7 @@ impl LeaderBalancer {
     /// undo the transfer immediately.
     pub(crate) async fn transfer_manually(
         &self,
-        local: &LocalNode,
+        local: &LocalGroups,
         group: GroupId,
         to: NodeId,
     ) -> Result<(), ProposeError> {
@@ -237,14 +237,14 @@ impl LeaderBalancer {
     }
 
     /// Transfers all groups at shutdown, and declines leadership from then on.
-    pub(crate) async fn leave(&self, local: &LocalNode) {
+    pub(crate) async fn leave(&self, local: &LocalGroups) {
         self.is_leaving.store(true, Relaxed);
         self.transfer_all(local, "end").await;
     }
 
     /// Whether this node should give up a group because its followers respond to it but cannot
     /// connect to it to renew their leases. `led` is how long this node has been a leader.
-    fn is_unreachable(&self, local: &LocalNode, group: GroupId, led: Duration) -> bool {
+    fn is_unreachable(&self, local: &LocalGroups, group: GroupId, led: Duration) -> bool {
         let voters = local.consensus.voters(group).len();
         let answering = local.consensus.successors(group);
         let others = self.others.lock();
@@ -257,7 +257,7 @@ impl LeaderBalancer {
     }
 
     /// Starts a backoff if this node lost a group that it had not transferred.
-    fn note_lost(&self, local: &LocalNode, led: &mut BTreeSet<GroupId>) {
+    fn note_lost(&self, local: &LocalGroups, led: &mut BTreeSet<GroupId>) {
         for group in local.groups.iter().map(|group| group.id) {
             let status = local.consensus.status(group);
             if status.leading {
@@ -275,7 +275,7 @@ impl LeaderBalancer {
 }
 
 /// Runs until the node stops.
-pub(crate) async fn run(local: Arc<LocalNode>, leaders: Arc<LeaderBalancer>) {
+pub(crate) async fn run(local: Arc<LocalGroups>, leaders: Arc<LeaderBalancer>) {
     let consensus = &local.consensus;
     let own = consensus.node_id();
     let mut seen = (LeaderView::default(), Instant::now());

@@ -11,7 +11,7 @@ use roomcast_platform::files::{SmallFiles, read_json};
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::replica::setting_changes::Change;
+use crate::replica::setting_changes::SettingChange;
 
 const FILE_NAME: &str = "settings.json";
 
@@ -47,7 +47,7 @@ pub(super) struct InForce {
 }
 
 impl InForce {
-    pub(super) fn new(value: String, change: Option<Change>) -> Self {
+    pub(super) fn new(value: String, change: Option<SettingChange>) -> Self {
         Self {
             value,
             node: change.and_then(|change| change.node),

@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::group::Group;
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::settings::{SETTINGS, Setting};
 
 /// How often a deferred setting checks whether the feature level has risen.
@@ -75,7 +75,7 @@ pub(crate) struct SettingsTracker {
 }
 
 /// Proposes every setting, regardless of the values in effect.
-pub(crate) async fn propose_all(local: &LocalNode, settings: &Settings) {
+pub(crate) async fn propose_all(local: &LocalGroups, settings: &Settings) {
     let mut keys: Vec<_> = SETTINGS.iter().collect();
     // An absent value changes nothing, so its proposal would never end.
     keys.retain(|key| key.flag != "retention-grace" || settings.retention_grace_ms.is_some());
@@ -140,7 +140,7 @@ impl SettingsTracker {
     }
 
     /// Proposes local changes and tracks cluster-wide changes until the node stops.
-    pub(crate) async fn run(self: Arc<Self>, local: Arc<LocalNode>) {
+    pub(crate) async fn run(self: Arc<Self>, local: Arc<LocalGroups>) {
         let first = &local.groups[0];
         let mut changes = first.setting_changes().subscribe();
         propose::wait_for_lease(first).await;
@@ -175,7 +175,7 @@ impl SettingsTracker {
 
     /// Treats the initial configuration of a joining node as already proposed. The cluster has its
     /// settings, and a node whose disk was replaced may have an outdated configuration file.
-    async fn join(&self, local: &LocalNode) {
+    async fn join(&self, local: &LocalGroups) {
         self.update(local, |content| {
             if content.in_force.is_empty() {
                 content.proposed = None;
@@ -185,7 +185,7 @@ impl SettingsTracker {
     }
 
     /// Returns the settings that must be proposed later, at a higher feature level.
-    async fn propose(&self, local: &LocalNode) -> Vec<&'static str> {
+    async fn propose(&self, local: &LocalGroups) -> Vec<&'static str> {
         let own = self.own.borrow().clone();
         let mut proposed = self.memory.lock().content.proposed.clone();
         let changed = proposed.as_ref().map(|proposed| own.changed(proposed));
@@ -218,7 +218,7 @@ impl SettingsTracker {
     }
 
     /// Records the settings in effect, and logs those that changed.
-    async fn refresh(&self, local: &LocalNode) {
+    async fn refresh(&self, local: &LocalGroups) {
         self.update(local, |content| {
             for (key, now) in applied(&local.groups[0]) {
                 remember(content, key.flag, now);
@@ -239,7 +239,7 @@ impl SettingsTracker {
 
     /// Warns once about each key whose configured value differs from the value in effect, because
     /// the configuration would mislead its reader.
-    fn warn(&self, local: &LocalNode) {
+    fn warn(&self, local: &LocalGroups) {
         let all = self.in_force(local);
         let other = all.iter().filter(|setting| setting.here.is_some());
         let mut differing = self.differing.lock();
@@ -262,7 +262,7 @@ impl SettingsTracker {
     }
 
     /// The settings in effect, in the order of their keys.
-    pub(crate) fn in_force(&self, local: &LocalNode) -> Vec<SettingInForce> {
+    pub(crate) fn in_force(&self, local: &LocalGroups) -> Vec<SettingInForce> {
         let known = self.memory.lock().content.in_force.clone();
         let own = self.own.borrow().clone();
         let applied = applied(&local.groups[0]).into_iter();
@@ -272,7 +272,7 @@ impl SettingsTracker {
     }
 
     /// Modifies the record, and stores it if it changed.
-    async fn update(&self, local: &LocalNode, change: impl FnOnce(&mut Content)) {
+    async fn update(&self, local: &LocalGroups, change: impl FnOnce(&mut Content)) {
         let is_other = {
             let mut memory = self.memory.lock();
             let before = memory.content.clone();
@@ -298,7 +298,7 @@ impl SettingsTracker {
 
 /// Whether a key shortens the retention before an upgrade has enabled grace periods. The change
 /// could not be undone yet, so it waits, unless this node is configured to have no grace periods.
-fn awaits_grace(local: &LocalNode, key: &Setting, own: &Settings) -> bool {
+fn awaits_grace(local: &LocalGroups, key: &Setting, own: &Settings) -> bool {
     let mut change = Settings::default();
     key.copy(&mut change, own);
     let would_lose = |group: &Arc<Group>| {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use roomcast_proto::command::{Configure, Settings, command::Body};
 
 use crate::group::Group;
-use crate::local::LocalNode;
+use crate::local::LocalGroups;
 use crate::propose::encode;
 use crate::settings::Setting;
 
@@ -22,7 +22,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 
 /// Proposes `keys` of `own` until every group has them, or has the values that another node set
 /// meanwhile.
-pub(super) async fn propose(local: &LocalNode, own: &Settings, keys: &[&'static Setting]) {
+pub(super) async fn propose(local: &LocalGroups, own: &Settings, keys: &[&'static Setting]) {
     let (first, others) = local
         .groups
         .split_first()
@@ -57,7 +57,7 @@ pub(super) async fn propose(local: &LocalNode, own: &Settings, keys: &[&'static 
 
 /// Whether every group can have a key's value of `own` at its feature level. Otherwise a proposal
 /// would never end, and would hold up all other changes.
-pub(super) fn is_supported(local: &LocalNode, key: &Setting, own: &Settings) -> bool {
+pub(super) fn is_supported(local: &LocalGroups, key: &Setting, own: &Settings) -> bool {
     local.groups.iter().all(|group| {
         group.feature_level() >= key.feature_level() || key.text(&in_force(group)) == key.text(own)
     })
@@ -65,7 +65,7 @@ pub(super) fn is_supported(local: &LocalNode, key: &Setting, own: &Settings) -> 
 
 /// Whether every group already has these settings of `own`, for example from bootstrap.
 pub(super) async fn is_in_force(
-    local: &LocalNode,
+    local: &LocalGroups,
     own: &Settings,
     keys: &[&'static Setting],
 ) -> bool {

@@ -34,12 +34,12 @@ pub(super) enum Item {
 
 /// The stream to one peer. It ends when all handles are dropped.
 #[derive(Debug, Clone)]
-pub(crate) struct Call {
+pub(crate) struct HeartbeatStream {
     items: mpsc::Sender<Item>,
     is_open: Arc<AtomicBool>,
 }
 
-impl Call {
+impl HeartbeatStream {
     pub(super) fn open(
         mut client: PeerClient<Channel>,
         header: pb::Header,

@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
-pub(super) use self::call::Call;
+pub(super) use self::call::HeartbeatStream;
 use self::call::Item;
 pub(super) use self::serve::serve;
 use super::{Class, Peers};
@@ -38,7 +38,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What became of one heartbeat.
 #[derive(Debug)]
-pub(crate) struct Receipt {
+pub(crate) struct HeartbeatReceipt {
     pub(crate) sent: Instant,
     pub(crate) prev_log_id: Option<pb::LogId>,
     pub(crate) response: Result<pb::AppendResponse, Status>,
@@ -49,12 +49,12 @@ pub(crate) struct Receipt {
 struct Awaited {
     sent: Instant,
     prev_log_id: Option<pb::LogId>,
-    receipts: mpsc::Sender<Receipt>,
+    receipts: mpsc::Sender<HeartbeatReceipt>,
 }
 
 impl Awaited {
     fn complete(self, response: Result<pb::AppendResponse, Status>) {
-        let receipt = Receipt {
+        let receipt = HeartbeatReceipt {
             sent: self.sent,
             prev_log_id: self.prev_log_id,
             response,
@@ -71,7 +71,7 @@ impl Peers {
         to: NodeId,
         heartbeat: pb::AppendRequest,
         wants_response: bool,
-        receipts: mpsc::Sender<Receipt>,
+        receipts: mpsc::Sender<HeartbeatReceipt>,
     ) -> Result<(), Status> {
         let awaited = Awaited {
             sent: Instant::now(),
@@ -83,8 +83,9 @@ impl Peers {
         }
         let mut client = self.try_client(to, Class::Control)?;
         let mut calls = self.heartbeats.lock();
-        if calls.get(&to).is_none_or(Call::has_ended) {
-            let call = Call::open(client.clone(), self.header(to), self.cadence.interval);
+        if calls.get(&to).is_none_or(HeartbeatStream::has_ended) {
+            let call =
+                HeartbeatStream::open(client.clone(), self.header(to), self.cadence.interval);
             calls.insert(to, call);
         }
         probe!("heartbeat in a call of its own");
@@ -110,7 +111,7 @@ impl Peers {
         request: pb::RenewRequest,
     ) -> Result<pb::RenewResponse, Status> {
         let call = self.heartbeats.lock().get(&leader).cloned();
-        let Some(call) = call.filter(Call::is_open) else {
+        let Some(call) = call.filter(HeartbeatStream::is_open) else {
             let mut client = self.try_client(leader, Class::Control)?;
             return Ok(client.renew(request).await?.into_inner());
         };

@@ -5,7 +5,7 @@ use roomcast_proto::peer as pb;
 use super::super::bootstrap::{Candidate, Step, decide};
 use super::super::meeting::{Side, yields};
 use super::super::rejoin::{
-    Disk, Needs, SoleVoter, forked_from, needs, new_epoch, sole_voter, was_removed,
+    DiskState, Needs, SoleVoter, forked_from, needs, new_epoch, sole_voter, was_removed,
 };
 use super::super::{Listened, PeerResponse};
 use super::address;
@@ -92,8 +92,8 @@ fn log(index: u64, voters: &[u64]) -> pb::LogEnd {
     }
 }
 
-fn disk(logs: &[pb::LogEnd]) -> Disk<'_> {
-    Disk {
+fn disk(logs: &[pb::LogEnd]) -> DiskState<'_> {
+    DiskState {
         node_id: 1,
         cluster_id: "c",
         logs,
@@ -273,7 +273,7 @@ fn a_majority_of_copies_agrees_on_a_new_epoch_that_shares_only_certain_entries()
         });
         let own = [log(node_id)];
         new_epoch(
-            Disk {
+            DiskState {
                 node_id,
                 ..disk(&own)
             },

@@ -29,7 +29,7 @@ pub(super) fn bits(ids: &BTreeSet<u64>) -> Ids {
 
 /// How many more of each event may happen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(super) struct Budget {
+pub(super) struct FaultBudget {
     pub(super) writes: u8,
     pub(super) rollbacks: u8,
     pub(super) disk_losses: u8,
@@ -76,7 +76,7 @@ pub(super) struct State {
     /// The slot of each id from 1 on.
     pub(super) homes: Vec<u8>,
     pub(super) leaving: Ids,
-    pub(super) budget: Budget,
+    pub(super) budget: FaultBudget,
 }
 
 impl State {

@@ -7,9 +7,9 @@ use roomcast_types::limits::VOTER_SILENT_AFTER;
 
 use super::super::change::{Membership, is_safe, pending};
 use super::super::plan::{MemberView, awaited_vote, plan};
-use super::super::rejoin::{Disk, needs};
+use super::super::rejoin::{DiskState, needs};
 use super::super::{Listened, PeerResponse};
-use super::logs::{Budget, Entry, Ids, Lengths, Node, State, Trust, bits, each, set};
+use super::logs::{Entry, FaultBudget, Ids, Lengths, Node, State, Trust, bits, each, set};
 use super::{Model, address, fails, holds};
 use crate::peers::PeerAddress;
 
@@ -27,7 +27,7 @@ struct Setup {
     slots: usize,
     founders: usize,
     groups: usize,
-    budget: Budget,
+    budget: FaultBudget,
     without: Option<Without>,
 }
 
@@ -95,7 +95,7 @@ impl Setup {
         let others = state.nodes[..self.slots].iter().enumerate();
         let others = others.filter(|(at, node)| *at != slot && asked & (1 << node.id) != 0);
         let responses: Vec<PeerResponse> = others.map(ask).collect();
-        let disk = Disk {
+        let disk = DiskState {
             node_id: own.id.into(),
             cluster_id: "c",
             logs: &self.report(state, own),
@@ -262,7 +262,7 @@ impl Setup {
     /// What happens to a node's disk.
     fn damage(&self, state: &State, slot: usize, found: &mut Found) {
         let (node, budget) = (state.nodes[slot], state.budget);
-        let mut damage = |step, damaged: Node, budget: Budget| {
+        let mut damage = |step, damaged: Node, budget: FaultBudget| {
             let mut next = state.clone();
             (next.nodes[slot], next.budget) = (damaged, budget);
             // A rollback is within the promise as long as a majority of current disks survives.
@@ -276,7 +276,7 @@ impl Setup {
             damage(
                 "roll back",
                 Node { has, trust, ..node },
-                Budget {
+                FaultBudget {
                     rollbacks,
                     ..budget
                 },
@@ -296,7 +296,7 @@ impl Setup {
             damage(
                 "lose a disk",
                 Node::default(),
-                Budget {
+                FaultBudget {
                     disk_losses,
                     ..budget
                 },
@@ -307,7 +307,7 @@ impl Setup {
             damage(
                 "fill a disk",
                 Node { is_full, ..node },
-                Budget {
+                FaultBudget {
                     full_disks,
                     ..budget
                 },
@@ -393,7 +393,7 @@ impl Model for Setup {
     }
 }
 
-fn setup(slots: usize, founders: usize, groups: usize, set: impl Fn(&mut Budget)) -> Setup {
+fn setup(slots: usize, founders: usize, groups: usize, set: impl Fn(&mut FaultBudget)) -> Setup {
     let mut setup = Setup {
         slots,
         founders,

@@ -202,7 +202,7 @@ pub(crate) struct Denial {
     message: String,
     #[serde(flatten)]
     #[schemars(with = "Caller")]
-    caller: denials::Caller,
+    caller: denials::DeniedCaller,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -214,7 +214,7 @@ enum DenialKind {
 }
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(remote = "denials::Caller")]
+#[serde(remote = "denials::DeniedCaller")]
 struct Caller {
     namespace: Option<String>,
     identity: Option<String>,
