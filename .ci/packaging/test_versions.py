@@ -20,9 +20,9 @@ CHANGES = [
     (SEGMENT, "to_le_bytes", "to_be_bytes"),
     ("node/raft/src/storage/snapshot.rs", 'b"RCSNAP', 'b"RCSNAQ'),
     ("node/state/src/group/snapshot.rs", 'b"RCGS', 'b"RCGT'),
-    ("node/state/src/versions.rs", "const LATEST_FORMAT: u8 = ", "const LATEST_FORMAT: u8 = 1"),
+    ("node/state/src/format/mod.rs", "9 => 12", "9 => 13"),
     ("node/src/backup/file.rs", "const VERSION: u32 = ", "const VERSION: u32 = 1"),
-    ("node/state/src/versions.rs", "const FEATURE_LEVEL: u32 = ", "const FEATURE_LEVEL: u32 = 1"),
+    ("node/state/src/features.rs", "const FEATURE_LEVEL: u32 = ", "const FEATURE_LEVEL: u32 = 1"),
     ("proto/proto/command.proto", " = 1;", " = 999;"),
     ("helm/values.yaml", "IfNotPresent", "Always"),
 ]
@@ -91,7 +91,7 @@ class Guard(unittest.TestCase):
         self.replace(SEGMENT, "const VERSION", "// A comment.\nconst VERSION")
         self.replace("node/wal/src/segment_id.rs", "mod tests {", "mod tests {\n    fn new() {}")
         self.replace("proto/proto/command.proto", ";\n", "; // A comment.\n")
-        self.replace("node/state/src/versions.rs", "pub const FEATURE", "fn new() {}\npub const FEATURE")
+        self.replace("node/state/src/features.rs", "pub const FEATURE", "fn new() {}\npub const FEATURE")
         self.replace("helm/README.md", "Roomcast", "roomcast")
         self.expect(0, "unchanged")
 

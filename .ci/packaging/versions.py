@@ -37,11 +37,12 @@ ENCODINGS = {
     "node/raft/src/storage/snapshot.rs": "the snapshot",
     "node/state/src/group/snapshot.rs": "the snapshot",
     "node/state/src/encoding.rs": "the snapshot",
+    "node/state/src/format/mod.rs": "the snapshot",
     "node/src/backup/file.rs": "the backup",
 }
 # Of these files, only the constants that CONSTANT matches count.
 NUMBERS = {
-    "node/state/src/versions.rs": "the feature level or the snapshot",
+    "node/state/src/features.rs": "the feature level",
     "node/src/backup/restore.rs": "the backup",
 }
 CONSTANT = re.compile(r"\bconst (\w*(?:VERSION|LEVEL|FORMAT)\w*): \w+ = ([^;]+);")

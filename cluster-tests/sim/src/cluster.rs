@@ -400,7 +400,7 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
     let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
     let (mut by_room, mut by_namespace) = (Vec::new(), Vec::new());
     // These rules make events leave retention out of order.
-    if setup.retention == Retention::Short && setup.starts_with(roomcast_state::LEVEL_OF_ROOM_RULES)
+    if setup.retention == Retention::Short && setup.starts_with(roomcast_state::Feature::RoomRules)
     {
         by_room.push(ROOM_RULES.to_owned());
     }

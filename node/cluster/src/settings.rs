@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use roomcast_proto::command::{CrowdPolicy, RoomRetention, Settings};
-use roomcast_state::{LEVEL_OF_GRACE, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
+use roomcast_state::Feature;
 use roomcast_types::units;
 
 /// One replicated setting.
@@ -108,13 +108,15 @@ pub const SETTINGS: &[Setting] = &[
 ];
 
 impl Setting {
-    /// The feature level below which apply ignores the setting.
-    pub(crate) fn feature_level(&self) -> u32 {
+    /// The feature without which apply ignores the setting.
+    pub(crate) fn feature(&self) -> Option<Feature> {
         match self.flag {
-            "retention-grace" => LEVEL_OF_GRACE,
-            "retention-by-room" => LEVEL_OF_ROOM_RULES,
-            "sessions-per-identity-max" | "sessions-per-identity-policy" => LEVEL_OF_RIGHTS,
-            _ => 0,
+            "retention-grace" => Some(Feature::Grace),
+            "retention-by-room" => Some(Feature::RoomRules),
+            "sessions-per-identity-max" | "sessions-per-identity-policy" => {
+                Some(Feature::Permissions)
+            }
+            _ => None,
         }
     }
 

@@ -11,7 +11,7 @@ use roomcast_proto::api::backend_server::{Backend as BackendService, BackendServ
 use roomcast_proto::api::{
     FromBackend, Hello, Limits, Operation, ToBackend, Welcome, from_backend, operation, to_backend,
 };
-use roomcast_state::{LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS};
+use roomcast_state::Feature;
 use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
@@ -114,7 +114,7 @@ async fn hello(
         ));
     };
     access::check_hello(caller, &hello).map_err(|it| messages::refusal_status(&it))?;
-    if hello.instance.is_empty() || !has_level(hub, LEVEL_OF_CHANNELS) {
+    if hello.instance.is_empty() || !has_feature(hub, Feature::Channels) {
         // All nodes must read the registration alike, including those of an earlier version.
         (hello.instance, hello.draining) = (String::new(), false);
         for registration in &mut hello.namespaces {
@@ -149,7 +149,7 @@ async fn serve(
             backend_id: backend.id.clone(),
             node_id: hub.node(),
             window,
-            level: u32::from(has_level(hub, LEVEL_OF_BACKENDS))
+            level: u32::from(has_feature(hub, Feature::Backends))
                 + u32::from(backend.channels.is_some()),
             limits: Some(limits),
         })),
@@ -164,10 +164,10 @@ async fn serve(
     ended
 }
 
-/// Whether all nodes support a feature level. Calls come from all of them.
-fn has_level(hub: &Hub, level: u32) -> bool {
+/// Whether all nodes support a feature. Calls come from all of them.
+fn has_feature(hub: &Hub, feature: Feature) -> bool {
     let mut groups = hub.cluster.groups().iter();
-    groups.all(|group| group.feature_level() >= level)
+    groups.all(|group| group.features().has(feature))
 }
 
 fn limits(hub: &Hub) -> Limits {

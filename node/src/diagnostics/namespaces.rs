@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use roomcast_cluster::{Cluster, Group, ReadFailure};
 use roomcast_state::queries::{NamespaceSizes, NamespaceUsage};
-use roomcast_state::{Fence, LEVEL_OF_FENCES, NamespaceCounts};
+use roomcast_state::{Feature, Fence, NamespaceCounts};
 use roomcast_types::ids::{GroupId, NodeId};
 use serde::Serialize;
 
@@ -178,7 +178,7 @@ async fn of_group(
         ..NamespaceStats::default()
     };
     // A thin gateway may be reading from a member that does not know the newer query.
-    if group.feature_level() < LEVEL_OF_FENCES {
+    if !group.features().has(Feature::Fences) {
         let (_, sizes) = group.query(NamespaceSizes).await?;
         return Ok(sizes.into_iter().map(stats).collect());
     }

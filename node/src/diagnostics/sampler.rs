@@ -116,7 +116,7 @@ fn states(cluster: &Cluster) {
     metrics::log_memory_bytes().set(memory as f64);
     for group in cluster.groups() {
         let label = group.id.to_string();
-        metrics::feature_level(label.clone()).set(group.feature_level());
+        metrics::feature_level(label.clone()).set(group.features().level());
         // A gateway that has become thin must not keep its last values.
         let view = group.replica.whole_view().unwrap_or_default();
         let counts = view.counts();

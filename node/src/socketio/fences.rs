@@ -11,7 +11,7 @@ use roomcast_proto::command::change_fences::Action;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{ChangeFences, Offset};
 use roomcast_state::queries::FenceStatus;
-use roomcast_state::{FENCE_PATTERNS_MAX, Fence, Fences, LEVEL_OF_FENCES, is_namespace_pattern};
+use roomcast_state::{FENCE_PATTERNS_MAX, Feature, Fence, Fences, is_namespace_pattern};
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
@@ -241,9 +241,9 @@ impl Io {
     }
 
     async fn changeable_fences(&self) -> Result<Vec<Fences>, Refusal> {
-        self.require_level(LEVEL_OF_FENCES).map_err(|_| {
-            let message =
-                format!("fences need feature level {LEVEL_OF_FENCES}: finish the upgrade");
+        self.require_feature(Feature::Fences).map_err(|_| {
+            let level = Feature::Fences.level();
+            let message = format!("fences need feature level {level}: finish the upgrade");
             Refusal::new(Code::Unavailable, message)
         })?;
         // Another node may just have acknowledged a change. Apply rejects an empty change, and this
@@ -271,7 +271,7 @@ impl Io {
                 return Err(OperationError::Unavailable.into());
             }
             // An older member does not know the query.
-            let (fences, count) = match group.feature_level() >= LEVEL_OF_FENCES {
+            let (fences, count) = match group.features().has(Feature::Fences) {
                 true => {
                     group
                         .query(FenceStatus)

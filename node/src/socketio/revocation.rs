@@ -10,7 +10,7 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::revoke::Whose;
 use roomcast_proto::command::{LiftRevocation, lift_revocation};
 use roomcast_state::queries::{RevocationOf, Revocations};
-use roomcast_state::{LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS, Revoked};
+use roomcast_state::{Feature, Revoked};
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
@@ -52,7 +52,7 @@ impl Io {
     /// - `Invalid` for an empty name, an identity that is a JWT, or a JWT without `jti`.
     pub async fn revoke(&self, revocation: Revocation) -> Result<(), OperationError> {
         let mut revoke = revocation.into_command().or(Err(OperationError::Invalid))?;
-        self.require_level(LEVEL_OF_RIGHTS)?;
+        self.require_feature(Feature::Permissions)?;
         // An operator needs these lines to repeat revocations after a restore.
         let of = revoke.whose.as_ref().map(tracing::field::debug);
         tracing::info!(of, kept_ms = revoke.kept_ms, "revoking tokens");
@@ -91,7 +91,7 @@ impl Io {
             Whose::Identity(identity) => lift_revocation::Whose::Identity(identity),
             Whose::TokenId(id) => lift_revocation::Whose::TokenId(id),
         };
-        self.require_level(LEVEL_OF_UNTRUSTED_USERS)?;
+        self.require_feature(Feature::UntrustedUsers)?;
         tracing::info!(of = ?whose, "lifting a revocation");
         let lift = LiftRevocation { whose: Some(whose) };
         let mut results = self.submit_to_all(Kind::LiftRevocation(lift)).await;
@@ -112,14 +112,14 @@ impl Io {
         Ok(merge(lists, limit))
     }
 
-    /// Fails unless every group has reached a feature level.
-    pub(crate) fn require_level(&self, level: u32) -> Result<(), OperationError> {
+    /// Fails unless every group has a feature.
+    pub(crate) fn require_feature(&self, feature: Feature) -> Result<(), OperationError> {
         let mut groups = self.cluster.groups().iter();
-        if groups.all(|group| group.feature_level() >= level) {
+        if groups.all(|group| group.features().has(feature)) {
             return Ok(());
         }
         tracing::warn!(
-            needed = level,
+            needed = feature.level(),
             "an operation was rejected: the cluster's feature level is too low"
         );
         Err(OperationError::Unavailable)

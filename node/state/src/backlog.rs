@@ -24,11 +24,10 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::{Incarnation, Position, SocketId};
 
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{read_producer, write_producer};
+use crate::features::Feature;
+use crate::format::{Reader, SnapshotError, Wire, Writer};
 use crate::producer::Producer;
-use crate::versions::{FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_FENCES};
-use crate::wire::Wire;
 
 /// Why the server closes a session. The numbers are part of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,11 +79,11 @@ impl Backlog {
             && self.purging.is_empty()
     }
 
-    pub(super) fn write(&self, out: &mut Writer, version: u8) {
+    pub(super) fn write(&self, out: &mut Writer) {
         out.count(self.detached.len());
         for (position, producer) in self.detached.values() {
             out.position(*position);
-            write_producer(out, version, producer);
+            write_producer(out, producer);
         }
         out.int(u64::from(self.sweep_sessions_max));
         out.count(self.releases.len());
@@ -93,7 +92,7 @@ impl Backlog {
             out.count(sockets.len());
             sockets.iter().for_each(|id| out.raw(&id.0));
         }
-        if version >= FORMAT_OF_BOUNDED_ENTRIES {
+        if out.format.has(Feature::BoundedEntries) {
             out.count(self.closing.len());
             for (id, closure) in &self.closing {
                 out.raw(&id.0);
@@ -105,15 +104,15 @@ impl Backlog {
                 out.flag(*is_reported);
             }
         }
-        if version >= FORMAT_OF_FENCES {
+        if out.format.has(Feature::Fences) {
             Vec::from_iter(self.excluding.clone()).put(out);
             Vec::from_iter(self.purging.clone()).put(out);
         }
     }
 
-    pub(super) fn read(from: &mut Reader<'_>, version: u8) -> Result<Self, SnapshotError> {
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
         let detached = from.list(|from| {
-            let (position, producer) = (from.position()?, read_producer(from, version)?);
+            let (position, producer) = (from.position()?, read_producer(from)?);
             Ok((producer.incarnation, (position, producer)))
         })?;
         let socket = |from: &mut Reader<'_>| Ok(SocketId(from.array()?));
@@ -125,7 +124,7 @@ impl Backlog {
             over_limit: from.list(socket)?.into_iter().collect(),
             ..Self::default()
         };
-        if version >= FORMAT_OF_BOUNDED_ENTRIES {
+        if from.format.has(Feature::BoundedEntries) {
             let closure = |from: &mut Reader<'_>| match from.byte()? {
                 0 => Ok(Closure::Kicked),
                 1 => Ok(Closure::Revoked),
@@ -139,7 +138,7 @@ impl Backlog {
                 .oversized
                 .extend(from.list(|from| Ok((from.text()?, from.flag()?)))?);
         }
-        if version >= FORMAT_OF_FENCES {
+        if from.format.has(Feature::Fences) {
             backlog
                 .excluding
                 .extend(Vec::<(Arc<str>, Option<SocketId>)>::get(from)?);

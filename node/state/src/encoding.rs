@@ -7,9 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_types::ids::{Pid, SocketId};
 
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::{OpResult, Refusal, ResumeRefusal, Verdict};
+use crate::features::Feature;
 use crate::fences::Fence;
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::idempotency::{KeyName, KeyRecord, KeyScope};
 use crate::identity::GroupIdentity;
 use crate::join_replays::JoinReplays;
@@ -20,9 +21,6 @@ use crate::session::{ClosedInterval, OpenInterval, Presence, Session};
 use crate::settings::{CrowdPolicy, Settings};
 use crate::subscribers::Subscription;
 use crate::token::Token;
-use crate::versions::{
-    FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_UNTRUSTED_USERS,
-};
 
 /// The most operations of a batch: an entry has at most 8 MiB, and an operation at least 4 bytes.
 /// A repeated batch produces one effect per operation.
@@ -46,8 +44,8 @@ pub(super) fn read_identity(from: &mut Reader<'_>) -> Result<GroupIdentity, Snap
     })
 }
 
-/// Writes the settings in format `version`.
-pub(super) fn write_settings(out: &mut Writer, version: u8, settings: &Settings) {
+/// Writes the settings.
+pub(super) fn write_settings(out: &mut Writer, settings: &Settings) {
     let Settings {
         retention_ms,
         retention_min_ms,
@@ -104,14 +102,14 @@ pub(super) fn write_settings(out: &mut Writer, version: u8, settings: &Settings)
         out.int(one.retention_ms);
         out.int(one.retention_min_ms);
     }
-    if version > 5 {
+    if out.format.has(Feature::Permissions) {
         out.int(u64::from(sessions_per_identity_max));
         out.flag(sessions_per_identity_policy == CrowdPolicy::Refuse);
     }
 }
 
-/// Reads the settings in format `version`.
-pub(super) fn read_settings(from: &mut Reader<'_>, version: u8) -> Result<Settings, SnapshotError> {
+/// Reads the settings.
+pub(super) fn read_settings(from: &mut Reader<'_>) -> Result<Settings, SnapshotError> {
     let settings = Settings {
         retention_ms: from.int()?,
         retention_bytes: from.int()?,
@@ -123,14 +121,8 @@ pub(super) fn read_settings(from: &mut Reader<'_>, version: u8) -> Result<Settin
         rooms_per_socket_max: from.int32()?,
         room_name_bytes_max: from.int32()?,
         lease_ms: from.int()?,
-        namespaces_max: match version {
-            1 => Settings::DEFAULT.namespaces_max,
-            _ => from.int32()?,
-        },
-        retention_min_ms: match version {
-            1 | 2 => Settings::DEFAULT.retention_min_ms,
-            _ => from.int()?,
-        },
+        namespaces_max: from.int32()?,
+        retention_min_ms: from.int()?,
         ..Settings::DEFAULT
     };
     // Timers add these durations to a log time.
@@ -142,27 +134,20 @@ pub(super) fn read_settings(from: &mut Reader<'_>, version: u8) -> Result<Settin
     {
         return Err(SnapshotError::Invalid("setting"));
     }
-    if version < 4 {
-        return Ok(settings);
-    }
+
     Ok(Settings {
         subscriber_window_ms: from.int()?,
         subscriber_events: from.int()?,
         subscriber_bytes: from.int()?,
         subscribers_max: from.int32()?,
-        lifecycle_records: match version {
-            4 => settings.lifecycle_records,
-            _ => from.int32()?,
+        lifecycle_records: from.int32()?,
+        retention_overrides: read_overrides(from)?,
+        sessions_per_identity_max: if from.format.has(Feature::Permissions) {
+            from.int32()?
+        } else {
+            settings.sessions_per_identity_max
         },
-        retention_overrides: match version {
-            4 => RetentionOverrides::NONE,
-            _ => read_overrides(from)?,
-        },
-        sessions_per_identity_max: match version {
-            4 | 5 => settings.sessions_per_identity_max,
-            _ => from.int32()?,
-        },
-        sessions_per_identity_policy: match version > 5 && from.flag()? {
+        sessions_per_identity_policy: match from.format.has(Feature::Permissions) && from.flag()? {
             true => CrowdPolicy::Refuse,
             false => CrowdPolicy::OldestOut,
         },
@@ -185,8 +170,8 @@ fn read_overrides(from: &mut Reader<'_>) -> Result<RetentionOverrides, SnapshotE
     RetentionOverrides::of(overrides).ok_or(SnapshotError::Invalid("retention override"))
 }
 
-/// Writes a producer in format `version`.
-pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer) {
+/// Writes a producer.
+pub(super) fn write_producer(out: &mut Writer, producer: &Producer) {
     // `sessions` and `held` are rebuilt from the sessions.
     let Producer {
         node,
@@ -203,10 +188,10 @@ pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer)
     out.int(*incarnation);
     out.int(*sequence);
     out.position(*cursor);
-    if version > 6 {
+    if out.format.has(Feature::Gateways) {
         out.option(gateway.as_deref(), Writer::text);
     }
-    if version >= FORMAT_OF_BOUNDED_ENTRIES {
+    if out.format.has(Feature::BoundedEntries) {
         out.option(*suspended, |out, progress| {
             out.int(u64::from(progress.op));
             out.flag(progress.is_closing);
@@ -231,17 +216,15 @@ pub(super) fn write_producer(out: &mut Writer, version: u8, producer: &Producer)
     }
 }
 
-/// Reads a producer in format `version`.
-pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Producer, SnapshotError> {
+/// Reads a producer.
+pub(super) fn read_producer(from: &mut Reader<'_>) -> Result<Producer, SnapshotError> {
     let mut producer = Producer::new(from.int()?, from.int()?);
     producer.sequence = from.counter()?;
-    if version > 2 {
-        producer.cursor = from.position()?;
-    }
-    if version > 6 {
+    producer.cursor = from.position()?;
+    if from.format.has(Feature::Gateways) {
         producer.gateway = from.option(Reader::text)?;
     }
-    if version >= FORMAT_OF_BOUNDED_ENTRIES {
+    if from.format.has(Feature::BoundedEntries) {
         producer.suspended = from.option(|from| {
             let (op, is_closing) = (from.int32()?, from.flag()?);
             Ok(Progress { op, is_closing })
@@ -252,7 +235,7 @@ pub(super) fn read_producer(from: &mut Reader<'_>, version: u8) -> Result<Produc
             sequence: from.int()?,
             index: from.int()?,
             op_count: from.int32()?,
-            notable: from.list(|from| Ok((from.int32()?, read_result(from, version)?)))?,
+            notable: from.list(|from| Ok((from.int32()?, read_result(from)?)))?,
         }))
     })?;
     if recent.iter().any(|batch| batch.op_count > BATCH_OPS_MAX) {
@@ -311,7 +294,7 @@ pub(super) fn write_result(out: &mut Writer, result: &OpResult) {
     }
 }
 
-pub(super) fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult, SnapshotError> {
+pub(super) fn read_result(from: &mut Reader<'_>) -> Result<OpResult, SnapshotError> {
     let not_recovered = |reason| OpResult::Resume(Verdict::NotRecovered(reason));
     Ok(match from.byte()? {
         0 => OpResult::Done,
@@ -320,10 +303,7 @@ pub(super) fn read_result(from: &mut Reader<'_>, version: u8) -> Result<OpResult
         },
         2 => OpResult::Resume(Verdict::Recovered {
             socket: SocketId(from.array()?),
-            pid: match version {
-                1..=3 => None,
-                _ => from.option(|from| Ok(Pid(from.array()?)))?,
-            },
+            pid: from.option(|from| Ok(Pid(from.array()?)))?,
             generation: from.int()?,
             start: from.position()?,
             rooms: from.list(Reader::text)?,
@@ -401,13 +381,8 @@ pub(super) fn read_room(
         .ok_or(SnapshotError::Invalid("room"))
 }
 
-/// Writes a session in format `version`.
-pub(super) fn write_session(
-    out: &mut Writer,
-    version: u8,
-    session: &Session,
-    numbers: &BTreeMap<&str, usize>,
-) {
+/// Writes a session.
+pub(super) fn write_session(out: &mut Writer, session: &Session, numbers: &BTreeMap<&str, usize>) {
     let Session {
         id,
         pid,
@@ -437,7 +412,7 @@ pub(super) fn write_session(
     out.option(pid.as_ref(), |out, pid| out.raw(&pid.0));
     out.option(identity.as_ref(), |out, identity| out.text(identity));
     out.bytes(data);
-    if version >= FORMAT_OF_UNTRUSTED_USERS {
+    if out.format.has(Feature::UntrustedUsers) {
         out.option(status.as_deref(), Writer::bytes);
     }
     out.flag(*recoverable);
@@ -455,30 +430,27 @@ pub(super) fn write_session(
     out.position(*cursor);
     out.option(*held, Writer::position);
     out.flag(*manual);
-    out.option(subscription.as_deref(), |out, it| {
-        write_subscription(out, version, it)
-    });
-    if version > 5 {
+    out.option(subscription.as_deref(), write_subscription);
+    if out.format.has(Feature::Permissions) {
         out.option(token.as_deref(), |out, token| {
             out.int(token.issued_s);
             out.text(&token.id);
         });
     }
-    if version >= FORMAT_OF_UNTRUSTED_USERS {
+    if out.format.has(Feature::UntrustedUsers) {
         out.flag(*data_from_token);
         out.count(grants.len());
         grants.iter().for_each(|grant| grant.write(out));
     }
-    if version >= FORMAT_OF_JOIN_REPLAYS {
+    if out.format.has(Feature::JoinReplays) {
         out.option(replays.as_deref(), |out, replays| replays.write(out));
     }
     out.position(*lost_through);
-    write_memberships(out, version, (open, closed), numbers);
+    write_memberships(out, (open, closed), numbers);
 }
 
 fn write_memberships(
     out: &mut Writer,
-    version: u8,
     (open, closed): (&[OpenInterval], &[ClosedInterval]),
     numbers: &BTreeMap<&str, usize>,
 ) {
@@ -486,7 +458,7 @@ fn write_memberships(
     for interval in open {
         out.count(numbers[&*interval.room]);
         out.position(interval.from);
-        if version > 5 {
+        if out.format.has(Feature::Permissions) {
             out.flag(interval.by_server);
         }
     }
@@ -497,13 +469,13 @@ fn write_memberships(
         out.position(interval.from);
         out.position(interval.to);
         out.option(interval.last_inside, Writer::position);
-        if version > 5 {
+        if out.format.has(Feature::Permissions) {
             out.flag(interval.by_server);
         }
     }
 }
 
-fn write_subscription(out: &mut Writer, version: u8, subscription: &Subscription) {
+fn write_subscription(out: &mut Writer, subscription: &Subscription) {
     // `pinned_bytes` is recomputed from the events.
     let Subscription {
         name,
@@ -517,7 +489,7 @@ fn write_subscription(out: &mut Writer, version: u8, subscription: &Subscription
     out.position(*start);
     out.count(pinned.len());
     pinned.iter().for_each(|at| out.position(*at));
-    if version >= FORMAT_OF_JOIN_REPLAYS {
+    if out.format.has(Feature::JoinReplays) {
         out.position(*resumed_at);
         out.byte(match loss {
             None => 0,
@@ -527,10 +499,10 @@ fn write_subscription(out: &mut Writer, version: u8, subscription: &Subscription
     }
 }
 
-fn read_subscription(from: &mut Reader<'_>, version: u8) -> Result<Subscription, SnapshotError> {
+fn read_subscription(from: &mut Reader<'_>) -> Result<Subscription, SnapshotError> {
     let mut subscription = Subscription::new(from.text()?, from.position()?);
     subscription.pinned = from.list(Reader::position)?.into_iter().collect();
-    if version >= FORMAT_OF_JOIN_REPLAYS {
+    if from.format.has(Feature::JoinReplays) {
         subscription.resumed_at = from.position()?;
         subscription.loss = match from.byte()? {
             0 => None,
@@ -549,10 +521,9 @@ fn read_token(from: &mut Reader<'_>) -> Result<Token, SnapshotError> {
     })
 }
 
-/// Reads a session in format `version`.
+/// Reads a session.
 pub(super) fn read_session(
     from: &mut Reader<'_>,
-    version: u8,
     namespace: &Arc<str>,
     names: &[Arc<str>],
 ) -> Result<Session, SnapshotError> {
@@ -562,9 +533,10 @@ pub(super) fn read_session(
         namespace: Arc::clone(namespace),
         identity: from.option(Reader::text)?,
         data: Bytes::copy_from_slice(from.bytes()?),
-        status: match version {
-            ..FORMAT_OF_UNTRUSTED_USERS => None,
-            _ => from.option(|from| from.bytes().map(Arc::from))?,
+        status: if from.format.has(Feature::UntrustedUsers) {
+            from.option(|from| from.bytes().map(Arc::from))?
+        } else {
+            None
         },
         recoverable: from.flag()?,
         connected_at: from.position()?,
@@ -576,27 +548,20 @@ pub(super) fn read_session(
         },
         since_ms: from.int()?,
         cursor: from.position()?,
-        held: match version {
-            1 | 2 => None,
-            _ => from.option(Reader::position)?,
+        held: from.option(Reader::position)?,
+        manual: from.flag()?,
+        subscription: from.option(read_subscription)?.map(Box::new),
+        token: if from.format.has(Feature::Permissions) {
+            from.option(read_token)?.map(Box::new)
+        } else {
+            None
         },
-        manual: version > 3 && from.flag()?,
-        subscription: match version {
-            1..=3 => None,
-            _ => from
-                .option(|from| read_subscription(from, version))?
-                .map(Box::new),
-        },
-        token: match version {
-            1..=5 => None,
-            _ => from.option(read_token)?.map(Box::new),
-        },
-        data_from_token: version >= FORMAT_OF_UNTRUSTED_USERS && from.flag()?,
-        grants: match version >= FORMAT_OF_UNTRUSTED_USERS {
+        data_from_token: from.format.has(Feature::UntrustedUsers) && from.flag()?,
+        grants: match from.format.has(Feature::UntrustedUsers) {
             true => from.list(RoomGrant::read)?,
             false => Vec::new(),
         },
-        replays: match version >= FORMAT_OF_JOIN_REPLAYS {
+        replays: match from.format.has(Feature::JoinReplays) {
             true => from.option(JoinReplays::read)?.map(Box::new),
             false => None,
         },
@@ -605,7 +570,7 @@ pub(super) fn read_session(
             Ok(OpenInterval {
                 room: read_room(from, names)?,
                 from: from.position()?,
-                by_server: version > 5 && from.flag()?,
+                by_server: from.format.has(Feature::Permissions) && from.flag()?,
             })
         })?,
         closed: from.list(|from| {
@@ -614,7 +579,7 @@ pub(super) fn read_session(
                 from: from.position()?,
                 to: from.position()?,
                 last_inside: from.option(Reader::position)?,
-                by_server: version > 5 && from.flag()?,
+                by_server: from.format.has(Feature::Permissions) && from.flag()?,
             })
         })?,
     };

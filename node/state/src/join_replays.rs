@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::Position;
 
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::format::{Reader, SnapshotError, Writer};
 
 /// A point in the sequence of events that one session receives.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,7 +3,7 @@
 //! - `group`: [`GroupState`] and all its methods. Start here.
 //! - `effect`: what applying an entry reports.
 //! - `event`, `source`: a published event, and its publisher.
-//! - `versions`: the feature levels and the snapshot formats.
+//! - `features`: the feature levels.
 //! - `settings`, `overrides`, `room_rules`: the replicated settings.
 //! - `retention_policy`: the retention settings of one namespace, and their comparison.
 //! - `bucket`: maps namespaces to groups.
@@ -29,8 +29,7 @@
 //! - `recent_requests`: recent broadcasts with acknowledgements, for sockets that move.
 //! - `routes`: the gateways that have sessions in each room.
 //! - `lineage`: the logs that a restored log continues.
-//! - `codec`, `encoding`: the snapshot format.
-//! - `wire`: the encoding of what replicas and thin gateways exchange.
+//! - `format`, `encoding`: snapshots, and what replicas and thin gateways exchange.
 //! - `public`: events and settings as applications see them.
 //! - `compat`: released items.
 //!
@@ -52,15 +51,17 @@ mod allowed_rooms;
 mod backlog;
 mod bucket;
 mod budget;
-mod codec;
+
 pub mod compat;
 mod cursors;
 mod effect;
 mod encoding;
 mod event;
 mod fair_queue;
+mod features;
 mod fences;
 mod footprint;
+mod format;
 mod group;
 mod idempotency;
 mod identity;
@@ -91,20 +92,19 @@ mod subscribers;
 mod timers;
 mod token;
 mod tombstones;
-mod versions;
-mod wire;
 
 #[cfg(test)]
 mod costs;
 
 pub use bucket::{BUCKET_COUNT, bucket_of, default_table};
-pub use codec::SnapshotError;
 pub use effect::{
     Effect, ExpiredSession, JoinOutcome, OpResult, Refusal, ResumeRefusal, SubscriberLimit,
     Verdict, WindowCuts,
 };
 pub use event::{AckRequest, Event};
+pub use features::{COMMAND_VERSION, FEATURE_LEVEL, Feature, Features};
 pub use fences::{FENCE_PATTERNS_MAX, Fence, FenceConflict, Fences, NamespaceStatus, SplitOrigin};
+pub use format::SnapshotError;
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor, FollowItem,
     FollowPage, FollowQuery, GivenNode, GraceStatus, GroupState, HistoryFrom, HistoryPage,
@@ -124,9 +124,3 @@ pub use room_rules::RoomRules;
 pub use session::{Member, Presence, Session};
 pub use settings::{CrowdPolicy, Settings};
 pub use source::Source;
-pub use versions::{
-    COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_BACKENDS, LEVEL_OF_CHANNELS, LEVEL_OF_EPOCHS,
-    LEVEL_OF_EVENT_READS, LEVEL_OF_FENCES, LEVEL_OF_GATEWAYS, LEVEL_OF_GRACE,
-    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_LOST_EVENTS, LEVEL_OF_MEMORY_LIMITS, LEVEL_OF_RIGHTS,
-    LEVEL_OF_ROOM_RULES, LEVEL_OF_THIN_GATEWAYS, LEVEL_OF_UNTRUSTED_USERS,
-};

@@ -26,8 +26,8 @@
 //! backup, the cluster cannot detect the change. That client is recovered with the rooms that it
 //! had in the backup.
 
-use crate::codec::{Reader, SnapshotError, Writer};
-use crate::versions::{FORMAT_OF_EPOCHS, FORMAT_OF_UNTRUSTED_USERS};
+use crate::features::Feature;
+use crate::format::{Reader, SnapshotError, Writer};
 
 /// The most ancestors that a log remembers. Offsets of older ones count as discarded. Part of the
 /// format.
@@ -91,19 +91,17 @@ impl Lineage {
         out.count((copies << 1) | usize::from(*awaits_epoch));
     }
 
-    pub(super) fn read(from: &mut Reader<'_>, version: u8) -> Result<Self, SnapshotError> {
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
         let ancestors = from.list(|from| {
             Ok(Ancestor {
                 epoch: from.int()?,
                 shared_through: from.int()?,
             })
         })?;
-        if ancestors.is_empty() && version < FORMAT_OF_UNTRUSTED_USERS {
-            return Err(SnapshotError::Invalid("lineage"));
-        }
+
         let (restored_at, packed) = (from.int()?, from.int32()? as usize);
         let copies = packed >> 1;
-        if copies > ancestors.len() || (copies > 0 && version < FORMAT_OF_EPOCHS) {
+        if copies > ancestors.len() {
             return Err(SnapshotError::Invalid("lineage"));
         }
         Ok(Self {
@@ -112,5 +110,16 @@ impl Lineage {
             awaits_epoch: packed & 1 == 1,
             copies,
         })
+    }
+
+    /// Like [`Self::read`], but rejects a lineage that the snapshot's format cannot have.
+    pub(super) fn read_from_snapshot(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+        let lineage = Self::read(from)?;
+        if (lineage.ancestors.is_empty() && !from.format.has(Feature::UntrustedUsers))
+            || (lineage.copies > 0 && !from.format.has(Feature::Epochs))
+        {
+            return Err(SnapshotError::Invalid("lineage"));
+        }
+        Ok(lineage)
     }
 }

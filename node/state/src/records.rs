@@ -16,7 +16,7 @@ use bytes::Bytes;
 use imbl::Vector;
 use roomcast_types::ids::{Position, SocketId};
 
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::settings::Settings;
 
 /// How many more records an entry may drop than it writes. Part of the format.
@@ -202,15 +202,6 @@ impl LifecycleRecord {
 }
 
 impl Records {
-    /// Creates an empty list. The unknown records up to `position` count as one dropped record.
-    pub(super) fn starting_at(position: Position) -> Self {
-        Self {
-            dropped: 1,
-            complete_after: position,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn footprint(&self) -> u64 {
         self.bytes
     }

@@ -22,8 +22,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use crate::budget::Budget;
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::Refusal;
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::token::Token;
 
 /// The most revocations that a group stores. Further ones are rejected, because evicting one would

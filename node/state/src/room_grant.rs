@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::token::Token;
 
 /// What a room token allows. A session has at most one grant for each room that it is in.

@@ -6,7 +6,7 @@ use roomcast_proto::command;
 use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::overrides::{RETENTION_MS, is_namespace_pattern, specificity};
 
 /// A list of valid rules, sorted by their patterns.

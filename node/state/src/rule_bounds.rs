@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use roomcast_types::ids::Position;
 
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::room_rules::{RoomRules, shadows};
 
-/// Empty below `LEVEL_OF_EXACT_RULES`.
+/// Empty below `Feature::ExactRules`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RuleBounds {
     rules: RoomRules,

@@ -7,9 +7,9 @@ use std::ops::RangeInclusive;
 use roomcast_proto::command;
 
 use crate::fair_queue::Capacity;
+use crate::features::{Feature, Features};
 use crate::overrides::{DAY_MS, RETENTION_MS, RetentionOverrides};
 use crate::room_rules::RoomRules;
-use crate::versions::{LEVEL_OF_GRACE, LEVEL_OF_RIGHTS, LEVEL_OF_ROOM_RULES};
 
 /// The highest allowed limit on sessions per identity. Each connect scans up to that many sessions.
 /// Part of the format.
@@ -171,15 +171,15 @@ impl Settings {
         }
     }
 
-    /// Resets the settings that a feature level does not support to their defaults.
-    pub(super) fn of_level(mut self, level: u32) -> Self {
-        if level < LEVEL_OF_GRACE {
+    /// Resets the settings of the features that a group lacks to their defaults.
+    pub(super) fn limited_to(mut self, features: Features) -> Self {
+        if !features.has(Feature::Grace) {
             self.retention_grace_ms = Self::DEFAULT.retention_grace_ms;
         }
-        if level < LEVEL_OF_ROOM_RULES {
+        if !features.has(Feature::RoomRules) {
             self.room_rules = RoomRules::NONE;
         }
-        if level >= LEVEL_OF_RIGHTS {
+        if features.has(Feature::Permissions) {
             return self;
         }
         Self {

@@ -27,9 +27,9 @@ use imbl::{OrdMap, OrdSet};
 use roomcast_types::ids::{Position, SocketId};
 
 use crate::age_map::AgeMap;
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::cursors::Cursors;
 use crate::effect::ResumeRefusal;
+use crate::format::{Reader, SnapshotError, Writer};
 
 /// Identifies a durable subscriber within its namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use roomcast_types::ids::Position;
 
 use crate::age_map::AgeMap;
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::footprint;
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::room_rules::RoomRules;
 use crate::rule_bounds::RuleBounds;
 

@@ -4,7 +4,7 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use roomcast_state::{LEVEL_OF_FENCES, LEVEL_OF_GRACE};
+use roomcast_state::Feature;
 
 use super::{
     Action, Damage, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan,
@@ -120,7 +120,7 @@ fn add_upgrade(mut plan: Plan) -> Plan {
 fn add_long_retention(mut plan: Plan) -> Plan {
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6b65_7074);
     let setup = &mut plan.setup;
-    setup.has_backend = setup.starts_with(LEVEL_OF_GRACE) && rng.random_ratio(2, 3);
+    setup.has_backend = setup.starts_with(Feature::Grace) && rng.random_ratio(2, 3);
     setup.rests = setup.has_backend && setup.snapshots_eagerly;
     if rng.random_ratio(1, 10) {
         insert_idle_period(rng, &mut plan.steps);
@@ -130,7 +130,7 @@ fn add_long_retention(mut plan: Plan) -> Plan {
 
 /// Adds fences shortly before other steps, so that they overlap.
 fn add_fences(mut plan: Plan) -> Plan {
-    if !plan.setup.starts_with(LEVEL_OF_FENCES) {
+    if !plan.setup.starts_with(Feature::Fences) {
         return plan;
     }
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6665_6e63);

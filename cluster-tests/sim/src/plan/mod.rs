@@ -76,16 +76,16 @@ impl Setup {
     /// Below level 5, a durable subscriber's resume may fail, and a late upgrade may take a session
     /// back from a newer connection.
     pub(crate) fn has_safe_resumes(&self) -> bool {
-        self.feature_level >= 5
+        self.starts_with(roomcast_state::Feature::SafeResumes)
     }
 
     pub(crate) fn has_join_replays(&self) -> bool {
-        self.starts_with(roomcast_state::LEVEL_OF_JOIN_REPLAYS)
+        self.starts_with(roomcast_state::Feature::JoinReplays)
     }
 
-    /// Whether the cluster has the features of a level from its start.
-    pub(crate) fn starts_with(&self, level: u32) -> bool {
-        self.feature_level >= level.into()
+    /// Whether the cluster has a feature from its start.
+    pub(crate) fn starts_with(&self, feature: roomcast_state::Feature) -> bool {
+        self.feature_level >= feature.level().into()
     }
 }
 

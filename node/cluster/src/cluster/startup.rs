@@ -13,7 +13,7 @@ use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::peers::{Outside, PeerHandler, Waits};
 use roomcast_raft::{Config, Consensus, StartError, StateMachine};
-use roomcast_state::{ExpiredSession, LEVEL_OF_THIN_GATEWAYS};
+use roomcast_state::{ExpiredSession, Feature, Features};
 use roomcast_types::ids::{Entropy, GroupId};
 use roomcast_types::limits;
 use tokio::sync::mpsc;
@@ -64,7 +64,7 @@ pub struct Startup {
 
 impl Startup {
     fn may_be_thin(&self) -> bool {
-        !self.has_application && self.supported_level >= LEVEL_OF_THIN_GATEWAYS
+        !self.has_application && Features::of_level(self.supported_level).has(Feature::ThinGateways)
     }
 }
 

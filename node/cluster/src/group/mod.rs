@@ -260,9 +260,9 @@ impl Group {
         self.queries.run_for(namespace, query, Wait::Limited).await
     }
 
-    /// The feature level that all nodes are known to support.
-    pub fn feature_level(&self) -> u32 {
-        self.with_state(LocalState::feature_level)
+    /// The features that all nodes are known to support.
+    pub fn features(&self) -> roomcast_state::Features {
+        self.with_state(LocalState::features)
     }
 
     /// The approximate memory of the updates that this node retains for thin gateways.

@@ -18,7 +18,7 @@ use roomcast_proto::peer::{FollowEffectsRequest, FollowEffectsResponse, Piece};
 use roomcast_raft::StatusReports;
 use roomcast_raft::peers::EffectsStream;
 use roomcast_state::thin::{Header, Page, Update};
-use roomcast_state::{LEVEL_OF_THIN_GATEWAYS, thin::LocalState};
+use roomcast_state::{Feature, thin::LocalState};
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use tokio::sync::watch;
@@ -73,7 +73,10 @@ pub(crate) async fn begin(
     let reports = consensus
         .status_reports(group.id, has, has_fallback)
         .await?;
-    if group.with_state(LocalState::feature_level) < LEVEL_OF_THIN_GATEWAYS {
+    if !group
+        .with_state(LocalState::features)
+        .has(Feature::ThinGateways)
+    {
         return Err(Status::failed_precondition(
             "the feature level is too low for thin gateways",
         ));

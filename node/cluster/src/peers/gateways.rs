@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_raft::peers::{Directory, PeerAddress, Waits};
-use roomcast_state::LEVEL_OF_GATEWAYS;
+use roomcast_state::Feature;
 use roomcast_types::ids::NodeId;
 
 use crate::replica::Replica;
@@ -45,7 +45,7 @@ impl GatewayDirectory {
 /// not find this gateway.
 pub(crate) async fn wait_for_support(replicas: &[Arc<Replica>], waits: &Waits) {
     for replica in replicas {
-        while replica.with_state(|state| state.feature_level()) < LEVEL_OF_GATEWAYS {
+        while !replica.with_state(|state| state.features().has(Feature::Gateways)) {
             waits.set("every node of the cluster to run a version that supports gateways");
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

@@ -18,7 +18,7 @@ use roomcast_proto::peer::{
 use roomcast_raft::peers::{Class, PeerAddress, root_cause};
 use roomcast_raft::{ChangeError, Consensus};
 use roomcast_state::thin::LocalState;
-use roomcast_state::{GivenNode, LEVEL_OF_GATEWAYS};
+use roomcast_state::{Feature, GivenNode};
 use roomcast_types::ids::{Entropy, NodeId};
 use roomcast_types::limits::NODE_ID_MAX;
 use tokio::time::{Instant, sleep, timeout};
@@ -263,7 +263,7 @@ impl MembershipChanger {
             let reason = format!("the node id is too large; expected: at most {NODE_ID_MAX}");
             return Err(MembersError::Refused(reason));
         }
-        if group.feature_level() < LEVEL_OF_GATEWAYS {
+        if !group.features().has(Feature::Gateways) {
             let reason = "membership changes require that all nodes are upgraded to this version";
             return Err(MembersError::Refused(reason.to_owned()));
         }

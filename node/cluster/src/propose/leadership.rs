@@ -23,7 +23,7 @@ use roomcast_proto::command::{
 };
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::{GroupState, LEVEL_OF_EPOCHS, LEVEL_OF_MEMORY_LIMITS};
+use roomcast_state::{Feature, Features, GroupState};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -290,7 +290,7 @@ impl Leadership {
         match Command::decode(command.clone()).ok().and_then(|it| it.body) {
             Some(Body::NewEpoch(_) | Body::Founding(_)) => true,
             Some(Body::Register(_) | Body::Detach(_) | Body::RaiseLevel(_)) => {
-                self.replica.read(GroupState::feature_level) < LEVEL_OF_EPOCHS
+                !self.replica.read(GroupState::features).has(Feature::Epochs)
             }
             _ => false,
         }
@@ -298,18 +298,16 @@ impl Leadership {
 
     /// Continues without a missing epoch if the group cannot reach the level that it needs.
     fn waive_unsupported_epoch(&self, now: Duration, lease: Duration) {
-        if self.supported_level >= LEVEL_OF_EPOCHS
-            && self
-                .lease_table
-                .lock()
-                .may_reach(LEVEL_OF_EPOCHS, now, lease)
+        let level = Feature::Epochs.level();
+        if Features::of_level(self.supported_level).has(Feature::Epochs)
+            && self.lease_table.lock().may_reach(level, now, lease)
         {
             return;
         }
         tracing::warn!(
             group = self.group,
             "the group continues from copies of its disks, but a new epoch needs feature level \
-             {LEVEL_OF_EPOCHS}: if the copies are old, offsets are reused and readers can miss \
+             {level}: if the copies are old, offsets are reused and readers can miss \
              events unknowingly"
         );
         self.consensus.waive_epoch(self.group);
@@ -429,7 +427,7 @@ impl Leadership {
             return Some(vec![encode(Body::Founding(self.bootstrap_command()))]);
         }
         let missing_epoch = self.missing_epoch();
-        if let Some(new) = missing_epoch.filter(|_| view.feature_level() >= LEVEL_OF_EPOCHS) {
+        if let Some(new) = missing_epoch.filter(|_| view.features().has(Feature::Epochs)) {
             tracing::warn!(
                 group = self.group,
                 shared_through = new.shared_through,
@@ -468,9 +466,9 @@ impl Leadership {
 
     /// The memory limit to write, if the log's is out of date.
     fn memory_limit(&self) -> Option<MemoryLimit> {
-        let is_enabled = self.replica.read(|state| {
-            state.epoch().is_some() && state.feature_level() >= LEVEL_OF_MEMORY_LIMITS
-        });
+        let is_enabled = self
+            .replica
+            .read(|state| state.epoch().is_some() && state.features().has(Feature::MemoryLimits));
         if !is_enabled || is_planted("state-ignores-memory-limit") {
             return None;
         }

@@ -38,9 +38,7 @@ use roomcast_raft::{
     Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
 };
 use roomcast_state::thin::{LocalState, Page};
-use roomcast_state::{
-    AppliedEntry, Effect, GroupState, LEVEL_OF_THIN_GATEWAYS, RecentRequests, WindowCuts,
-};
+use roomcast_state::{AppliedEntry, Effect, Feature, GroupState, RecentRequests, WindowCuts};
 use roomcast_types::ids::{GroupId, NodeId, Position};
 use roomcast_types::limits;
 use tokio::sync::futures::Notified;
@@ -432,7 +430,7 @@ impl StateMachine for Replica {
 
     fn following(&self) -> Following {
         let state = self.state.read();
-        let is_supported = state.feature_level() >= LEVEL_OF_THIN_GATEWAYS;
+        let is_supported = state.features().has(Feature::ThinGateways);
         match self.holding {
             _ if state.whole().is_none() => Following::Effects,
             Holding::ThinGateway(_) if is_supported || self.restores() == 0 => Following::Either,

@@ -132,7 +132,7 @@ async fn status_response(
         namespace,
         feature_level: OptIn::new(|| {
             let groups = diagnostics?.cluster().ok()?.groups().iter();
-            groups.map(|group| group.feature_level()).max()
+            groups.map(|group| group.features().level()).max()
         }),
     }
 }

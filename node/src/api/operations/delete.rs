@@ -1,9 +1,9 @@
 //! Deletes an event.
 
 use roomcast_proto::api::{DeleteEventRequest, DeleteEventResponse};
-use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+use roomcast_state::Feature;
 
-use super::{Operations, check_level};
+use super::{Operations, check_feature};
 use crate::api::messages;
 use crate::socketio::Refusal;
 use crate::socketio::rooms::boundary;
@@ -16,7 +16,7 @@ impl Operations {
     ) -> Result<DeleteEventResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let offset = messages::resume_offset("offset", &request.offset)?;
-        check_level(&io, LEVEL_OF_UNTRUSTED_USERS)?;
+        check_feature(&io, Feature::UntrustedUsers)?;
         if boundary::preceding(offset).is_some() {
             return Err(messages::not_found("this offset names no stored event"));
         }

@@ -105,8 +105,9 @@ impl Operations {
 }
 
 /// Rejects an operation that some node of the cluster may not support yet.
-fn check_level(io: &Io, level: u32) -> Result<(), Refusal> {
-    io.require_level(level).map_err(|_| {
+fn check_feature(io: &Io, feature: roomcast_state::Feature) -> Result<(), Refusal> {
+    io.require_feature(feature).map_err(|_| {
+        let level = feature.level();
         let message = format!("this operation needs feature level {level}: finish the upgrade");
         Refusal::new(Code::Unavailable, message)
     })

@@ -7,10 +7,10 @@ use roomcast_proto::api::{
     ActiveRevocation, LiftRevocationRequest, LiftRevocationResponse, RevocationsRequest,
     RevocationsResponse, RevokeRequest, RevokeResponse, lift_revocation_request as lift,
 };
-use roomcast_state::{LEVEL_OF_UNTRUSTED_USERS, Revoked};
+use roomcast_state::{Feature, Revoked};
 use roomcast_types::limits;
 
-use super::{Operations, check_level};
+use super::{Operations, check_feature};
 use crate::api::messages;
 use crate::socketio::{OperationError, Refusal, Revocation};
 
@@ -53,7 +53,7 @@ impl Operations {
         };
         revocation.target().map_err(Refusal::invalid)?;
         let io = self.cluster()?;
-        check_level(&io, LEVEL_OF_UNTRUSTED_USERS)?;
+        check_feature(&io, Feature::UntrustedUsers)?;
         match io.lift_revocation(revocation).await {
             Ok(true) => Ok(LiftRevocationResponse {}),
             Ok(false) => Err(messages::not_found("there is no such revocation")),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use roomcast_cluster::SETTINGS;
 use roomcast_platform::printable;
 use roomcast_proto::command::Settings;
-use roomcast_state::LEVEL_OF_GRACE;
+use roomcast_state::{Feature, Features};
 use roomcast_types::units::show_duration;
 use serde_json::json;
 
@@ -93,7 +93,7 @@ fn or_none(value: &str) -> &str {
 /// periods. The condition is that of `awaits_grace` in `roomcast_cluster`.
 pub(super) fn fate_during_upgrade(config: &NodeConfig) -> &'static str {
     let level_max = config.raft.feature_level_max;
-    let is_held_back = level_max.is_some_and(|max| max < LEVEL_OF_GRACE);
+    let is_held_back = level_max.is_some_and(|max| !Features::of_level(max).has(Feature::Grace));
     match is_held_back || config.cluster.retention_grace.is_zero() {
         true => DELETED,
         false => "hidden after the upgrade is finished; the node postpones the change until then",
@@ -101,8 +101,9 @@ pub(super) fn fate_during_upgrade(config: &NodeConfig) -> &'static str {
 }
 
 fn effects(config: &NodeConfig, preview: &SettingsPreview) -> Vec<String> {
+    let features = Features::of_level(preview.feature_level);
     let expiry = match preview.grace_ms {
-        0 if preview.feature_level < LEVEL_OF_GRACE => fate_during_upgrade(config).to_owned(),
+        0 if !features.has(Feature::Grace) => fate_during_upgrade(config).to_owned(),
         0 => DELETED.to_owned(),
         ms => {
             let grace = show_duration(Duration::from_millis(ms));
@@ -196,7 +197,7 @@ mod tests {
         let mut preview = SettingsPreview {
             expired: 5,
             evicted: 1,
-            feature_level: LEVEL_OF_GRACE,
+            feature_level: Feature::Grace.level(),
             ..SettingsPreview::default()
         };
         let config = NodeConfig::defaults();

@@ -42,7 +42,7 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::peer::SenderRooms;
 use roomcast_state::queries::FindSession;
-use roomcast_state::{Fence, LEVEL_OF_RIGHTS, Refusal, ResumeRefusal, Session};
+use roomcast_state::{Feature, Fence, Refusal, ResumeRefusal, Session};
 use roomcast_types::ids::{Pid, SocketId};
 use roomcast_types::limits;
 use serde_json::Value;
@@ -583,7 +583,7 @@ impl Connecting {
             return Ok(Err(ResumeRefusal::Unknown));
         }
         let group = self.cluster.group_of(&self.namespace);
-        if params.allowed.is_some() && group.feature_level() < LEVEL_OF_RIGHTS {
+        if params.allowed.is_some() && !group.features().has(Feature::Permissions) {
             // An older node would keep the session in rooms that it may no longer be in.
             return Ok(Err(ResumeRefusal::Unknown));
         }

@@ -13,7 +13,7 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::metrics;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Renew, Token};
-use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+use roomcast_state::Feature;
 use roomcast_state::queries::IsRevoked;
 use serde_json::json;
 use tokio::time::Instant;
@@ -160,7 +160,7 @@ impl Socket {
                     false => Refusal::new(Code::Other("token_invalid"), rejection.message),
                 }
             })?;
-        if self.group.feature_level() >= LEVEL_OF_UNTRUSTED_USERS {
+        if self.group.features().has(Feature::UntrustedUsers) {
             let renew = Renew {
                 socket: Some(socket_ref(&self.local)),
                 token: Some(key.clone()),

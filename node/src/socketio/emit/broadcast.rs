@@ -9,7 +9,7 @@ use roomcast_cluster::{PACKET_REQUEST, UnloggedClass, socket_ref};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
 use roomcast_proto::socketio::args;
-use roomcast_state::{LEVEL_OF_UNTRUSTED_USERS, Source};
+use roomcast_state::{Feature, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use serde::Serialize;
@@ -72,7 +72,7 @@ impl Broadcast {
         let source = self.origin.group.with_state(|state| {
             let session = state.own_session(&self.origin.socket.as_ref()?.id)?;
             let identity = session.identity.as_deref();
-            (state.feature_level() >= LEVEL_OF_UNTRUSTED_USERS)
+            (state.features().has(Feature::UntrustedUsers))
                 .then(|| Source::client(session.id, identity, session.data.clone()))
         });
         self.source = source.unwrap_or_default();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roomcast_proto::command::DeleteEvent;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
-use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+use roomcast_state::Feature;
 
 use crate::socketio::io::Io;
 use crate::socketio::operation::{Operation, OperationError};
@@ -21,7 +21,7 @@ impl Io {
     /// # Errors
     /// The usual errors of an operation. `Unavailable` while the cluster is below feature level 6.
     pub async fn delete_event(&self, offset: Offset) -> Result<bool, OperationError> {
-        self.require_level(LEVEL_OF_UNTRUSTED_USERS)?;
+        self.require_feature(Feature::UntrustedUsers)?;
         // An operator needs these lines to repeat deletions after a restore.
         tracing::info!(namespace = ?self.namespace, %offset, "deleting an event");
         let delete = Kind::DeleteEvent(DeleteEvent {

@@ -7,7 +7,7 @@ use roomcast_cluster::socket_ref;
 use roomcast_platform::clock::unix_time;
 use roomcast_proto::command::Join;
 use roomcast_proto::command::op::Kind;
-use roomcast_state::LEVEL_OF_UNTRUSTED_USERS;
+use roomcast_state::Feature;
 
 use crate::auth::policy::Rights;
 use crate::socketio::connection::token_renewal::refusal;
@@ -26,7 +26,7 @@ impl Socket {
         let Some(login) = &self.connection.session_token else {
             return Err(Refusal::forbidden("a guest cannot use a room token"));
         };
-        if self.group.feature_level() < LEVEL_OF_UNTRUSTED_USERS {
+        if !self.group.features().has(Feature::UntrustedUsers) {
             let message = "room tokens need feature level 6; finish the cluster's upgrade";
             return Err(Refusal::new(Code::Unavailable, message));
         }

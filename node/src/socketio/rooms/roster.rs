@@ -6,7 +6,7 @@ use bytes::Bytes;
 use roomcast_cluster::{Stamped, offset, socket_ref};
 use roomcast_proto::command::{SetStatus, op::Kind};
 use roomcast_proto::offset::Offset;
-use roomcast_state::{Event, LEVEL_OF_UNTRUSTED_USERS, Source};
+use roomcast_state::{Event, Feature, Source};
 use roomcast_types::ids::Position;
 use serde::Serialize;
 
@@ -19,10 +19,10 @@ impl Socket {
     /// Replaces the socket's status with JSON text, or removes it if the text is empty. Returns
     /// `None` if a node of the cluster does not know the operation.
     pub(crate) fn set_status(&self, status: Bytes) -> Option<Operation> {
-        let level = self.group.feature_level();
+        let is_supported = self.group.features().has(Feature::UntrustedUsers);
         let socket = Some(socket_ref(&self.local));
         let kind = Kind::SetStatus(SetStatus { socket, status });
-        (level >= LEVEL_OF_UNTRUSTED_USERS).then(|| self.operation(kind))
+        is_supported.then(|| self.operation(kind))
     }
 }
 

@@ -56,7 +56,7 @@ pub use self::patterns::FENCE_PATTERNS_MAX;
 use self::patterns::Pattern;
 pub(crate) use self::patterns::Patterns;
 use self::table::Table;
-use crate::wire::{wire_enum, wire_struct};
+use crate::format::{wire_enum, wire_struct};
 
 /// The most memory for a group's rules, which is enough for 40,000 short names. A change that would
 /// grow them beyond it is rejected. Part of the format.

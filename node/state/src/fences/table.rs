@@ -7,9 +7,8 @@ use imbl::OrdMap;
 
 use super::NamespaceStatus;
 use super::patterns::Pattern;
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
 use crate::overrides::is_namespace_pattern;
-use crate::wire::{Decoded, Wire};
 
 /// The memory of a rule without its text. Part of the format.
 const RULE_BYTES: u64 = 80;

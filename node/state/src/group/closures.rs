@@ -17,6 +17,7 @@ use super::{GroupState, OpContext};
 use crate::backlog::Closure;
 use crate::budget::Budget;
 use crate::effect::Effect;
+use crate::features::Feature;
 
 impl GroupState {
     pub(super) fn is_cut_off(&self, socket: &SocketId) -> bool {
@@ -76,7 +77,7 @@ impl GroupState {
 
     fn closures_max(&self) -> usize {
         match self.backlog.sweep_sessions_max {
-            max if max > 0 && self.is_bounded() => max as usize,
+            max if max > 0 && self.features().has(Feature::BoundedEntries) => max as usize,
             _ => usize::MAX,
         }
     }

@@ -6,6 +6,7 @@ use roomcast_proto::command;
 
 use super::GroupState;
 use crate::budget::Budget;
+use crate::features::Feature;
 use crate::settings::Settings;
 
 impl GroupState {
@@ -18,7 +19,7 @@ impl GroupState {
         let former = self.settings.clone();
         match &configure.settings {
             Some(proposed) => {
-                self.set_settings(former.clone().with(proposed).of_level(self.feature_level));
+                self.set_settings(former.clone().with(proposed).limited_to(self.features()));
             }
             None if self.grace_end_us().is_none() => return,
             None => {}
@@ -36,11 +37,11 @@ impl GroupState {
     pub(super) fn reconfigure_namespaces(&mut self) {
         let names: Vec<_> = self.namespaces.keys().cloned().collect();
         // In a bounded entry, `fit` does the work. The queues only note the new limits here.
-        let (mut unsliced, work) = match self.is_bounded() {
+        let (mut unsliced, work) = match self.features().has(Feature::BoundedEntries) {
             true => (Budget::default(), self.budget.left()),
             false => (Budget::UNLIMITED, 0),
         };
-        let has_exact_rules = self.has_exact_rules();
+        let has_exact_rules = self.features().has(Feature::ExactRules);
         // Evictions in one namespace may delete a dormant one, which must have the new rules.
         for name in &names {
             if let Some(namespace) = self.namespaces.get_mut(name) {
@@ -52,7 +53,8 @@ impl GroupState {
             }
         }
         for name in names {
-            let (settings, has_shares) = (&self.settings, self.has_shares());
+            let (settings, has_shares) =
+                (&self.settings, self.features().has(Feature::UntrustedUsers));
             if let Some(namespace) = self.namespaces.get_mut(&name) {
                 let namespace = Arc::make_mut(namespace);
                 let charges_max = has_shares.then_some(usize::MAX);
@@ -68,7 +70,7 @@ impl GroupState {
                     .shrink(settings.keys_max, charges_max, &mut unsliced);
             }
             self.reconcile_namespace(&name);
-            if self.is_bounded() {
+            if self.features().has(Feature::BoundedEntries) {
                 self.fit(&name, work.saturating_sub(self.work), false);
             }
         }

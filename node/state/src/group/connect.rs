@@ -51,7 +51,9 @@ use super::thin::Touch;
 use super::{GroupState, OpContext};
 use crate::allowed_rooms::AllowedRooms;
 use crate::effect::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
-use crate::footprint::{self, SessionFootprint};
+use crate::features::Feature;
+use crate::footprint;
+use crate::footprint::SessionFootprint;
 use crate::join_replays::ReplayPoint;
 use crate::namespace::Namespace;
 use crate::records::LifecycleKind;
@@ -60,9 +62,6 @@ use crate::settings::CrowdPolicy;
 use crate::subscribers::{SubscriberName, Subscription};
 use crate::timers::TimerKey;
 use crate::token::Token;
-use crate::versions::{
-    LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SAFE_RESUMES, LEVEL_OF_UNTRUSTED_USERS,
-};
 
 /// The most sessions that one connect evicts. After the limit is lowered, an identity may be far
 /// above it; later connects evict the rest. Part of the format.
@@ -122,7 +121,7 @@ impl GroupState {
         if let Some(subscription) = &mut session.subscription {
             subscription.loss = loss;
         }
-        session.data_from_token &= self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
+        session.data_from_token &= self.features().has(Feature::UntrustedUsers);
         for room in &rooms {
             session.open(OpenInterval {
                 room: Arc::clone(room),
@@ -196,13 +195,13 @@ impl GroupState {
         let changed_at = session.connected_at.max(resumed_at.unwrap_or_default());
         let is_newer = seen_index.is_some_and(|seen| changed_at.index > seen)
             || ![0, session.generation].contains(&seen_generation);
-        is_newer && self.feature_level >= LEVEL_OF_SAFE_RESUMES
+        is_newer && self.features().has(Feature::SafeResumes)
     }
 
     /// Returns why the subscriber that a connect starts again has lost its events, if it has.
     fn subscriber_loss(&self, connect: &command::Connect) -> Option<ResumeRefusal> {
         let name = connect.subscriber.as_deref();
-        let name = name.filter(|_| self.feature_level >= LEVEL_OF_JOIN_REPLAYS)?;
+        let name = name.filter(|_| self.features().has(Feature::JoinReplays))?;
         match self.find_subscriber(&connect.namespace, connect.identity.as_deref(), name) {
             Ok(_) => Some(ResumeRefusal::Dropped),
             Err(reason) => Some(reason).filter(|reason| *reason == ResumeRefusal::Limit),
@@ -264,7 +263,7 @@ impl GroupState {
         identity: Option<&str>,
         token: Option<&command::Token>,
     ) -> Result<Option<Box<Token>>, Refusal> {
-        let Some(token) = token.filter(|_| self.feature_level >= LEVEL_OF_RIGHTS) else {
+        let Some(token) = token.filter(|_| self.features().has(Feature::Permissions)) else {
             return Ok(None);
         };
         let token = Token::new(token);
@@ -438,7 +437,7 @@ impl GroupState {
         if let Some(restricted) = restricted {
             self.restrict(ctx.position, restricted, effects);
         }
-        let records_loss = !resume.moved && self.feature_level >= LEVEL_OF_JOIN_REPLAYS;
+        let records_loss = !resume.moved && self.features().has(Feature::JoinReplays);
         loss = loss.filter(|_| records_loss);
         if has_more_to_record {
             let session = self.session_mut(&socket);
@@ -633,7 +632,7 @@ impl GroupState {
         if cursor.is_some_and(|cursor| cursor <= start) {
             return session.lost_through > start;
         }
-        let pinned_after = cursor.filter(|_| self.feature_level >= LEVEL_OF_SAFE_RESUMES);
+        let pinned_after = cursor.filter(|_| self.features().has(Feature::SafeResumes));
         lost_after(session, namespace, start, pinned_after)
     }
 
@@ -723,7 +722,7 @@ impl GroupState {
         resume: &command::Resume,
     ) -> Option<Session> {
         let allowed = resume.allowed.as_ref();
-        let allowed = allowed.filter(|_| self.feature_level >= LEVEL_OF_RIGHTS)?;
+        let allowed = allowed.filter(|_| self.features().has(Feature::Permissions))?;
         let namespace = self.namespaces.get(&session.namespace)?;
         session.restricted(&AllowedRooms::new(allowed), namespace, resume.now_s)
     }

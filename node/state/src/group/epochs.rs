@@ -12,14 +12,14 @@ use roomcast_types::ids::{Incarnation, Position};
 
 use super::{GroupState, OpContext};
 use crate::effect::Effect;
+use crate::features::Feature;
 use crate::lineage::Ancestor;
-use crate::versions::LEVEL_OF_EPOCHS;
 
 impl GroupState {
     /// Starts an epoch. Producers that have written a batch are detached, so that no socket spans
     /// two epochs. The others may have registered to raise the feature level, and are ready.
     pub(super) fn begin_epoch(&mut self, ctx: OpContext, new: NewEpoch, effects: &mut Vec<Effect>) {
-        let is_due = self.feature_level >= LEVEL_OF_EPOCHS && !self.has_had_epoch(new.epoch);
+        let is_due = self.features().has(Feature::Epochs) && !self.has_had_epoch(new.epoch);
         let Some(identity) = self.identity.as_mut().filter(|_| is_due) else {
             return;
         };

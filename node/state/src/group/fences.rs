@@ -13,11 +13,11 @@ use super::thin::Touch;
 use super::{GroupState, OpContext};
 use crate::budget::{Budget, LOOKUPS_PER_UNIT};
 use crate::effect::{Effect, OpResult, Refusal};
+use crate::features::Feature;
 use crate::fences::{Fence, FenceConflict, Fences, Patterns, SplitOrigin};
 use crate::namespace::FROZEN;
 use crate::session::Presence;
 use crate::timers::TimerKey;
-use crate::versions::LEVEL_OF_FENCES;
 
 /// The shortest time by which the expiry of a frozen session is postponed. Part of the format.
 const POSTPONED_MIN_US: u64 = 1_000_000;
@@ -69,7 +69,7 @@ impl GroupState {
 
     /// The operation is stale if the fences or the unfinished work of an earlier change forbid it.
     pub(super) fn change_fences(&mut self, change: &ChangeFences) -> Result<OpResult, Refusal> {
-        if self.feature_level < LEVEL_OF_FENCES {
+        if !self.features().has(Feature::Fences) {
             return Err(Refusal::Invalid);
         }
         self.work += change.namespaces.len() + self.namespaces.len() / LOOKUPS_PER_UNIT;
@@ -198,7 +198,7 @@ impl GroupState {
     pub fn begin_split_log(&mut self, shared_through: u64, wall_ms: u64) {
         let (epoch, uncertain_before) = (self.epoch(), self.uncertain_before());
         self.begin_restored_log(shared_through, wall_ms);
-        let Some(epoch) = epoch.filter(|_| self.feature_level >= LEVEL_OF_FENCES) else {
+        let Some(epoch) = epoch.filter(|_| self.features().has(Feature::Fences)) else {
             return;
         };
         self.fences.split_off(SplitOrigin {

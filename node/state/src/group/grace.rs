@@ -19,13 +19,12 @@
 use roomcast_proto::command;
 
 use super::GroupState;
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::fair_queue::Capacity;
+use crate::features::Feature;
+use crate::format::{Reader, SnapshotError, Wire, Writer};
 use crate::namespace::Namespace;
 use crate::retention_policy::RetentionPolicy;
 use crate::settings::Settings;
-use crate::versions::LEVEL_OF_GRACE;
-use crate::wire::Wire;
 
 /// The most periods that run at once. A further one ends the oldest. Part of the format.
 const PERIODS_MAX: usize = 16;
@@ -102,7 +101,7 @@ impl Periods {
 impl GroupState {
     /// Begins and ends periods after the settings have replaced `former`.
     pub(super) fn update_grace(&mut self, mut former: Settings, end_through: u64) {
-        if self.feature_level < LEVEL_OF_GRACE {
+        if !self.features().has(Feature::Grace) {
             return;
         }
         // The current value decides the length of every period, and snapshots omit this one.
@@ -156,9 +155,9 @@ impl GroupState {
     #[must_use]
     pub fn removals(&self, proposed: &command::Settings, now_us: u64) -> Removals {
         let settings = self.settings.clone().with(proposed);
-        let settings = settings.of_level(self.feature_level);
+        let settings = settings.limited_to(self.features());
         let mut removals = Removals::default();
-        if self.feature_level >= LEVEL_OF_GRACE {
+        if self.features().has(Feature::Grace) {
             removals.grace_ms = settings.retention_grace_ms;
         }
         let mut next = self.clone();

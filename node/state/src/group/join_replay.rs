@@ -32,10 +32,10 @@ use super::rooms::distinct;
 use super::{GroupState, OpContext};
 use crate::effect::{JoinOutcome, OpResult, Refusal};
 use crate::event::Event;
+use crate::features::Feature;
 use crate::join_replays::{ReplayPoint, ReplayedInterval};
 use crate::namespace::{EventMeta, Namespace};
 use crate::session::{CLOSED_INTERVALS_MAX, Session};
-use crate::versions::{LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_ROOM_RULES};
 
 impl GroupState {
     /// Records the replays of a join, after the sessions have entered the rooms.
@@ -47,13 +47,13 @@ impl GroupState {
         request: command::ReplayRequest,
         by_server: bool,
     ) -> OpResult {
-        let is_enabled = self.feature_level >= LEVEL_OF_JOIN_REPLAYS;
+        let is_enabled = self.features().has(Feature::JoinReplays);
         let after = request
             .after
             .filter(|after| is_enabled && self.has_offset(after.epoch, after.index))
             .map(|after| Position::new(after.index, after.op))
             .filter(|after| *after < join);
-        let has_last = request.after.is_none() && self.feature_level >= LEVEL_OF_ROOM_RULES;
+        let has_last = request.after.is_none() && self.features().has(Feature::RoomRules);
         let last_count = Some(request.last as usize).filter(|count| has_last && *count > 0);
         let rooms = distinct(rooms, |_| true);
         let mut outcome = JoinOutcome {
@@ -179,7 +179,7 @@ impl GroupState {
         join: command::Offset,
         event: Option<command::Position>,
     ) -> Option<ReplayPoint> {
-        let event = event.filter(|_| self.feature_level >= LEVEL_OF_JOIN_REPLAYS)?;
+        let event = event.filter(|_| self.features().has(Feature::JoinReplays))?;
         Some(ReplayPoint {
             join: Position::new(join.index, join.op),
             event: Position::new(event.index, event.op),

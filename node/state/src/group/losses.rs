@@ -10,8 +10,8 @@ use super::retention::checked_position;
 use super::{GroupState, OpContext};
 use crate::budget::LOOKUPS_PER_UNIT;
 use crate::effect::{Effect, OpResult, Refusal};
+use crate::features::Feature;
 use crate::namespace::EventMeta;
-use crate::versions::LEVEL_OF_LOST_EVENTS;
 
 impl GroupState {
     /// Iterates over the readable events in these entries, with their namespaces. It visits every
@@ -42,7 +42,7 @@ impl GroupState {
         lose: &command::LoseEvent,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.feature_level >= LEVEL_OF_LOST_EVENTS;
+        let is_supported = self.features().has(Feature::LostEvents);
         let position = checked_position(ctx, lose.position.filter(|_| is_supported))?;
         let namespace = Arc::from(lose.namespace.as_str());
         let event = self.drop_lost(&namespace, position).ok_or(Refusal::Stale)?;
@@ -73,7 +73,7 @@ impl GroupState {
         self.record_later_drops(name, std::slice::from_ref(&event));
         self.unpin_everywhere(&event);
         self.backlog.unpinned.remove(&(Arc::clone(name), position));
-        let moves_mark = self.feature_level >= LEVEL_OF_LOST_EVENTS;
+        let moves_mark = self.features().has(Feature::LostEvents);
         self.change_namespace(name, |namespace| {
             namespace.lose(&event);
             // A stream of the whole namespace learns of a gap only from this mark.

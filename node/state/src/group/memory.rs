@@ -26,14 +26,15 @@ use roomcast_types::ids::SocketId;
 use roomcast_types::limits::is_within_share;
 
 use super::GroupState;
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::Refusal;
-use crate::footprint::{self, Footprint, SessionFootprint};
+use crate::features::Feature;
+use crate::footprint;
+use crate::footprint::{Footprint, SessionFootprint};
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::idempotency::KeyScope;
 use crate::namespace::Namespace;
 use crate::session::Session;
 use crate::tombstones::Tombstones;
-use crate::versions::LEVEL_OF_MEMORY_LIMITS;
 
 /// Until the leader measures again, a group assumes that this many other groups grow as fast as
 /// itself. Part of the format.
@@ -213,7 +214,7 @@ impl GroupState {
     /// The group may have grown since the measurement. What it assumes about the other groups for
     /// that time must not take the reserve, or a busy log would lock out the light owners.
     pub(super) fn limit_memory(&mut self, mut limit: MemoryLimit) {
-        if self.feature_level >= LEVEL_OF_MEMORY_LIMITS {
+        if self.features().has(Feature::MemoryLimits) {
             let own = self.memory_bytes();
             let available = limit.capacity.saturating_sub(limit.other_bytes);
             let unreserved = available.saturating_sub(own + limit.capacity / RESERVE_DIVISOR);
@@ -276,7 +277,7 @@ impl GroupState {
     /// Estimates what an event will cost after it has left its namespace's retention.
     pub(super) fn deposit_for(&self, publish: &Publish, scope: &KeyScope) -> u16 {
         let namespace = self.namespaces.get(&*publish.namespace);
-        let Some(namespace) = namespace.filter(|_| self.feature_level >= LEVEL_OF_MEMORY_LIMITS)
+        let Some(namespace) = namespace.filter(|_| self.features().has(Feature::MemoryLimits))
         else {
             return 0;
         };

@@ -53,27 +53,21 @@ mod work;
 use std::sync::Arc;
 
 use bytes::Bytes;
-pub use grace::{GraceStatus, Removals};
 use imbl::{OrdMap, OrdSet, Vector};
-pub use memory::NamespaceMemory;
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
-pub use queries::{Counts, Fate, MembersPage, MembersQuery, NamespaceCounts, Payload};
-pub use replay::{
-    FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
-};
-pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
 use roomcast_proto::command;
 use roomcast_proto::command::command::Body;
 use roomcast_proto::command::op::Kind;
 use roomcast_types::ids::{Incarnation, NodeId, Pid, Position, SocketId};
-pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 
 use crate::backlog::Backlog;
 use crate::bucket::{BUCKET_COUNT, default_table};
 use crate::budget::Budget;
 use crate::effect::{Effect, OpResult, Refusal, WindowCuts};
+use crate::features::{COMMAND_VERSION, FEATURE_LEVEL, Feature, Features};
 use crate::fences::Fences;
+use crate::format::wire_struct;
 use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
 use crate::namespace::Namespace;
@@ -89,13 +83,16 @@ use crate::settings::Settings;
 use crate::subscribers::EndedByLimit;
 use crate::timers::Timers;
 use crate::tombstones::Tombstones;
-use crate::versions::{
-    COMMAND_VERSION, FEATURE_LEVEL, LEVEL_OF_EXACT_RULES, LEVEL_OF_GATEWAYS, LEVEL_OF_SAFE_RESUMES,
-    LEVEL_OF_SLICES,
+pub use grace::{GraceStatus, Removals};
+pub use memory::NamespaceMemory;
+pub use queries::{Counts, Fate, MembersPage, MembersQuery, NamespaceCounts, Payload};
+pub use replay::{
+    FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
 };
-use crate::wire::wire_struct;
+pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
+pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
 
-/// The most target and excluded rooms that the server may name from `LEVEL_OF_CHANNELS` on. Part
+/// The most target and excluded rooms that the server may name from `Feature::Channels` on. Part
 /// of the format.
 pub const SERVER_TARGETS_MAX: usize = 16_384;
 
@@ -160,8 +157,8 @@ pub struct GroupState {
     pub(crate) public_settings: Arc<public::Settings>,
     /// The former settings that still decide which events are stored.
     grace: grace::Periods,
-    /// The feature level that all members are known to support.
-    feature_level: u32,
+    /// The features that all members are known to support.
+    features: Features,
     /// The last assigned node id.
     assigned_node: GivenNode,
     /// Registered incarnations.
@@ -276,7 +273,7 @@ impl GroupState {
             settings: Settings::DEFAULT,
             public_settings: Arc::new(public::Settings::DEFAULT),
             grace: grace::Periods::default(),
-            feature_level: 0,
+            features: Features::default(),
             assigned_node: GivenNode::default(),
             producers: OrdMap::new(),
             routes: Routes::default(),
@@ -362,7 +359,7 @@ impl GroupState {
             incarnation: 0,
             wall_ms: command.wall_ms,
         };
-        self.budget = match self.feature_level >= LEVEL_OF_SLICES {
+        self.budget = match self.features().has(Feature::Slices) {
             true => Budget::of_entry(batch.as_ref().map(|batch| batch.ops.len())),
             false => Budget::UNLIMITED,
         };
@@ -465,13 +462,14 @@ impl GroupState {
             group: bootstrap.group,
             table: table.into(),
         });
+        self.features = Features::of_level(bootstrap.feature_level);
         if let Some(settings) = &bootstrap.settings {
             let settings = self.settings.clone().with(settings);
-            self.set_settings(settings.of_level(bootstrap.feature_level));
+            self.set_settings(settings.limited_to(self.features));
         }
-        self.feature_level = bootstrap.feature_level;
+
         self.adopt_rules();
-        if self.feature_level >= LEVEL_OF_SLICES {
+        if self.features().has(Feature::Slices) {
             self.backlog.sweep_sessions_max = bootstrap.sweep_sessions_max;
         }
         effects.push(Effect::Founded {
@@ -481,12 +479,12 @@ impl GroupState {
     }
 
     fn raise_level(&mut self, level: u32) {
-        let before = self.feature_level;
-        self.feature_level = before.max(level);
-        if before < LEVEL_OF_EXACT_RULES && self.has_exact_rules() {
+        let before = self.features;
+        self.features = Features::of_level(before.level().max(level));
+        if !before.has(Feature::ExactRules) && self.features().has(Feature::ExactRules) {
             self.begin_exact_rules();
         }
-        if before < LEVEL_OF_SAFE_RESUMES {
+        if !before.has(Feature::SafeResumes) {
             for id in self.pinning.clone() {
                 self.record_earlier_drops(&id);
             }
@@ -495,7 +493,7 @@ impl GroupState {
 
     /// Assigns a node id, unless the same or a higher id was already assigned.
     fn assign_node_id(&mut self, give: command::GiveNode) {
-        if self.feature_level >= LEVEL_OF_GATEWAYS && give.node_id > self.assigned_node.node {
+        if self.features().has(Feature::Gateways) && give.node_id > self.assigned_node.node {
             self.assigned_node = GivenNode {
                 node: give.node_id,
                 token: give.token,
@@ -525,7 +523,7 @@ impl GroupState {
                 self.detach(ctx, older, effects);
             }
             let mut producer = Producer::new(node, incarnation);
-            let is_known = self.feature_level >= LEVEL_OF_GATEWAYS;
+            let is_known = self.features().has(Feature::Gateways);
             let address = Some(register.address.as_str()).filter(|_| is_known);
             let fits = |address: &&str| (1..=ADDRESS_BYTES_MAX).contains(&address.len());
             producer.gateway = address.filter(fits).map(Arc::from);
@@ -711,7 +709,6 @@ mod tests {
     use roomcast_proto::command::{Command, Founding, GiveNode, RaiseLevel};
 
     use super::*;
-    use crate::versions::LEVEL_OF_RIGHTS;
 
     fn apply(state: &mut GroupState, index: u64, body: Body) {
         let command = Command {
@@ -731,7 +728,7 @@ mod tests {
         let mut state = GroupState::new();
         let founding = Founding {
             epoch: 1,
-            feature_level: LEVEL_OF_RIGHTS,
+            feature_level: Feature::Permissions.level(),
             ..Founding::default()
         };
         apply(&mut state, 1, Body::Founding(founding));
@@ -739,7 +736,7 @@ mod tests {
         assert_eq!(state.given_node(), GivenNode::default(), "not understood");
         let without = GroupState::decode(&state.encode()).unwrap();
         assert_eq!(without, state);
-        let feature_level = LEVEL_OF_GATEWAYS;
+        let feature_level = Feature::Gateways.level();
         apply(
             &mut state,
             3,

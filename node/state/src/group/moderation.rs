@@ -12,9 +12,9 @@ use roomcast_types::ids::Position;
 
 use super::GroupState;
 use crate::effect::{OpResult, Refusal};
+use crate::features::Feature;
 use crate::revocations::{Revocation, Revoked};
 use crate::token::token_id;
-use crate::versions::LEVEL_OF_UNTRUSTED_USERS;
 
 impl GroupState {
     /// Hides an event from all readers. The operation is stale if the namespace retains no event at
@@ -23,7 +23,7 @@ impl GroupState {
         &mut self,
         delete: &command::DeleteEvent,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
+        let is_supported = self.features().has(Feature::UntrustedUsers);
         let offset = delete.offset.filter(|_| is_supported);
         let offset = offset.ok_or(Refusal::Invalid)?;
         let position = Position::new(offset.index, offset.op);
@@ -43,7 +43,7 @@ impl GroupState {
         &mut self,
         lift: &command::LiftRevocation,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
+        let is_supported = self.features().has(Feature::UntrustedUsers);
         let revoked = match lift.whose.as_ref().filter(|_| is_supported) {
             Some(Whose::Identity(identity)) => Revoked::Identity(identity.as_str().into()),
             Some(Whose::TokenId(id)) => Revoked::Token(token_id(id)),

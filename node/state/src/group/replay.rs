@@ -9,11 +9,11 @@ use std::sync::Arc;
 use roomcast_types::ids::{Position, SocketId};
 
 use super::GroupState;
+use crate::format::{wire_enum, wire_struct};
 use crate::namespace::{EventMeta, Namespace};
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::room::Track;
 use crate::session::Session;
-use crate::wire::{wire_enum, wire_struct};
 
 /// A page of the events that are pending for a session.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,10 +21,10 @@ use roomcast_types::ids::{Incarnation, Position, SocketId};
 use super::{GroupState, OpContext};
 use crate::budget::{Budget, LOOKUPS_PER_UNIT};
 use crate::effect::{Effect, OpResult, Refusal, SubscriberLimit};
+use crate::features::Feature;
 use crate::namespace::{EventMeta, FROZEN, Namespace, PinnedEvent};
 use crate::session::Session;
 use crate::timers::TimerKey;
-use crate::versions::LEVEL_OF_SAFE_RESUMES;
 
 /// The most empty namespaces that are kept. Part of the format: every replica must delete the same
 /// ones.
@@ -77,7 +77,7 @@ impl GroupState {
 
     /// Lets a namespace use part of the budget. Its timer stays due if it has more to do.
     fn take_turn(&mut self, name: &str, change: impl FnOnce(&mut Namespace, &mut Budget)) {
-        let is_bounded = self.is_bounded();
+        let is_bounded = self.features().has(Feature::BoundedEntries);
         let tracking = self.namespaces.get(name);
         let tracking = tracking.filter(|it| it.acknowledged.is_some());
         let acknowledged = tracking.and_then(|it| self.acknowledged(name).or(it.newest()));
@@ -538,8 +538,7 @@ impl GroupState {
     }
 
     fn record_drop(&mut self, id: &SocketId, position: Position) {
-        if self.feature_level >= LEVEL_OF_SAFE_RESUMES && position > self.sessions[id].lost_through
-        {
+        if self.features().has(Feature::SafeResumes) && position > self.sessions[id].lost_through {
             self.session_mut(id).lost_through = position;
         }
     }

@@ -16,13 +16,13 @@ use crate::backlog::Closure;
 use crate::budget::{Budget, LOOKUPS_PER_UNIT};
 use crate::effect::{Effect, OpResult, Refusal, WindowCuts};
 use crate::event::{AckRequest, Event};
+use crate::features::Feature;
 use crate::footprint;
 use crate::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use crate::namespace::{EventMeta, Namespace};
 use crate::records::LifecycleKind;
 use crate::session::OpenInterval;
 use crate::source::Source;
-use crate::versions::{LEVEL_OF_CHANNELS, LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS};
 
 /// The most target and excluded rooms that one publish may name. Every replica tracks each event in
 /// each of its rooms, so names cost more than payload bytes. Part of the format.
@@ -144,7 +144,7 @@ impl GroupState {
     /// Marks memberships as made by the server, so that no resume removes them, even if the client
     /// joined first.
     pub(super) fn mark_server_joined(&mut self, socket: &SocketId, rooms: &[String]) {
-        if self.feature_level >= LEVEL_OF_RIGHTS {
+        if self.features().has(Feature::Permissions) {
             let session = self.session_mut(socket);
             rooms
                 .iter()
@@ -247,13 +247,13 @@ impl GroupState {
         let deposit = self.deposit_for(&publish, &scope);
 
         let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
-        let has_shares = self.has_shares();
+        let has_shares = self.features().has(Feature::UntrustedUsers);
         let owner = if has_shares { scope.owner() } else { None };
         let at_us = self.log_time_us;
         let window = (at_us, self.settings.resume_window_us());
         let position = ctx.position;
         let (mut cuts, mut keys) = (WindowCuts::default(), 0);
-        let is_bounded = self.is_bounded();
+        let is_bounded = self.features().has(Feature::BoundedEntries);
         let namespace = self.namespace_mut(&publish.namespace);
         let (mut turn, rate) = eviction_limits(namespace, is_bounded);
         if let Some(key) = &publish.key {
@@ -382,7 +382,7 @@ impl GroupState {
     }
 
     fn server_targets_max(&self) -> usize {
-        match self.feature_level >= LEVEL_OF_CHANNELS {
+        match self.features().has(Feature::Channels) {
             true => SERVER_TARGETS_MAX,
             false => TARGETS_MAX,
         }
@@ -497,7 +497,7 @@ impl GroupState {
         ctx: OpContext,
         set: &command::SetStatus,
     ) -> Result<OpResult, Refusal> {
-        if self.feature_level() < LEVEL_OF_UNTRUSTED_USERS {
+        if !self.features().has(Feature::UntrustedUsers) {
             return Err(Refusal::Invalid);
         }
         if set.status.len() > roomcast_types::limits::STATUS_BYTES_MAX {

@@ -5,17 +5,13 @@ use std::sync::Arc;
 use roomcast_types::ids::Position;
 
 use super::GroupState;
+use crate::features::Feature;
 use crate::namespace::Namespace;
-use crate::versions::LEVEL_OF_EXACT_RULES;
 
 impl GroupState {
-    pub(super) fn has_exact_rules(&self) -> bool {
-        self.feature_level >= LEVEL_OF_EXACT_RULES
-    }
-
     /// Must be called after the rules have changed.
     pub(super) fn adopt_rules(&mut self) {
-        if self.has_exact_rules() {
+        if self.features().has(Feature::ExactRules) {
             let highest = self.tombstones.highest();
             self.rule_bounds.adopt(&self.settings.room_rules, highest);
         }
@@ -24,7 +20,7 @@ impl GroupState {
     /// Returns an empty namespace that knows what a deleted one of its name may have dropped.
     pub(super) fn new_namespace(&self, name: &Arc<str>, low_water_mark: Position) -> Namespace {
         let by_rule = self.rule_bounds.of_namespace(name, low_water_mark);
-        let (name, is_exact) = (Arc::clone(name), self.has_exact_rules());
+        let (name, is_exact) = (Arc::clone(name), self.features().has(Feature::ExactRules));
         let mut new = Namespace::new(name, low_water_mark, &self.settings, by_rule, is_exact);
         new.adopt_former(self.grace.settings());
         new

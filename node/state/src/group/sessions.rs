@@ -11,13 +11,13 @@ use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 use super::{AFFECTED_MAX, GroupState, OpContext};
 use crate::backlog::Closure;
 use crate::effect::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
+use crate::features::Feature;
 use crate::footprint::SessionFootprint;
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::revocations::{Revocation, Revoked};
 use crate::session::{Presence, Session};
 use crate::timers::TimerKey;
 use crate::token::{token_id, truncate};
-use crate::versions::{LEVEL_OF_RIGHTS, LEVEL_OF_UNTRUSTED_USERS};
 
 /// The most pids of expired sessions that are remembered, to distinguish `expired` from `unknown`.
 const EXPIRED_MAX: usize = 10_000;
@@ -171,13 +171,13 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let whose = revoke.whose.as_ref().ok_or(Refusal::Invalid)?;
-        if self.feature_level < LEVEL_OF_RIGHTS || revoke.kept_ms == 0 {
+        if !self.features().has(Feature::Permissions) || revoke.kept_ms == 0 {
             return Err(Refusal::Invalid);
         }
         let issued_s = revoke.issued_s.max(self.newest_token_s(whose));
         let (revoked, ended) = self.resolve_revocation(whose, issued_s)?;
         // A user must not escape a revocation by opening many sessions.
-        if ended.len() > AFFECTED_MAX && self.feature_level < LEVEL_OF_UNTRUSTED_USERS {
+        if ended.len() > AFFECTED_MAX && !self.features().has(Feature::UntrustedUsers) {
             return Err(Refusal::Limit);
         }
         let retention_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
@@ -211,7 +211,7 @@ impl GroupState {
     /// precede the revocation, even if their issuer's clock is ahead.
     fn newest_token_s(&self, whose: &Whose) -> u64 {
         match whose {
-            Whose::Identity(identity) if self.feature_level >= LEVEL_OF_UNTRUSTED_USERS => {
+            Whose::Identity(identity) if self.features().has(Feature::UntrustedUsers) => {
                 let sessions = self.session_index.of_identity(identity);
                 let tokens = sessions.filter_map(|id| self.sessions.get(&id)?.token.as_ref());
                 tokens.map(|token| token.issued_s).max().unwrap_or(0)

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::GroupState;
 use crate::effect::Refusal;
+use crate::features::Feature;
 use crate::namespace::Namespace;
 use crate::subscribers::SubscriberName;
-use crate::versions::LEVEL_OF_UNTRUSTED_USERS;
 
 /// A share is a limit divided by this number. Part of the format.
 const SHARES: usize = 32;
@@ -23,10 +23,6 @@ fn has_full_share(used: usize, limit: usize, held: impl Iterator) -> bool {
 }
 
 impl GroupState {
-    pub(super) fn has_shares(&self) -> bool {
-        self.feature_level >= LEVEL_OF_UNTRUSTED_USERS
-    }
-
     /// Whether a namespace can take a new durable subscriber.
     pub(super) fn fits_subscriber(&self, namespace: &Namespace, name: &SubscriberName) -> bool {
         let all = &namespace.subscribers.by_name;
@@ -37,7 +33,7 @@ impl GroupState {
         };
         let held = all.range(first..);
         let held = held.take_while(|(other, _)| other.identity == name.identity);
-        let is_shared = self.has_shares() && name.identity.is_some();
+        let is_shared = self.features().has(Feature::UntrustedUsers) && name.identity.is_some();
         all.len() < limit && !(is_shared && has_full_share(all.len(), limit, held))
     }
 
@@ -48,7 +44,7 @@ impl GroupState {
         name: &str,
         identity: Option<&str>,
     ) -> Result<(), Refusal> {
-        if !self.has_shares() || self.is_in_use(name) {
+        if !self.features().has(Feature::UntrustedUsers) || self.is_in_use(name) {
             return Ok(());
         }
         let used = self.namespaces.len() - self.dormant.len();
@@ -69,7 +65,9 @@ impl GroupState {
 
     /// Charges a namespace to the identity that is about to create it.
     pub(super) fn charge_namespace(&mut self, name: &str, identity: Option<&str>) {
-        if let Some(identity) = identity.filter(|_| self.has_shares() && !self.is_in_use(name)) {
+        if let Some(identity) = identity
+            .filter(|_| self.features().has(Feature::UntrustedUsers) && !self.is_in_use(name))
+        {
             let identity: Arc<str> = identity.into();
             let namespace = self.namespace_mut(name);
             namespace.creator = Some(Arc::clone(&identity));

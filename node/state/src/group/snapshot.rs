@@ -20,12 +20,13 @@ use super::grace::Periods;
 use super::{GivenNode, GroupState, LOG_TIME_MAX_US, OpContext};
 use crate::backlog::Backlog;
 use crate::budget::Budget;
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{
     read_grace_ms, read_identity, read_key, read_producer, read_session, read_settings,
     write_identity, write_key, write_producer, write_session, write_settings,
 };
+use crate::features::{FEATURE_LEVEL, Feature, Features};
 use crate::footprint::SessionFootprint;
+use crate::format::{Format, Reader, SnapshotError, Wire, Writer};
 use crate::lineage::Lineage;
 use crate::namespace::{Extended, Hidden, Namespace};
 use crate::records::Records;
@@ -38,17 +39,10 @@ use crate::settings::Settings;
 use crate::subscribers::EndedByLimit;
 use crate::timers::TimerKey;
 use crate::tombstones::Tombstones;
-use crate::versions::{
-    FEATURE_LEVEL, FORMAT_OF_BOUNDED_ENTRIES, FORMAT_OF_EPOCHS, FORMAT_OF_EXACT_RULES,
-    FORMAT_OF_FENCES, FORMAT_OF_GRACE, FORMAT_OF_JOIN_REPLAYS, FORMAT_OF_MEMORY_LIMITS,
-    FORMAT_OF_SLICES, FORMAT_OF_UNTRUSTED_USERS, FORMAT_WITH_LINEAGE, FORMAT_WITHOUT_GATEWAYS,
-    FORMAT_WITHOUT_LINEAGE, FORMAT_WITHOUT_RIGHTS, LATEST_FORMAT, LEVEL_OF_EPOCHS,
-    LEVEL_OF_GATEWAYS, LEVEL_OF_JOIN_REPLAYS, LEVEL_OF_RIGHTS, LEVEL_OF_SLICES,
-    LEVEL_OF_UNTRUSTED_USERS,
-};
-use crate::wire::Wire;
 
 const MAGIC: &[u8; 4] = b"RCGS";
+
+const LATEST: Format = Format::with(Feature::Fences);
 
 impl GroupState {
     /// Encodes the whole state. Equal states give equal bytes.
@@ -74,31 +68,28 @@ impl GroupState {
     }
 
     /// Returns the newest format that every node of the cluster can read.
-    fn format(&self) -> u8 {
-        match self.feature_level {
-            LEVEL_OF_EPOCHS.. => FORMAT_OF_EPOCHS,
-            LEVEL_OF_SLICES => FORMAT_OF_SLICES,
-            LEVEL_OF_JOIN_REPLAYS => FORMAT_OF_JOIN_REPLAYS,
-            LEVEL_OF_UNTRUSTED_USERS => FORMAT_OF_UNTRUSTED_USERS,
-            _ if self.is_restored() => FORMAT_WITH_LINEAGE,
-            ..LEVEL_OF_RIGHTS => FORMAT_WITHOUT_RIGHTS,
-            LEVEL_OF_RIGHTS..LEVEL_OF_GATEWAYS => FORMAT_WITHOUT_GATEWAYS,
-            LEVEL_OF_GATEWAYS..LEVEL_OF_UNTRUSTED_USERS => FORMAT_WITHOUT_LINEAGE,
-        }
+    fn format(&self) -> Format {
+        let oldest = if self.is_restored() {
+            Format::WITH_LINEAGE
+        } else {
+            Format::FIRST
+        };
+        Format::of_level(self.features.level()).clamp(oldest, LATEST)
     }
 
     fn write(&self, out: &mut Writer) {
+        out.format = self.format();
         out.raw(MAGIC);
-        out.byte(self.format());
+        out.byte(out.format.0);
         out.int(self.index);
         out.int(self.log_time_us);
         out.option(self.identity.as_ref(), write_identity);
-        write_settings(out, self.format(), &self.settings);
-        out.int(u64::from(self.feature_level));
+        write_settings(out, &self.settings);
+        out.int(u64::from(self.features.level()));
         out.count(self.producers.len());
         self.producers
             .values()
-            .for_each(|producer| write_producer(out, self.format(), producer));
+            .for_each(|producer| write_producer(out, producer));
         out.count(self.retired.len());
         self.retired
             .iter()
@@ -108,31 +99,31 @@ impl GroupState {
         self.tombstones.write(out);
         self.ended_by_limit.write(out);
         self.records.write(out);
-        if self.format() > FORMAT_WITHOUT_RIGHTS {
+        if out.format.has(Feature::Permissions) {
             self.revocations.write(out);
         }
-        if self.format() > FORMAT_WITHOUT_GATEWAYS {
+        if out.format.has(Feature::Gateways) {
             out.int(self.assigned_node.node);
             out.int(self.assigned_node.token);
         }
-        if self.format() > FORMAT_WITHOUT_LINEAGE {
+        if out.format >= Format::WITH_LINEAGE {
             self.lineage.write(out);
         }
-        if self.format() >= FORMAT_OF_SLICES {
-            self.backlog.write(out, self.format());
+        if out.format.has(Feature::Slices) {
+            self.backlog.write(out);
             self.settings.room_rules.write(out);
         }
-        if self.format() >= FORMAT_OF_MEMORY_LIMITS {
+        if out.format.has(Feature::MemoryLimits) {
             self.ledger.write(out);
         }
-        if self.format() >= FORMAT_OF_EXACT_RULES {
+        if out.format.has(Feature::ExactRules) {
             self.rule_bounds.write(out);
         }
-        if self.format() >= FORMAT_OF_GRACE {
+        if out.format.has(Feature::Grace) {
             out.int(self.settings.retention_grace_ms);
             self.grace.write(out);
         }
-        if self.format() >= FORMAT_OF_FENCES {
+        if out.format.has(Feature::Fences) {
             self.fences.put(out);
         }
         out.count(self.namespaces.len());
@@ -150,24 +141,24 @@ impl GroupState {
         if from.array::<4>().ok().as_ref() != Some(MAGIC) {
             return Err(SnapshotError::NotASnapshot);
         }
-        let version = from.byte()?;
-        if !(1..=LATEST_FORMAT).contains(&version) {
-            return Err(SnapshotError::UnknownVersion(version));
+        from.format = Format(from.byte()?);
+        if !(Format::FIRST..=LATEST).contains(&from.format) {
+            return Err(SnapshotError::UnknownVersion(from.format.0));
         }
         let mut state = Self::new();
         state.index = from.counter()?;
         state.log_time_us = from.int_up_to(LOG_TIME_MAX_US, "log time")?;
         (from.last_index, from.now_us) = (state.index, state.log_time_us);
         state.identity = from.option(read_identity)?;
-        let settings = read_settings(&mut from, version)?;
-        state.feature_level = from.int32()?;
-        if state.feature_level > FEATURE_LEVEL {
-            return Err(SnapshotError::UnknownLevel(state.feature_level));
+        let settings = read_settings(&mut from)?;
+        state.features = Features::of_level(from.int32()?);
+        if state.features.level() > FEATURE_LEVEL {
+            return Err(SnapshotError::UnknownLevel(state.features.level()));
         }
-        if version >= FORMAT_OF_EPOCHS && state.feature_level < LEVEL_OF_EPOCHS {
+        if from.format.has(Feature::Epochs) && !state.features().has(Feature::Epochs) {
             return Err(SnapshotError::Invalid("feature level"));
         }
-        let producers = from.list(|from| read_producer(from, version))?;
+        let producers = from.list(read_producer)?;
         state.producers = producers
             .into_iter()
             .map(|producer| (producer.incarnation, producer))
@@ -181,28 +172,23 @@ impl GroupState {
             .collect();
         state.expired_set = state.expired.iter().copied().collect();
         state.tombstones = Tombstones::read(&mut from)?;
-        if version > 3 {
-            state.ended_by_limit = EndedByLimit::read(&mut from)?;
-        }
-        state.records = match version {
-            1..=4 => Records::starting_at(state.position()),
-            _ => Records::read(&mut from)?,
-        };
-        if version > FORMAT_WITHOUT_RIGHTS {
+        state.ended_by_limit = EndedByLimit::read(&mut from)?;
+        state.records = Records::read(&mut from)?;
+        if from.format.has(Feature::Permissions) {
             state.revocations = Revocations::read(&mut from)?;
         }
-        if version > FORMAT_WITHOUT_GATEWAYS {
+        if from.format.has(Feature::Gateways) {
             state.assigned_node = GivenNode {
                 node: from.int()?,
                 token: from.int()?,
             };
         }
-        if version > FORMAT_WITHOUT_LINEAGE {
-            state.lineage = Lineage::read(&mut from, version)?;
+        if from.format >= Format::WITH_LINEAGE {
+            state.lineage = Lineage::read_from_snapshot(&mut from)?;
         }
-        state.read_recent_parts(&mut from, version, settings)?;
+        state.read_recent_parts(&mut from, settings)?;
         for _ in 0..from.count()? {
-            state.read_namespace(&mut from, version)?;
+            state.read_namespace(&mut from)?;
         }
         from.finish()?;
         Ok(state)
@@ -212,24 +198,23 @@ impl GroupState {
     fn read_recent_parts(
         &mut self,
         from: &mut Reader<'_>,
-        version: u8,
         mut settings: Settings,
     ) -> Result<(), SnapshotError> {
-        if version >= FORMAT_OF_SLICES {
-            self.backlog = Backlog::read(from, version)?;
+        if from.format.has(Feature::Slices) {
+            self.backlog = Backlog::read(from)?;
             settings.room_rules = RoomRules::read(from)?;
         }
-        if version >= FORMAT_OF_MEMORY_LIMITS {
+        if from.format.has(Feature::MemoryLimits) {
             self.ledger.read(from)?;
         }
-        if version >= FORMAT_OF_EXACT_RULES {
+        if from.format.has(Feature::ExactRules) {
             self.rule_bounds = RuleBounds::read(from, &settings.room_rules)?;
         }
-        if version >= FORMAT_OF_GRACE {
+        if from.format.has(Feature::Grace) {
             settings.retention_grace_ms = read_grace_ms(from)?;
             self.grace = Periods::read(from)?;
         }
-        if version >= FORMAT_OF_FENCES {
+        if from.format.has(Feature::Fences) {
             self.fences = Wire::get(from)?;
         }
         self.set_settings(settings);
@@ -256,30 +241,30 @@ impl GroupState {
             out.position(room.track.last_dropped);
             out.flag(room.private);
         }
-        write_events(out, self.format(), namespace, &numbers);
-        if self.format() >= FORMAT_OF_UNTRUSTED_USERS {
+        write_events(out, namespace, &numbers);
+        if out.format.has(Feature::UntrustedUsers) {
             out.count(namespace.events.charged_count());
             out.count(namespace.keys.of_clients.charged_count());
             out.option(namespace.creator.as_deref(), Writer::text);
         }
-        if self.format() >= FORMAT_OF_SLICES {
+        if out.format.has(Feature::Slices) {
             namespace.write_protected(out);
             namespace.extended.write(out, &namespace.events);
         }
-        if self.format() >= FORMAT_OF_BOUNDED_ENTRIES {
+        if out.format.has(Feature::BoundedEntries) {
             out.option(namespace.events.unweighed, |out, first| {
                 out.position(first);
                 out.count(namespace.events.former_accounts);
             });
         }
-        if self.format() >= FORMAT_OF_GRACE {
+        if out.format.has(Feature::Grace) {
             out.option(namespace.acknowledged, Writer::position);
             namespace.hidden.write(out);
         }
-        if self.format() >= FORMAT_OF_FENCES {
+        if out.format.has(Feature::Fences) {
             out.int(namespace.frozen_until_us);
         }
-        if self.format() >= FORMAT_OF_EXACT_RULES {
+        if out.format.has(Feature::ExactRules) {
             namespace.write_rechecks(out);
             namespace.tombstones.write_ruled(out);
         }
@@ -289,16 +274,14 @@ impl GroupState {
             .iter()
             .filter_map(|id| self.sessions.get(id))
         {
-            write_session(out, self.format(), session, &numbers);
+            write_session(out, session, &numbers);
         }
     }
 
-    fn read_namespace(&mut self, from: &mut Reader<'_>, version: u8) -> Result<(), SnapshotError> {
+    fn read_namespace(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
         let name = from.text()?;
         let mut namespace = self.new_namespace(&name, from.position()?);
-        if version > 2 {
-            namespace.check_after_us = from.int()?;
-        }
+        namespace.check_after_us = from.int()?;
         namespace.broadcasts.last_dropped = from.position()?;
         namespace.tombstones = Tombstones::read(from)?;
         let mut last_key = None;
@@ -329,9 +312,9 @@ impl GroupState {
             namespace.rooms.push((Arc::clone(&name), room));
             Ok(name)
         })?;
-        read_events(from, version, &mut namespace, &names)?;
-        read_shares(from, version, &mut namespace)?;
-        if version >= FORMAT_OF_EXACT_RULES {
+        read_events(from, &mut namespace, &names)?;
+        read_shares(from, &mut namespace)?;
+        if from.format.has(Feature::ExactRules) {
             namespace
                 .tombstones
                 .read_ruled(from, &namespace.policy.rules)?;
@@ -340,11 +323,11 @@ impl GroupState {
             self.creators.insert((creator, Arc::clone(&name)));
         }
         for _ in 0..from.count()? {
-            self.restore_session(&mut namespace, read_session(from, version, &name, &names)?)?;
+            self.restore_session(&mut namespace, read_session(from, &name, &names)?)?;
         }
         namespace.count_restored_rooms();
         for (position, _) in namespace.pinned.iter().filter(|it| it.1.pin_count == 0) {
-            if version < FORMAT_OF_BOUNDED_ENTRIES {
+            if !from.format.has(Feature::BoundedEntries) {
                 return Err(SnapshotError::Invalid("pinned event"));
             }
             self.backlog.unpinned.insert((Arc::clone(&name), *position));
@@ -460,36 +443,34 @@ impl GroupState {
 }
 
 /// Reads which events and keys are charged, protected, extended and hidden, and the creator.
-fn read_shares(
-    from: &mut Reader<'_>,
-    version: u8,
-    namespace: &mut Namespace,
-) -> Result<(), SnapshotError> {
+fn read_shares(from: &mut Reader<'_>, namespace: &mut Namespace) -> Result<(), SnapshotError> {
     namespace.events.unweighed = Some(Position::ZERO);
-    if version >= FORMAT_OF_UNTRUSTED_USERS {
+    if from.format.has(Feature::UntrustedUsers) {
         namespace.events.charge(from.count()?);
         namespace.keys.of_clients.charge(from.count()?);
         namespace.creator = from.option(Reader::text)?;
     }
-    if version >= FORMAT_OF_SLICES {
+    if from.format.has(Feature::Slices) {
         namespace.read_protected(from)?;
         namespace.extended = Extended::read(from, &mut namespace.events)?;
     }
-    namespace.events.restore_accounts(match version {
-        FORMAT_OF_BOUNDED_ENTRIES.. => from.option(Reader::position)?,
-        _ => None,
-    });
+    let unweighed = if from.format.has(Feature::BoundedEntries) {
+        from.option(Reader::position)?
+    } else {
+        None
+    };
+    namespace.events.restore_accounts(unweighed);
     if namespace.events.unweighed.is_some() {
         namespace.events.former_accounts = from.int32()? as usize;
     }
-    if version >= FORMAT_OF_GRACE {
+    if from.format.has(Feature::Grace) {
         namespace.acknowledged = from.option(Reader::position)?;
         namespace.hidden = Hidden::read(from, &namespace.rooms)?;
     }
-    if version >= FORMAT_OF_FENCES {
+    if from.format.has(Feature::Fences) {
         namespace.frozen_until_us = from.int()?;
     }
-    if version >= FORMAT_OF_EXACT_RULES {
+    if from.format.has(Feature::ExactRules) {
         namespace.read_rechecks(from)?;
     }
     Ok(())

@@ -16,11 +16,11 @@ use super::thin::Touch;
 use super::{GroupState, OpContext};
 use crate::backlog::Closure;
 use crate::effect::{Effect, OpResult, Refusal};
+use crate::features::Feature;
 use crate::records::LifecycleKind;
 use crate::room_grant::RoomGrant;
 use crate::session::Session;
 use crate::token::Token;
-use crate::versions::LEVEL_OF_UNTRUSTED_USERS;
 
 impl GroupState {
     pub(super) fn renew(
@@ -28,7 +28,7 @@ impl GroupState {
         ctx: OpContext,
         renew: &command::Renew,
     ) -> Result<OpResult, Refusal> {
-        if self.feature_level < LEVEL_OF_UNTRUSTED_USERS {
+        if !self.features().has(Feature::UntrustedUsers) {
             return Err(Refusal::Invalid);
         }
         let session = self.owned_session(ctx, renew.socket.as_ref())?;
@@ -66,7 +66,7 @@ impl GroupState {
         session: &Session,
         join: &command::Join,
     ) -> Result<Vec<RoomGrant>, Refusal> {
-        let is_supported = self.feature_level >= LEVEL_OF_UNTRUSTED_USERS;
+        let is_supported = self.features().has(Feature::UntrustedUsers);
         let Some(grant) = join.grant.as_ref().filter(|_| is_supported) else {
             return Ok(Vec::new());
         };

@@ -25,14 +25,15 @@
 
 use std::sync::Arc;
 
-use roomcast_proto::command::{self, op::Kind};
+use roomcast_proto::command;
+use roomcast_proto::command::op::Kind;
 use roomcast_types::ids::SocketId;
 
 use super::GroupState;
 use super::sessions::bytes16;
 use crate::budget::{Budget, ENTRY_WORK_MAX, LOOKUPS_PER_UNIT};
 use crate::effect::WindowCuts;
-use crate::versions::LEVEL_OF_BOUNDED_ENTRIES;
+use crate::features::Feature;
 
 /// What a publish may spend on evictions before it leaves them to the backlog. Part of the format.
 const PUBLISH_WORK: usize = 128;
@@ -41,13 +42,9 @@ const PUBLISH_WORK: usize = 128;
 const ROOM_WORK: usize = 4;
 
 impl GroupState {
-    pub(super) fn is_bounded(&self) -> bool {
-        self.feature_level >= LEVEL_OF_BOUNDED_ENTRIES
-    }
-
     /// Returns what is left of the entry's limit.
     pub(super) fn allowance(&self) -> Budget {
-        match self.is_bounded() {
+        match self.features().has(Feature::BoundedEntries) {
             true => self
                 .budget
                 .with_work(ENTRY_WORK_MAX.saturating_sub(self.work)),

@@ -6,8 +6,8 @@
 use roomcast_types::ids::Position;
 
 use super::EventMeta;
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::fair_queue::FairQueue;
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::sorted::SortedMap;
 
 /// The deadline of an event that a rule retains without a time limit.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use roomcast_types::ids::Position;
 
 use super::EventMeta;
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::positions::Positions;
 use crate::room::Room;
 use crate::sorted::SortedMap;

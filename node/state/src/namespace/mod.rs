@@ -140,7 +140,7 @@ pub(super) struct Namespace {
     /// A position that all sessions have acknowledged. With grace periods, it is tracked from the
     /// first change on, because an extended event may then wait for a session.
     pub(super) acknowledged: Option<Position>,
-    /// Whether the group has reached `LEVEL_OF_EXACT_RULES`.
+    /// Whether the group has reached `Feature::ExactRules`.
     has_exact_rules: bool,
     /// The events in `events` whose protection may be outdated.
     pub(super) rechecks: Rechecks,

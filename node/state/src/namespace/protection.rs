@@ -1,7 +1,7 @@
 //! Protects the events that a room rule covers from eviction (see
 //! `node/state/src/namespace/aging.rs`).
 //!
-//! From `LEVEL_OF_EXACT_RULES` on, a charged event is protected exactly while a rule covers it.
+//! From `Feature::ExactRules` on, a charged event is protected exactly while a rule covers it.
 //! Each change that may affect this schedules a *recheck*, and evictions wait for the due rechecks.
 //! Below that level, an event never loses its protection.
 //!
@@ -13,8 +13,8 @@ use roomcast_types::ids::Position;
 
 use super::aging::time_limit_us;
 use super::{EventMeta, Namespace};
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::fair_queue::Capacity;
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::sorted::SortedMap;
 
 /// The charged events whose protection must be decided again, each with a log time.

@@ -9,7 +9,6 @@ mod compat;
 mod fences;
 mod followers;
 mod footprints;
-mod formats;
 mod fuzz;
 mod grace;
 mod group;

@@ -10,7 +10,7 @@ use prost::Message;
 use roomcast_platform::{edge, metrics};
 use roomcast_proto::peer::{EventPage, ReadEventsRequest};
 use roomcast_raft::peers::Class;
-use roomcast_state::{LEVEL_OF_EVENT_READS, thin::LocalState};
+use roomcast_state::{Feature, thin::LocalState};
 use roomcast_types::ids::{NodeId, Position};
 use roomcast_types::limits::{NODE_ID_MAX, PAGE_BYTES_MAX, PEER_MESSAGE_BYTES_MAX};
 use tokio::sync::mpsc;
@@ -33,7 +33,11 @@ impl History {
         bytes_max: usize,
         found: &mut Found,
     ) -> Result<Option<usize>, ReadFailure> {
-        if self.replica.with_state(LocalState::feature_level) < LEVEL_OF_EVENT_READS {
+        if !self
+            .replica
+            .with_state(LocalState::features)
+            .has(Feature::EventReads)
+        {
             self.fetch_entries(read, found).await;
             return Ok(None);
         }

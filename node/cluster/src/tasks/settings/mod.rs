@@ -23,7 +23,7 @@ use memory::{Content, InForce};
 use parking_lot::Mutex;
 use roomcast_platform::metrics;
 use roomcast_proto::command::Settings;
-use roomcast_state::LEVEL_OF_GRACE;
+use roomcast_state::{Feature, Features};
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -303,10 +303,10 @@ fn awaits_grace(local: &LocalGroups, key: &Setting, own: &Settings) -> bool {
     key.copy(&mut change, own);
     let would_lose = |group: &Arc<Group>| {
         let present = group.with_state(|state| state.settings().clone());
-        group.feature_level() < LEVEL_OF_GRACE
+        !group.features().has(Feature::Grace)
             && present.clone().with(&change).retains_less_than(&present)
     };
-    local.supported_level >= LEVEL_OF_GRACE
+    Features::of_level(local.supported_level).has(Feature::Grace)
         && own.retention_grace_ms != Some(0)
         && local.groups.iter().any(would_lose)
 }

@@ -59,7 +59,9 @@ pub(super) async fn propose(local: &LocalGroups, own: &Settings, keys: &[&'stati
 /// would never end, and would hold up all other changes.
 pub(super) fn is_supported(local: &LocalGroups, key: &Setting, own: &Settings) -> bool {
     local.groups.iter().all(|group| {
-        group.feature_level() >= key.feature_level() || key.text(&in_force(group)) == key.text(own)
+        key.feature()
+            .is_none_or(|feature| group.features().has(feature))
+            || key.text(&in_force(group)) == key.text(own)
     })
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::format::wire_struct;
 use crate::group::GroupState;
-use crate::wire::wire_struct;
 
 /// The size of a group's state, for metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 
-use crate::group::replay::merge_tracks;
-use crate::group::{
-    FollowCursor, FollowItem, FollowPage, FollowQuery, GroupState, HistoryFrom, HistoryPage, Owed,
+use crate::format::{wire_enum, wire_struct};
+use crate::group::GroupState;
+use crate::group::replay::{
+    FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed, merge_tracks,
 };
 use crate::join_replays::ReplayPoint;
 use crate::namespace::Namespace;
 use crate::session::Session;
-use crate::wire::{wire_enum, wire_struct};
 
 /// Whether an event is addressed to a session of its namespace, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position};
 
+use crate::features::Features;
 use crate::group::{GivenNode, GroupState};
 use crate::settings::Settings;
 
@@ -44,7 +45,14 @@ impl GroupState {
     /// Returns the feature level that all members are known to support.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
-        self.feature_level
+        self.features.level()
+    }
+
+    /// Returns the features of that level.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn features(&self) -> Features {
+        self.features
     }
 
     /// Returns the log time, in microseconds.

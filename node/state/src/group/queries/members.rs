@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_types::ids::SocketId;
 
+use crate::format::wire_struct;
 use crate::group::GroupState;
 use crate::members::Members;
 use crate::recipients::Recipients;
 use crate::room::Room;
 use crate::session::{Member, Session};
-use crate::wire::wire_struct;
 
 /// Which members to list.
 #[derive(Debug, Clone, Copy)]

@@ -23,13 +23,21 @@ mod sessions;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_types::ids::{Position, SocketId};
+
+use super::GroupState;
+use super::replay::HistoryPage;
+use crate::fences::Fences;
+use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
+use crate::records::LifecycleRecord;
+use crate::revocations::{Revocation, Revoked};
+use crate::session::Session;
 pub use counts::{Counts, NamespaceCounts, NamespaceUsage};
 pub use events::{
     Fate, History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage,
 };
 pub use members::{MembersPage, MembersQuery};
 pub use payloads::Payload;
-use roomcast_types::ids::{Position, SocketId};
 pub use rooms::{
     ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
     RoomMembers, RoomUpdate, Rooms, RosterMember, room_bucket,
@@ -39,14 +47,6 @@ pub use sessions::{
     ConnectedSessions, FindSession, IsRevoked, ListedSocket, RecentRecords, RevocationOf,
     Revocations, Sockets,
 };
-
-use super::{GroupState, HistoryPage};
-use crate::codec::{Reader, SnapshotError, Writer};
-use crate::fences::Fences;
-use crate::records::LifecycleRecord;
-use crate::revocations::{Revocation, Revoked};
-use crate::session::Session;
-use crate::wire::{Decoded, Wire};
 
 /// A read of a group's whole state.
 pub trait Query: Send + Sync {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use roomcast_types::ids::{Position, SocketId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::members::contains_ignore_case;
-use crate::group::{
-    FollowItem, FollowPage, FollowQuery, GroupState, MembersPage, MembersQuery, NamespaceCounts,
-};
+use super::counts::NamespaceCounts;
+use super::members::{MembersPage, MembersQuery, contains_ignore_case};
+use crate::format::{wire_enum, wire_struct};
+use crate::group::GroupState;
+use crate::group::replay::{FollowItem, FollowPage, FollowQuery};
 use crate::records::LifecycleKind;
 use crate::session::Member;
-use crate::wire::{wire_enum, wire_struct};
 
 impl GroupState {
     /// Returns the names of the namespaces that have connected or away sessions, sorted.

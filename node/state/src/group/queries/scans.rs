@@ -1,8 +1,10 @@
 //! Recognizes the lists that visit far more than one page, because they skip most items.
 
-use super::{Query, Rooms, Sockets};
+use super::Query;
+use super::rooms::Rooms;
+use super::sessions::Sockets;
+use crate::format::Wire;
 use crate::group::GroupState;
-use crate::wire::Wire;
 
 /// A list that may take more steps than this needs a thread of its own.
 const INLINE_STEPS_MAX: usize = 8_192;

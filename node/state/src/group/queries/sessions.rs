@@ -6,11 +6,11 @@ use roomcast_proto::command::Token;
 use roomcast_types::ids::{Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_types::limits::PAGE_BYTES_MAX;
 
+use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
 use crate::records::{CompactRecord, LifecycleKind, LifecycleRecord};
 use crate::revocations::{Revocation, Revoked};
 use crate::session::Session;
-use crate::wire::{wire_enum, wire_struct};
 
 /// The approximate size of a socket in a list, without its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;

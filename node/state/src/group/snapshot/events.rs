@@ -10,18 +10,13 @@ use std::sync::Arc;
 use roomcast_types::ids::Position;
 
 use crate::accounts::Owner;
-use crate::codec::{Reader, SnapshotError, Writer};
+use crate::features::Feature;
+use crate::format::{Reader, SnapshotError, Writer};
 use crate::namespace::{EventMeta, Namespace, PinnedEvent};
 use crate::room::Track;
-use crate::versions::{FORMAT_OF_MEMORY_LIMITS, FORMAT_OF_UNTRUSTED_USERS};
 
-pub(super) fn write_events(
-    out: &mut Writer,
-    version: u8,
-    namespace: &Namespace,
-    rooms: &BTreeMap<&str, usize>,
-) {
-    if version < FORMAT_OF_UNTRUSTED_USERS {
+pub(super) fn write_events(out: &mut Writer, namespace: &Namespace, rooms: &BTreeMap<&str, usize>) {
+    if !out.format.has(Feature::UntrustedUsers) {
         out.count(namespace.pinned.len());
     }
     out.count(namespace.pinned.len() + namespace.events.len());
@@ -35,7 +30,7 @@ pub(super) fn write_events(
             .rooms
             .iter()
             .for_each(|room| out.count(rooms[&**room]));
-        if version >= FORMAT_OF_UNTRUSTED_USERS {
+        if out.format.has(Feature::UntrustedUsers) {
             out.flag(namespace.pinned.get(&event.position).is_some());
             out.flag(event.is_deleted);
             let next = owners.len();
@@ -45,7 +40,7 @@ pub(super) fn write_events(
                 out.option(event.owner.as_deref(), Writer::text);
             }
         }
-        if version >= FORMAT_OF_MEMORY_LIMITS {
+        if out.format.has(Feature::MemoryLimits) {
             out.int(event.deposit.into());
         }
     }
@@ -54,15 +49,11 @@ pub(super) fn write_events(
 /// `names` lists the namespace's rooms in order.
 pub(super) fn read_events(
     from: &mut Reader<'_>,
-    version: u8,
     namespace: &mut Namespace,
     names: &[Arc<str>],
 ) -> Result<(), SnapshotError> {
-    let has_flags = version >= FORMAT_OF_UNTRUSTED_USERS;
-    let pinned = match version {
-        4..FORMAT_OF_UNTRUSTED_USERS => from.count()?,
-        _ => 0,
-    };
+    let has_flags = from.format.has(Feature::UntrustedUsers);
+    let pinned = if has_flags { 0 } else { from.count()? };
     let (mut owners, mut deleted) = (Vec::new(), Vec::new());
     // The vector saves one descent of the tree of rooms for each event.
     let mut tracks = Vec::with_capacity(names.len());
@@ -74,7 +65,7 @@ pub(super) fn read_events(
             (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
             event.owner = read_owner(from, &mut owners)?;
         }
-        if version >= FORMAT_OF_MEMORY_LIMITS {
+        if from.format.has(Feature::MemoryLimits) {
             event.deposit = from.int_up_to(u16::MAX.into(), "deposit")? as u16;
         }
         let position = event.position;

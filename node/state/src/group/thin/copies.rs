@@ -10,10 +10,10 @@ use bytes::Bytes;
 use roomcast_types::ids::{Incarnation, Position};
 
 use super::journal::Touch;
+use crate::format::{wire_enum, wire_struct};
 use crate::room_grant::RoomGrant;
 use crate::session::{OpenInterval, Presence, Session};
 use crate::token::Token;
-use crate::wire::{wire_enum, wire_struct};
 
 /// All that one entry has changed in one session.
 #[derive(Debug, Default)]

@@ -9,6 +9,7 @@ use super::copies::Change;
 use super::page::{Contents, Page, Summary};
 use super::update::EntryEffects;
 use crate::effect::Effect;
+use crate::features::Features;
 use crate::fences::Fence;
 use crate::group::{GivenNode, GroupState};
 use crate::session::{Presence, Session};
@@ -80,7 +81,7 @@ impl LocalState {
             identity: whole.identity.clone(),
             lineage: whole.lineage.clone(),
             fences: whole.fences.clone(),
-            feature_level: whole.feature_level,
+            features: whole.features,
             assigned_node: whole.assigned_node,
             ..GroupState::new()
         };
@@ -181,10 +182,10 @@ impl LocalState {
         self.state.current_settings()
     }
 
-    /// See [`GroupState::feature_level`].
+    /// See [`GroupState::features`].
     #[must_use]
-    pub fn feature_level(&self) -> u32 {
-        self.state.feature_level()
+    pub fn features(&self) -> Features {
+        self.state.features()
     }
 
     /// Returns why a namespace accepts no operations.
@@ -330,7 +331,7 @@ impl Thin {
         }
         state.lineage = header.lineage;
         state.set_settings(header.settings);
-        state.feature_level = header.feature_level;
+        state.features = Features::of_level(header.feature_level);
         state.assigned_node = header.assigned_node;
         self.summary = header.summary;
     }

@@ -8,14 +8,13 @@ use roomcast_proto::kept;
 use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::encoding::{read_grace_ms, read_identity, write_identity};
 use crate::fences::Fences;
+use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer, wire_struct};
 use crate::group::{GivenNode, GroupState};
 use crate::identity::GroupIdentity;
 use crate::lineage::Lineage;
 use crate::settings::Settings;
-use crate::wire::{Decoded, Wire, wire_struct};
 
 /// How far the log has come.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -182,7 +181,7 @@ impl GroupState {
             lineage: self.lineage.clone(),
             settings: self.settings.clone(),
             origins,
-            feature_level: self.feature_level,
+            feature_level: self.features.level(),
             assigned_node: self.assigned_node,
             summary: self.summary(),
             fences: self.fences.clone(),
@@ -210,7 +209,7 @@ impl GroupState {
     }
 
     /// Returns the sorted ids of the private rooms that cannot be recognized by name, because an
-    /// earlier version generated them. No more of them appear at [`crate::LEVEL_OF_THIN_GATEWAYS`].
+    /// earlier version generated them. No more of them appear at `Feature::ThinGateways`.
     /// It visits every room.
     pub(super) fn unchecked_private_rooms(&self) -> Vec<SocketId> {
         let rooms = self.namespaces.values().flat_map(|it| it.rooms.iter());

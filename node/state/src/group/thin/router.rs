@@ -11,9 +11,9 @@ use roomcast_types::limits::GATEWAY_UPDATES_RETAINED;
 
 use super::update::{UPDATE_BYTES, Update, split};
 use crate::effect::Effect;
+use crate::features::Feature;
 use crate::group::{AppliedEntry, GroupState};
 use crate::recent_requests::RecentRequests;
-use crate::versions::LEVEL_OF_THIN_GATEWAYS;
 
 /// The most expired updates that one entry frees. Later entries free the rest.
 const EXPIRED_PER_ENTRY_MAX: usize = 4_096;
@@ -67,7 +67,7 @@ impl Router {
     /// Stores the updates of the entry that `state` has just applied, and returns their gateways.
     /// It must be called after every entry. The caller limits the memory with [`Self::shrink_to`].
     pub fn route(&mut self, state: &GroupState, entry: &AppliedEntry) -> Vec<NodeId> {
-        if state.feature_level < LEVEL_OF_THIN_GATEWAYS {
+        if !state.features().has(Feature::ThinGateways) {
             self.complete_after = state.index;
             return Vec::new();
         }

@@ -6,19 +6,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use roomcast_proto::command::{Command, op::Kind};
+use roomcast_proto::command::Command;
+use roomcast_proto::command::op::Kind;
 use roomcast_proto::ops::Ops;
 use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 use super::copies::{Change, Touched};
 use super::journal::{Journal, Touch};
-use crate::codec::{Reader, SnapshotError, Writer};
 use crate::effect::{Effect, JoinOutcome, OpResult, Verdict};
 use crate::event::{AckRequest, Event};
+use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer, wire_enum};
 use crate::group::{AppliedEntry, GroupState};
 use crate::recent_requests::RecentRequests;
 use crate::recipients::Recipients;
-use crate::wire::{Decoded, Wire, wire_enum};
 
 /// The approximate memory of an update, without its contents.
 pub(super) const UPDATE_BYTES: usize = 192;

@@ -1,12 +1,12 @@
 //! The encoding of the values that replicas and thin gateways exchange. It builds on the snapshot
-//! encoding, and is part of the format of [`crate::LEVEL_OF_THIN_GATEWAYS`].
+//! encoding, and is part of the format of `Feature::ThinGateways`.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_types::ids::{Pid, Position, SocketId};
 
-use crate::codec::{Reader, SnapshotError, Writer};
+use super::codec::{Reader, SnapshotError, Writer};
 use crate::effect::{ExpiredSession, JoinOutcome, OpResult, SubscriberLimit};
 use crate::encoding::{
     read_result, read_session, read_settings, write_result, write_session, write_settings,
@@ -20,7 +20,6 @@ use crate::room_grant::RoomGrant;
 use crate::room_rules::RoomRules;
 use crate::session::{Member, Presence, Session};
 use crate::settings::Settings;
-use crate::versions::{FORMAT_OF_EPOCHS, FORMAT_OF_SLICES as FORMAT};
 
 /// The result of decoding.
 pub(crate) type Decoded<T> = Result<T, SnapshotError>;
@@ -65,14 +64,14 @@ macro_rules! wire {
 /// decoded as its default.
 macro_rules! wire_struct {
     ($type:ty { $($field:ident),+ $(; skip $skipped:ident)? }) => {
-        impl $crate::wire::Wire for $type {
-            fn put(&self, out: &mut $crate::codec::Writer) {
-                $($crate::wire::Wire::put(&self.$field, out);)+
+        impl $crate::format::Wire for $type {
+            fn put(&self, out: &mut $crate::format::Writer) {
+                $($crate::format::Wire::put(&self.$field, out);)+
             }
 
-            fn get(from: &mut $crate::codec::Reader<'_>) -> $crate::wire::Decoded<Self> {
+            fn get(from: &mut $crate::format::Reader<'_>) -> $crate::format::Decoded<Self> {
                 Ok(Self {
-                    $($field: $crate::wire::Wire::get(from)?,)+
+                    $($field: $crate::format::Wire::get(from)?,)+
                     $($skipped: Default::default(),)?
                 })
             }
@@ -87,26 +86,26 @@ macro_rules! wire_enum {
         $($tag:literal => $variant:ident $(($($item:ident),+))?
             $({ $($field:ident),+ $(; skip $skipped:ident)? })?),+ $(,)?
     }) => {
-        impl $crate::wire::Wire for $type {
-            fn put(&self, out: &mut $crate::codec::Writer) {
+        impl $crate::format::Wire for $type {
+            fn put(&self, out: &mut $crate::format::Writer) {
                 match self {
                     $(Self::$variant $(($($item),+))? $({ $($field,)+ $($skipped: _)? })? => {
                         out.byte($tag);
-                        $($($crate::wire::Wire::put($item, out);)+)?
-                        $($($crate::wire::Wire::put($field, out);)+)?
+                        $($($crate::format::Wire::put($item, out);)+)?
+                        $($($crate::format::Wire::put($field, out);)+)?
                     })+
                 }
             }
 
-            fn get(from: &mut $crate::codec::Reader<'_>) -> $crate::wire::Decoded<Self> {
+            fn get(from: &mut $crate::format::Reader<'_>) -> $crate::format::Decoded<Self> {
                 match from.byte()? {
                     $($tag => {
-                        $($(let $item = $crate::wire::Wire::get(from)?;)+)?
-                        $($(let $field = $crate::wire::Wire::get(from)?;)+)?
+                        $($(let $item = $crate::format::Wire::get(from)?;)+)?
+                        $($(let $field = $crate::format::Wire::get(from)?;)+)?
                         $($(let $skipped = Default::default();)?)?
                         Ok(Self::$variant $(($($item),+))? $({ $($field,)+ $($skipped)? })?)
                     })+
-                    _ => Err($crate::codec::SnapshotError::Invalid(stringify!($type))),
+                    _ => Err($crate::format::SnapshotError::Invalid(stringify!($type))),
                 }
             }
         }
@@ -186,22 +185,19 @@ wire!(WallClock, |it, out| out.int(it.0), |from| from
     .int()
     .map(Self));
 wire!(RoomGrant, |it, out| it.write(out), |from| Self::read(from));
-wire!(Lineage, |it, out| it.write(out), |from| Self::read(
-    from,
-    FORMAT_OF_EPOCHS
-));
+wire!(Lineage, |it, out| it.write(out), |from| Self::read(from));
 wire!(OpResult, |it, out| write_result(out, it), |from| {
-    read_result(from, FORMAT)
+    read_result(from)
 });
 
 impl Wire for Settings {
     fn put(&self, out: &mut Writer) {
-        write_settings(out, FORMAT, self);
+        write_settings(out, self);
         self.room_rules.write(out);
     }
 
     fn get(from: &mut Reader<'_>) -> Decoded<Self> {
-        let mut settings = read_settings(from, FORMAT)?;
+        let mut settings = read_settings(from)?;
         settings.room_rules = RoomRules::read(from)?;
         Ok(settings)
     }
@@ -221,12 +217,12 @@ impl Wire for Session {
         out.count(self.open.len());
         self.rooms().for_each(|room| out.text(room));
         let numbers = self.rooms().map(|room| &**room).zip(0..).collect();
-        write_session(out, FORMAT, self, &numbers);
+        write_session(out, self, &numbers);
     }
 
     fn get(from: &mut Reader<'_>) -> Decoded<Self> {
         let (namespace, rooms) = (from.text()?, from.list(Reader::text)?);
-        read_session(from, FORMAT, &namespace, &rooms)
+        read_session(from, &namespace, &rooms)
     }
 }
 

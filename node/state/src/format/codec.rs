@@ -8,7 +8,8 @@ use roomcast_types::ids::Position;
 use roomcast_types::limits::COUNTER_MAX;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::versions::{FEATURE_LEVEL, LATEST_FORMAT};
+use super::Format;
+use crate::features::FEATURE_LEVEL;
 
 /// The approximate number of bytes that a digesting writer buffers.
 const DIGEST_BYTES: usize = 64 * 1024;
@@ -20,7 +21,7 @@ pub enum SnapshotError {
     #[error("not a snapshot of a group's state")]
     NotASnapshot,
     /// The snapshot was written by a newer build.
-    #[error("snapshot has format version {0}; this build supports up to {LATEST_FORMAT}")]
+    #[error("snapshot has format version {0}, which this build cannot read")]
     UnknownVersion(u8),
     /// The cluster was raised to a feature level that this build does not support.
     #[error("snapshot needs feature level {0}; this build supports up to {FEATURE_LEVEL}")]
@@ -35,7 +36,9 @@ pub enum SnapshotError {
 
 /// Writes values in sequence.
 #[derive(Default)]
-pub(super) struct Writer {
+pub(crate) struct Writer {
+    /// The layout to write.
+    pub(crate) format: Format,
     bytes: Vec<u8>,
     /// If set, written bytes are hashed and then discarded.
     digest: Option<Box<Xxh3>>,
@@ -44,14 +47,15 @@ pub(super) struct Writer {
 impl Writer {
     /// Creates a writer for [`Writer::digest`], which never holds a copy of a large state in
     /// memory.
-    pub(super) fn digesting(seed: u64) -> Self {
+    pub(crate) fn digesting(seed: u64) -> Self {
         Self {
             bytes: Vec::with_capacity(2 * DIGEST_BYTES),
             digest: Some(Box::new(Xxh3::with_seed(seed))),
+            ..Self::default()
         }
     }
 
-    pub(super) fn raw(&mut self, bytes: &[u8]) {
+    pub(crate) fn raw(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
         if self.bytes.len() >= DIGEST_BYTES
             && let Some(digest) = &mut self.digest
@@ -61,16 +65,16 @@ impl Writer {
         }
     }
 
-    pub(super) fn byte(&mut self, value: u8) {
+    pub(crate) fn byte(&mut self, value: u8) {
         self.raw(&[value]);
     }
 
-    pub(super) fn flag(&mut self, value: bool) {
+    pub(crate) fn flag(&mut self, value: bool) {
         self.byte(u8::from(value));
     }
 
     /// Writes a varint: seven bits per byte, least significant first.
-    pub(super) fn int(&mut self, mut value: u64) {
+    pub(crate) fn int(&mut self, mut value: u64) {
         while value >= 0x80 {
             self.bytes.push((value & 0x7f) as u8 | 0x80);
             value >>= 7;
@@ -78,33 +82,33 @@ impl Writer {
         self.byte(value as u8);
     }
 
-    pub(super) fn count(&mut self, value: usize) {
+    pub(crate) fn count(&mut self, value: usize) {
         self.int(value as u64);
     }
 
-    pub(super) fn bytes(&mut self, value: &[u8]) {
+    pub(crate) fn bytes(&mut self, value: &[u8]) {
         self.count(value.len());
         self.raw(value);
     }
 
-    pub(super) fn text(&mut self, value: &str) {
+    pub(crate) fn text(&mut self, value: &str) {
         self.bytes(value.as_bytes());
     }
 
-    pub(super) fn position(&mut self, value: Position) {
+    pub(crate) fn position(&mut self, value: Position) {
         self.int(value.index);
         self.int(u64::from(value.op));
     }
 
     /// Writes a presence flag, followed by the value if there is one.
-    pub(super) fn option<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Self, T)) {
+    pub(crate) fn option<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Self, T)) {
         self.flag(value.is_some());
         if let Some(value) = value {
             write(self, value);
         }
     }
 
-    pub(super) fn finish(self) -> Bytes {
+    pub(crate) fn finish(self) -> Bytes {
         debug_assert!(
             self.digest.is_none(),
             "a digesting writer does not keep its bytes"
@@ -113,12 +117,12 @@ impl Writer {
     }
 
     /// Like [`Self::finish`], for bytes that are retained: it frees the spare capacity.
-    pub(super) fn finish_small(self) -> Bytes {
+    pub(crate) fn finish_small(self) -> Bytes {
         self.bytes.into_boxed_slice().into()
     }
 
     /// Returns an XXH3 hasher that has read everything written.
-    pub(super) fn digest(self) -> Box<Xxh3> {
+    pub(crate) fn digest(self) -> Box<Xxh3> {
         let mut digest = self.digest.unwrap_or_default();
         digest.update(&self.bytes);
         digest
@@ -127,24 +131,27 @@ impl Writer {
 
 /// Reads values in sequence.
 #[derive(Debug)]
-pub(super) struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     rest: &'a [u8],
+    /// The layout to read.
+    pub(crate) format: Format,
     /// The index of the snapshot's last entry. No position is later.
-    pub(super) last_index: u64,
+    pub(crate) last_index: u64,
     /// The snapshot's log time. No event or key is later.
-    pub(super) now_us: u64,
+    pub(crate) now_us: u64,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
+    pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self {
             rest: bytes,
+            format: Format::default(),
             last_index: u64::MAX,
             now_us: u64::MAX,
         }
     }
 
-    pub(super) fn raw(&mut self, count: usize) -> Result<&'a [u8], SnapshotError> {
+    pub(crate) fn raw(&mut self, count: usize) -> Result<&'a [u8], SnapshotError> {
         let (taken, rest) = self
             .rest
             .split_at_checked(count)
@@ -153,18 +160,18 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], SnapshotError> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], SnapshotError> {
         self.raw(N)?
             .try_into()
             .map_err(|_| SnapshotError::Truncated)
     }
 
-    pub(super) fn byte(&mut self) -> Result<u8, SnapshotError> {
+    pub(crate) fn byte(&mut self) -> Result<u8, SnapshotError> {
         let [byte] = self.array()?;
         Ok(byte)
     }
 
-    pub(super) fn flag(&mut self) -> Result<bool, SnapshotError> {
+    pub(crate) fn flag(&mut self) -> Result<bool, SnapshotError> {
         match self.byte()? {
             0 => Ok(false),
             1 => Ok(true),
@@ -172,7 +179,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn int(&mut self) -> Result<u64, SnapshotError> {
+    pub(crate) fn int(&mut self) -> Result<u64, SnapshotError> {
         let mut value: u64 = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -189,46 +196,46 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an integer of at most `max`. `what` names it in the error.
-    pub(super) fn int_up_to(&mut self, max: u64, what: &'static str) -> Result<u64, SnapshotError> {
+    pub(crate) fn int_up_to(&mut self, max: u64, what: &'static str) -> Result<u64, SnapshotError> {
         let value = Some(self.int()?).filter(|value| *value <= max);
         value.ok_or(SnapshotError::Invalid(what))
     }
 
     /// Reads a number that apply increments.
-    pub(super) fn counter(&mut self) -> Result<u64, SnapshotError> {
+    pub(crate) fn counter(&mut self) -> Result<u64, SnapshotError> {
         self.int_up_to(COUNTER_MAX, "counter")
     }
 
     /// Reads the log time at which something happened.
-    pub(super) fn past_time(&mut self) -> Result<u64, SnapshotError> {
+    pub(crate) fn past_time(&mut self) -> Result<u64, SnapshotError> {
         self.int_up_to(self.now_us, "log time")
     }
 
-    pub(super) fn int32(&mut self) -> Result<u32, SnapshotError> {
+    pub(crate) fn int32(&mut self) -> Result<u32, SnapshotError> {
         u32::try_from(self.int()?).map_err(|_| SnapshotError::Invalid("integer"))
     }
 
-    pub(super) fn count(&mut self) -> Result<usize, SnapshotError> {
+    pub(crate) fn count(&mut self) -> Result<usize, SnapshotError> {
         usize::try_from(self.int()?).map_err(|_| SnapshotError::Invalid("count"))
     }
 
-    pub(super) fn bytes(&mut self) -> Result<&'a [u8], SnapshotError> {
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], SnapshotError> {
         let count = self.count()?;
         self.raw(count)
     }
 
-    pub(super) fn text(&mut self) -> Result<Arc<str>, SnapshotError> {
+    pub(crate) fn text(&mut self) -> Result<Arc<str>, SnapshotError> {
         let text = std::str::from_utf8(self.bytes()?);
         text.map(Arc::from)
             .map_err(|_| SnapshotError::Invalid("text"))
     }
 
-    pub(super) fn position(&mut self) -> Result<Position, SnapshotError> {
+    pub(crate) fn position(&mut self) -> Result<Position, SnapshotError> {
         let index = self.int_up_to(self.last_index, "position")?;
         Ok(Position::new(index, self.int32()?))
     }
 
-    pub(super) fn option<T>(
+    pub(crate) fn option<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, SnapshotError>,
     ) -> Result<Option<T>, SnapshotError> {
@@ -240,7 +247,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a count, followed by that many values.
-    pub(super) fn list<T>(
+    pub(crate) fn list<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, SnapshotError>,
     ) -> Result<Vec<T>, SnapshotError> {
@@ -253,11 +260,11 @@ impl<'a> Reader<'a> {
         Ok(values)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
-    pub(super) fn finish(self) -> Result<(), SnapshotError> {
+    pub(crate) fn finish(self) -> Result<(), SnapshotError> {
         if self.rest.is_empty() {
             Ok(())
         } else {

@@ -1,0 +1,105 @@
+//! The features that a rolling update enables, and the feature level of each
+//! (docs/internals/design.md, "Rolling updates").
+//!
+//! This file alone orders the levels. Other code asks [`Features::has`].
+
+/// The command format that this build writes and understands.
+pub const COMMAND_VERSION: u32 = 1;
+
+/// The highest feature level that this build understands.
+pub const FEATURE_LEVEL: u32 = 10;
+
+/// Behaviour that older builds lack. Apply ignores a feature's fields until the group has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Feature {
+    /// A resume removes forbidden rooms, tokens can be revoked, and the sessions per identity can
+    /// be limited.
+    Permissions,
+    /// Gateways register their addresses, and the log assigns node ids.
+    Gateways,
+    /// Every node understands the backend messages of `Welcome.level` 1.
+    Backends,
+    /// A delayed move, connect or resume cannot damage a newer session. An event never counts as
+    /// dropped for a subscriber that has it pinned.
+    SafeResumes,
+    /// Backends have channels, and the server can name long lists of target rooms.
+    Channels,
+    /// The users of one cluster are protected from each other: the replicated limits have shares,
+    /// events can be deleted, and revocations can be lifted.
+    UntrustedUsers,
+    /// A join can replay earlier events, and a durable subscriber's loss is reported repeatedly.
+    JoinReplays,
+    /// Detaches, timers and reports spread their work over several entries.
+    Slices,
+    /// Rooms can have their own retention, and a join can replay a room's last events.
+    RoomRules,
+    /// Every replica serves thin gateways.
+    ThinGateways,
+    /// The state has a memory limit.
+    MemoryLimits,
+    /// Members send events without the rest of their entries.
+    EventReads,
+    /// The events that no member has any more are dropped.
+    LostEvents,
+    /// A log that may have been rolled back starts a new epoch.
+    Epochs,
+    /// The work of operations and of changed settings is bounded too.
+    BoundedEntries,
+    /// Other rooms cannot break what a room rule promises.
+    ExactRules,
+    /// Shortened retention settings have a grace period.
+    Grace,
+    /// Namespaces can be closed, purged and moved to another cell.
+    Fences,
+}
+
+impl Feature {
+    /// Returns the lowest level that has the feature. A released level never changes.
+    #[must_use]
+    pub const fn level(self) -> u32 {
+        match self {
+            Self::Permissions => 2,
+            Self::Gateways => 3,
+            Self::Backends => 4,
+            Self::SafeResumes | Self::Channels => 5,
+            Self::UntrustedUsers => 6,
+            Self::JoinReplays => 7,
+            Self::Slices | Self::RoomRules | Self::ThinGateways => 8,
+            Self::MemoryLimits
+            | Self::EventReads
+            | Self::LostEvents
+            | Self::Epochs
+            | Self::BoundedEntries
+            | Self::ExactRules
+            | Self::Grace
+            | Self::Fences => 9,
+        }
+    }
+}
+
+/// The features that a group has enabled, or that a node supports.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Features {
+    level: u32,
+}
+
+impl Features {
+    /// Returns the features of a level.
+    #[must_use]
+    pub const fn of_level(level: u32) -> Self {
+        Self { level }
+    }
+
+    /// Returns the level, for the log, the wire and messages.
+    #[must_use]
+    pub const fn level(self) -> u32 {
+        self.level
+    }
+
+    /// Whether a feature is among these.
+    #[must_use]
+    pub const fn has(self, feature: Feature) -> bool {
+        self.level >= feature.level()
+    }
+}

@@ -1,0 +1,61 @@
+//! The building blocks of snapshots and of the messages to thin gateways. Each component encodes
+//! its own data with them, and `group::snapshot` lists the parts of a snapshot.
+//!
+//! - `codec`: [`Writer`] and [`Reader`], for integers, bytes and lists.
+//! - `wire`: the trait [`Wire`], for values that are encoded field by field.
+
+mod codec;
+mod wire;
+
+pub use self::codec::SnapshotError;
+pub(crate) use self::codec::{Reader, Writer};
+pub(crate) use self::wire::{Decoded, Wire, wire_enum, wire_struct};
+use crate::features::Feature;
+
+/// The layout of a snapshot. It follows from the feature level, so that old and new nodes can
+/// exchange and compare their snapshots until the level is raised.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Format(pub(crate) u8);
+
+impl Format {
+    /// The oldest format that a release has written.
+    pub(crate) const FIRST: Self = Self::of_level(0);
+
+    /// The first format with a lineage. A restored log uses at least this format. Every replica of
+    /// such a log starts from a snapshot, so a build that would ignore the lineage never applies
+    /// one of its entries.
+    pub(crate) const WITH_LINEAGE: Self = Self(8);
+
+    /// The layout of sessions and settings in the messages to thin gateways.
+    pub(crate) const OF_MESSAGES: Self = Self::with(Feature::ThinGateways);
+
+    /// Returns the newest format that the nodes of a level can read.
+    pub(crate) const fn of_level(level: u32) -> Self {
+        Self(match level {
+            0 | 1 => 5,
+            2 => 6,
+            3..=5 => 7,
+            6 => 9,
+            7 => 10,
+            8 => 11,
+            9 => 12,
+            10.. => 13,
+        })
+    }
+
+    /// Returns the first format that has the state of a feature.
+    pub(crate) const fn with(feature: Feature) -> Self {
+        Self::of_level(feature.level())
+    }
+
+    /// Whether this format has the state of a feature.
+    pub(crate) fn has(self, feature: Feature) -> bool {
+        self >= Self::with(feature)
+    }
+}
+
+impl Default for Format {
+    fn default() -> Self {
+        Self::OF_MESSAGES
+    }
+}
