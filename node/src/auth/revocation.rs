@@ -1,4 +1,4 @@
-//! Describes which tokens to revoke (see `node/state/src/revocations.rs`).
+//! Describes which tokens to revoke (see `node/state/src/access/revocations.rs`).
 
 use std::time::Duration;
 

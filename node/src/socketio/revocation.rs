@@ -1,4 +1,4 @@
-//! Makes, lists and lifts revocations across the cluster (see `node/state/src/revocations.rs`).
+//! Makes, lists and lifts revocations across the cluster (see `node/state/src/access/revocations.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use roomcast_proto::command::Command;
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Pid, Position, SocketId};
 
-use crate::effect::{self, ExpiredSession, ResumeRefusal, SubscriberLimit};
+use crate::effects::{self, ExpiredSession, ResumeRefusal, SubscriberLimit};
 use crate::group::{AppliedEntry, ApplyError, GroupState};
 use crate::public::{Event, Settings};
 
@@ -157,7 +157,7 @@ impl GroupState {
     /// Returns the settings in effect.
     #[must_use]
     pub fn settings(&self) -> &Settings {
-        &self.public_settings
+        self.settings.public()
     }
 }
 
@@ -166,7 +166,7 @@ impl GroupState {
 macro_rules! convert {
     ($value:ident: $type:ident, $($variant:ident { $($field:ident),+ }),+; $($arms:tt)+) => {
         match $value {
-            $(effect::$type::$variant { $($field,)+ .. } => $type::$variant { $($field),+ },)+
+            $(effects::$type::$variant { $($field,)+ .. } => $type::$variant { $($field),+ },)+
             $($arms)+
         }
     };
@@ -177,7 +177,7 @@ fn effects_of(entry: AppliedEntry) -> Vec<Effect> {
 }
 
 /// Returns `None` for an effect that no release had.
-fn effect_of(effect: effect::Effect) -> Option<Effect> {
+fn effect_of(effect: effects::Effect) -> Option<Effect> {
     Some(convert! { effect: Effect,
         Joined { position, socket, owner, namespace, rooms },
         Left { position, socket, owner, namespace, rooms },
@@ -193,36 +193,36 @@ fn effect_of(effect: effect::Effect) -> Option<Effect> {
         Registered { node, incarnation },
         Detached { position, node, incarnation },
         Founded { epoch, group };
-        effect::Effect::Suspended { .. } | effect::Effect::Lost { .. } => return None,
-        effect::Effect::Excluded { .. } => return None,
-        effect::Effect::Published(event) => {
+        effects::Effect::Suspended { .. } | effects::Effect::Lost { .. } => return None,
+        effects::Effect::Excluded { .. } => return None,
+        effects::Effect::Published(event) => {
             Effect::Published(Arc::new(Arc::unwrap_or_clone(event).into()))
         }
-        effect::Effect::Op { incarnation, sequence, op, position, result } => {
+        effects::Effect::Op { incarnation, sequence, op, position, result } => {
             Effect::Op { incarnation, sequence, op, position, result: result_of(result) }
         }
     })
 }
 
-fn result_of(result: effect::OpResult) -> OpResult {
+fn result_of(result: effects::OpResult) -> OpResult {
     match result {
-        effect::OpResult::Done | effect::OpResult::Joined(_) => OpResult::Done,
-        effect::OpResult::Duplicate { first } => OpResult::Duplicate { first },
-        effect::OpResult::Refused(refusal) => OpResult::Refused(match refusal {
-            effect::Refusal::Stale => Refusal::Stale,
-            effect::Refusal::KeyReused => Refusal::KeyReused,
-            effect::Refusal::Limit | effect::Refusal::Overloaded => Refusal::Limit,
-            effect::Refusal::TooLarge => Refusal::TooLarge,
-            effect::Refusal::Invalid | effect::Refusal::Fenced(_) => Refusal::Invalid,
-            effect::Refusal::NamespacesFull => Refusal::NamespacesFull,
-            effect::Refusal::SubscribersFull => Refusal::SubscribersFull,
-            effect::Refusal::TokenRevoked => Refusal::TokenRevoked,
-            effect::Refusal::TooManySessions => Refusal::TooManySessions,
-            effect::Refusal::RevocationsFull => Refusal::RevocationsFull,
+        effects::OpResult::Done | effects::OpResult::Joined(_) => OpResult::Done,
+        effects::OpResult::Duplicate { first } => OpResult::Duplicate { first },
+        effects::OpResult::Refused(refusal) => OpResult::Refused(match refusal {
+            effects::Refusal::Stale => Refusal::Stale,
+            effects::Refusal::KeyReused => Refusal::KeyReused,
+            effects::Refusal::Limit | effects::Refusal::Overloaded => Refusal::Limit,
+            effects::Refusal::TooLarge => Refusal::TooLarge,
+            effects::Refusal::Invalid | effects::Refusal::Fenced(_) => Refusal::Invalid,
+            effects::Refusal::NamespacesFull => Refusal::NamespacesFull,
+            effects::Refusal::SubscribersFull => Refusal::SubscribersFull,
+            effects::Refusal::TokenRevoked => Refusal::TokenRevoked,
+            effects::Refusal::TooManySessions => Refusal::TooManySessions,
+            effects::Refusal::RevocationsFull => Refusal::RevocationsFull,
         }),
-        effect::OpResult::Resume(verdict) => OpResult::Resume(convert! { verdict: Verdict,
+        effects::OpResult::Resume(verdict) => OpResult::Resume(convert! { verdict: Verdict,
             Recovered { socket, pid, generation, start, rooms };
-            effect::Verdict::NotRecovered(reason) => Verdict::NotRecovered(reason),
+            effects::Verdict::NotRecovered(reason) => Verdict::NotRecovered(reason),
         }),
     }
 }

@@ -1,4 +1,4 @@
-//! The memory that each part of the state counts for (see `node/state/src/group/memory.rs`).
+//! The memory that each part of the state counts for (see `node/state/src/memory.rs`).
 //!
 //! Every number here is part of the format. Each is a measured cost, including the indexes.
 //!
@@ -10,40 +10,36 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::namespace::{EventMeta, Namespace};
-use crate::room::Room;
-use crate::session::Session;
-
 pub(crate) const NAMESPACE: u64 = 4_000;
 /// A namespace's copy of a room rule.
-const RULE: u64 = 128;
+pub(crate) const RULE: u64 = 128;
 /// The first nodes of a namespace's sets of sessions.
-const SESSION_SETS: u64 = 1_500;
+pub(crate) const SESSION_SETS: u64 = 1_500;
 const USER: u64 = 64;
-const ROOM: u64 = 190;
+pub(crate) const ROOM: u64 = 190;
 /// A room's list of events.
-const TRACK: u64 = 48;
+pub(crate) const TRACK: u64 = 48;
 /// The first node of a persistent set.
-const SET: u64 = 300;
+pub(crate) const SET: u64 = 300;
 const EVENT: u64 = 80;
 /// An event's place in a room or in an account.
-const POSITION: u64 = 16;
+pub(crate) const POSITION: u64 = 16;
 /// The list of an event that has several rooms, and each name in it.
 const TARGETS: u64 = 48;
 const TARGET: u64 = 16;
 /// An entry in an index of deadlines or of pinned events.
-const INDEXED: u64 = 32;
+pub(crate) const INDEXED: u64 = 32;
 /// A share or an identity in the accounts of a fair queue.
-const ACCOUNT: u64 = 216;
+pub(crate) const ACCOUNT: u64 = 216;
 /// A room's list of hidden events.
-const HIDDEN_LIST: u64 = 64;
+pub(crate) const HIDDEN_LIST: u64 = 64;
 const PIN: u64 = 36;
 const KEY: u64 = 200;
 const TOMBSTONE: u64 = 160;
-const SESSION: u64 = 720;
-const MEMBERSHIP: u64 = 130;
+pub(crate) const SESSION: u64 = 720;
+pub(crate) const MEMBERSHIP: u64 = 130;
 /// A past membership, a join replay or a token.
-const DETAIL: u64 = 128;
+pub(crate) const DETAIL: u64 = 128;
 pub(crate) const REVOCATION: u64 = 320;
 
 /// Text counts twice, because a snapshot copies it.
@@ -121,23 +117,21 @@ impl Footprint {
 /// A session's bytes for its namespace, and for its user.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SessionFootprint {
-    own: u64,
-    pins: u64,
-    of_user: u64,
+    pub(crate) own: u64,
+    pub(crate) pins: u64,
+    pub(crate) of_user: u64,
 }
 
 /// The running sums of one namespace. A snapshot omits them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
-    /// Its events, rooms and sessions.
-    pub(crate) items: Footprint,
+    /// Its events and sessions.
+    items: Footprint,
     pins: u64,
     deposits: u64,
     /// The events and sessions of each identity. They count as if they shared no room with others.
     /// The key is the identity's hash, which is cheaper to compare.
     users: OrdMap<u64, (u64, Arc<str>)>,
-    /// What the group's sum contains of this namespace.
-    pub(crate) counted: Footprint,
 }
 
 impl Usage {
@@ -149,16 +143,36 @@ impl Usage {
         Some(Arc::clone(&self.users.values().max()?.1))
     }
 
-    pub(crate) fn add_event(&mut self, event: &EventMeta) {
-        self.items.events += event.footprint();
-        self.deposits += u64::from(event.deposit);
-        self.charge_user(event.owner.as_ref(), 0, publish(&event.rooms));
+    /// Returns the bytes of the events, sessions and users. `indexes` is the size of the
+    /// namespace's indexes, which the events' deposits have paid for in advance.
+    pub(crate) fn footprint(&self, indexes: u64) -> Footprint {
+        Footprint {
+            events: self.items.events + (indexes + PIN * self.pins).max(PIN * self.deposits),
+            sessions: self.items.sessions + USER * self.users.len() as u64,
+            tombstones: 0,
+        }
     }
 
-    pub(crate) fn remove_event(&mut self, event: &EventMeta) {
-        self.items.events -= event.footprint();
-        self.deposits -= u64::from(event.deposit);
-        self.charge_user(event.owner.as_ref(), publish(&event.rooms), 0);
+    pub(crate) fn add_event(
+        &mut self,
+        publisher: Option<&Arc<str>>,
+        rooms: &[Arc<str>],
+        deposit: u16,
+    ) {
+        self.items.events += event(rooms.len());
+        self.deposits += u64::from(deposit);
+        self.charge_user(publisher, 0, publish(rooms));
+    }
+
+    pub(crate) fn remove_event(
+        &mut self,
+        publisher: Option<&Arc<str>>,
+        rooms: &[Arc<str>],
+        deposit: u16,
+    ) {
+        self.items.events -= event(rooms.len());
+        self.deposits -= u64::from(deposit);
+        self.charge_user(publisher, publish(rooms), 0);
     }
 
     pub(crate) fn replace_session(
@@ -182,77 +196,6 @@ impl Usage {
             Some((bytes, _)) if *bytes + after > before => *bytes = *bytes + after - before,
             Some(_) => drop(self.users.remove(&key)),
             None => drop(self.users.insert(key, (after, Arc::clone(identity)))),
-        }
-    }
-}
-
-impl EventMeta {
-    fn footprint(&self) -> u64 {
-        event(self.rooms.len())
-    }
-}
-
-impl Room {
-    pub(crate) fn footprint(&self, name: &str) -> Footprint {
-        let own = ROOM + text(name.len());
-        let track = TRACK * u64::from(self.track.has_events());
-        // The set of away members counts in advance, because going away cannot be rejected.
-        let sets = u64::from(!self.private)
-            + u64::from(self.members.len() > 1)
-            + u64::from(!self.subscribers.is_empty());
-        let (events, sessions) = match self.members.is_empty() {
-            true => (own + track, 0),
-            false => (track, own + SET * sets),
-        };
-        Footprint {
-            events,
-            sessions,
-            tombstones: 0,
-        }
-    }
-}
-
-impl Session {
-    pub(crate) fn footprint(&self) -> SessionFootprint {
-        let detail = |name: &str| DETAIL + text(name.len());
-        let replayed = self.replays.iter().flat_map(|it| &it.intervals);
-        let details = (self.closed.iter().map(|it| detail(&it.room)))
-            .chain(replayed.map(|it| detail(&it.room)))
-            .chain(self.token.iter().map(|it| detail(&it.id)))
-            .chain(self.subscription.iter().map(|it| SET + detail(&it.name)))
-            .chain((self.grants.iter()).map(|it| detail(&it.room) + detail(&it.token.id)));
-        let texts = self.data.len()
-            + self.status.as_deref().map_or(0, <[u8]>::len)
-            + self.identity.as_deref().map_or(0, str::len);
-        let rooms = self.open.len() as u64;
-        let sessions = SESSION + text(texts) + MEMBERSHIP * rooms + details.sum::<u64>();
-        SessionFootprint {
-            own: sessions,
-            pins: self.spared_count() as u64,
-            of_user: sessions + (ROOM + SET) * rooms,
-        }
-    }
-}
-
-impl Namespace {
-    pub(crate) fn footprint(&self) -> Footprint {
-        let charged = self.events.charged_count() + self.keys.of_clients.charged_count();
-        let accounts = self.events.account_count() + self.keys.of_clients.account_count();
-        let indexed = self.extended.candidate_count() + 2 * self.rechecks.len() + self.pinned.len();
-        let indexes = POSITION * (charged + self.hidden.position_count) as u64
-            + HIDDEN_LIST * self.hidden.room_count() as u64
-            + INDEXED * indexed as u64
-            + ACCOUNT * accounts as u64
-            + PIN * self.usage.pins;
-        let indexes = indexes.max(PIN * self.usage.deposits);
-        let own = NAMESPACE + RULE * self.rule_count as u64;
-        let sets = SESSION_SETS * u64::from(!self.sessions.is_empty());
-        // An empty namespace is kept only for its last dropped positions.
-        let dormant = own * u64::from(self.is_empty());
-        Footprint {
-            events: own - dormant + self.usage.items.events + self.keys.footprint() + indexes,
-            sessions: sets + self.usage.items.sessions + USER * self.usage.users.len() as u64,
-            tombstones: dormant + self.tombstones.footprint(),
         }
     }
 }

@@ -16,7 +16,9 @@ use bytes::Bytes;
 use imbl::Vector;
 use roomcast_types::ids::{Position, SocketId};
 
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{Decoded, Reader, SnapshotError, Writer, wire_enum, wire_struct};
+use crate::invariant::{Checked, ensure};
+use crate::log::WallClock;
 use crate::settings::Settings;
 
 /// How many more records an entry may drop than it writes. Part of the format.
@@ -37,7 +39,7 @@ pub struct LifecycleRecord {
     /// Log time, in microseconds.
     pub at_us: u64,
     /// When it was written.
-    pub(super) wall_clock: WallClock,
+    pub(crate) wall_clock: WallClock,
     /// What happened.
     pub kind: LifecycleKind,
     /// The session's socket id.
@@ -107,27 +109,27 @@ pub enum LifecycleKind {
 /// A [`LifecycleRecord`] in half the memory. Every replica stores two records for nearly every
 /// connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct CompactRecord {
-    pub(super) position: Position,
+pub(crate) struct CompactRecord {
+    pub(crate) position: Position,
     at_us: u64,
     wall_clock: WallClock,
-    pub(super) kind: LifecycleKind,
-    pub(super) socket: SocketId,
+    pub(crate) kind: LifecycleKind,
+    pub(crate) socket: SocketId,
     /// Shared with the previous record if equal.
-    pub(super) info: Arc<SessionInfo>,
+    pub(crate) info: Arc<SessionInfo>,
 }
 
 /// The session's details in a record.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SessionInfo {
-    pub(super) namespace: Arc<str>,
+pub(crate) struct SessionInfo {
+    pub(crate) namespace: Arc<str>,
     identity: Option<Arc<str>>,
     data: Bytes,
 }
 
 impl CompactRecord {
     /// Expands the record to its public form.
-    pub(super) fn expand(&self) -> LifecycleRecord {
+    pub(crate) fn expand(&self) -> LifecycleRecord {
         LifecycleRecord {
             position: self.position,
             at_us: self.at_us,
@@ -143,13 +145,13 @@ impl CompactRecord {
 
 /// The records of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Records {
+pub(crate) struct Records {
     /// Ordered by position.
-    pub(super) retained: Vector<CompactRecord>,
+    retained: Vector<CompactRecord>,
     /// The number of dropped records, which is also the number of the first retained record.
-    pub(super) dropped: u64,
+    dropped: u64,
     /// Every record after this position is retained.
-    pub(super) complete_after: Position,
+    complete_after: Position,
     /// The bytes charged for the retained records.
     bytes: u64,
     /// The records of the current entry. Empty between entries.
@@ -202,17 +204,68 @@ impl LifecycleRecord {
 }
 
 impl Records {
-    pub(super) fn footprint(&self) -> u64 {
+    /// Returns the records, ordered by position.
+    pub(crate) fn retained(&self) -> &Vector<CompactRecord> {
+        &self.retained
+    }
+
+    /// Counts the dropped records. That is also the number of the first retained record.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// Returns the position after which every record is retained.
+    pub(crate) fn complete_after(&self) -> Position {
+        self.complete_after
+    }
+
+    /// Counts the retained records at or before a position.
+    pub(crate) fn count_through(&self, position: Position) -> usize {
+        let found = self.retained.binary_search_by(|record| {
+            // Never return `Equal`, so that the search ends after the last record at the position.
+            record
+                .position
+                .cmp(&position)
+                .then(std::cmp::Ordering::Less)
+        });
+        found.unwrap_or_else(|index| index)
+    }
+
+    /// Checks the order and the size of the records.
+    pub(crate) fn check(&self) -> Checked {
+        ensure!(
+            self.staged.is_empty() && self.skipped.is_none(),
+            "an entry has left lifecycle records unstored"
+        );
+        ensure!(
+            self.retained
+                .iter()
+                .is_sorted_by_key(|record| record.position),
+            "the lifecycle records are out of order"
+        );
+        let bytes: u64 = self
+            .retained
+            .iter()
+            .map(|record| record.expand().bytes())
+            .sum();
+        ensure!(
+            bytes == self.bytes,
+            "the size of the lifecycle records is miscounted"
+        );
+        Ok(())
+    }
+
+    pub(crate) fn footprint(&self) -> u64 {
         self.bytes
     }
 
     /// Drops all records.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         while self.drop_oldest() {}
     }
 
     /// Appends a record, whose position must not be before the last one.
-    pub(super) fn push(&mut self, record: LifecycleRecord) {
+    fn push(&mut self, record: LifecycleRecord) {
         self.bytes += record.bytes();
         let info = SessionInfo {
             namespace: record.namespace,
@@ -243,7 +296,7 @@ impl Records {
 
     /// Adds a record of the current entry. Once the entry exceeds the byte limit, its records are
     /// only counted, because a burst hits all replicas at the same time.
-    pub(super) fn stage(&mut self, record: LifecycleRecord, settings: &Settings) {
+    pub(crate) fn stage(&mut self, record: LifecycleRecord, settings: &Settings) {
         if self.skipped.is_none()
             && settings.lifecycle_records > 0
             && self.staged_bytes + record.bytes() <= BYTES_MAX
@@ -262,7 +315,7 @@ impl Records {
 
     /// Finishes an entry: appends its records in position order, and drops the records beyond the
     /// limits.
-    pub(super) fn commit(&mut self, settings: &Settings, log_time_us: u64, spare_bytes: u64) {
+    pub(crate) fn commit(&mut self, settings: &Settings, log_time_us: u64, spare_bytes: u64) {
         if let Some((count, through)) = self.skipped.take() {
             self.clear();
             self.dropped += count;
@@ -292,7 +345,7 @@ impl Records {
     }
 
     /// Writes the records to a snapshot, after tables of their distinct strings and data.
-    pub(super) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut Writer) {
         let mut texts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut data: BTreeMap<&[u8], usize> = BTreeMap::new();
         let mut previous = Previous::default();
@@ -352,19 +405,16 @@ impl Records {
     }
 
     /// Reads what [`Self::write`] wrote.
-    pub(super) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
         let texts = from.list(Reader::text)?;
         let data = from.list(|from| Ok(Bytes::copy_from_slice(from.bytes()?)))?;
         let text = |from: &mut Reader<'_>| {
             let found = texts.get(from.count()?).cloned();
             found.ok_or(SnapshotError::Invalid("lifecycle record string"))
         };
-        let mut records = Self {
-            dropped: from.counter()?,
-            complete_after: from.position()?,
-            ..Self::default()
-        };
-        let mut last = records.complete_after;
+        self.dropped = from.counter()?;
+        self.complete_after = from.position()?;
+        let mut last = self.complete_after;
         for _ in 0..from.count()? {
             let (position, at_us) = (from.position()?, from.int()?);
             if position < std::mem::replace(&mut last, position) {
@@ -395,19 +445,41 @@ impl Records {
                     _ => return Err(SnapshotError::Invalid("lifecycle record kind")),
                 },
             };
-            records.push(record);
+            self.push(record);
         }
-        Ok(records)
+        Ok(())
     }
 }
 
-/// The leader's wall clock at an entry, in Unix milliseconds; 0 if unknown. It is for display only:
-/// snapshots omit it, and comparisons of states ignore it.
-#[derive(Debug, Clone, Copy, Default, Eq)]
-pub(super) struct WallClock(pub(super) u64);
+wire_struct! {
+    LifecycleRecord { position, at_us, wall_clock, kind, socket, namespace, identity, data }
+}
+wire_enum! {
+    LifecycleKind {
+        0 => Connected,
+        1 => Joined { room },
+        2 => Left { room },
+        3 => Away,
+        4 => Back,
+        5 => Disconnected { reason },
+        6 => Expired,
+        7 => Updated,
+    }
+}
 
-impl PartialEq for WallClock {
-    fn eq(&self, _: &Self) -> bool {
-        true
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_of_dropped_records_that_could_overflow_is_rejected() {
+        let mut out = Writer::default();
+        Records {
+            dropped: u64::MAX,
+            ..Records::default()
+        }
+        .write(&mut out);
+        let read = Records::default().read(&mut Reader::new(&out.finish()));
+        assert_eq!(read, Err(SnapshotError::Invalid("counter")));
     }
 }

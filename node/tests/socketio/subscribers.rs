@@ -1,5 +1,5 @@
 //! Tests durable subscribers: their names, the retention of unacknowledged events, and their end
-//! (see `node/state/src/subscribers.rs`).
+//! (see `node/state/src/sessions/subscribers.rs`).
 
 #![allow(clippy::disallowed_methods, reason = "this is an application")]
 

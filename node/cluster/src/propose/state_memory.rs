@@ -1,5 +1,5 @@
 //! Decides when a leader writes the memory limit of the state to its log (see
-//! `node/state/src/group/memory.rs`).
+//! `node/state/src/memory.rs`).
 //!
 //! Each node reports its capacity when it renews its leases. A group's leader writes the smallest
 //! capacity to its log, with the bytes that the groups use. It repeats that when the group's view

@@ -58,6 +58,10 @@ const YIELD_AFTER: Duration = Duration::from_millis(2);
 /// The contract of [`StateMachine::following`].
 const ONLY_EFFECTS: &str = "consensus passes only effects to a thin state";
 
+/// The simulation checks the state's invariants once in so many entries. A check visits the whole
+/// state, and a broken index stays broken until the next check.
+const ENTRIES_PER_CHECK: u64 = 16;
+
 /// A message to the fan-out. Messages are in log order.
 #[derive(Debug)]
 pub(crate) enum Applied {
@@ -303,8 +307,18 @@ impl Replica {
     fn apply_one(&self, committed: &Committed) -> AppliedEntry {
         let mut state = self.state.write();
         let state = state.whole_mut().expect(ONLY_EFFECTS);
+        let is_checked = edge::is_simulated() && committed.index.is_multiple_of(ENTRIES_PER_CHECK);
+        let before = is_checked.then(|| state.clone());
         match state.apply_entry(committed.index, &committed.command) {
             Ok(entry) => {
+                if let Some(before) = before {
+                    assert_eq!(
+                        state.check_since(&before),
+                        Ok(()),
+                        "entry {}",
+                        committed.index
+                    );
+                }
                 self.memory_bytes
                     .store(state.memory_bytes(), Ordering::Relaxed);
                 if entry.changes_header {

@@ -1,6 +1,6 @@
 //! The names and prefixes that one change of the fences selects.
 
-use crate::overrides::is_namespace_pattern;
+use crate::settings::is_namespace_pattern;
 
 /// The most patterns of one change. Part of the format.
 pub const FENCE_PATTERNS_MAX: usize = 10_000;

@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use super::NamespaceStatus;
 use super::patterns::Pattern;
 use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
-use crate::overrides::is_namespace_pattern;
+use crate::settings::is_namespace_pattern;
 
 /// The memory of a rule without its text. Part of the format.
 const RULE_BYTES: u64 = 80;

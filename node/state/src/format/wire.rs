@@ -7,19 +7,6 @@ use bytes::Bytes;
 use roomcast_types::ids::{Pid, Position, SocketId};
 
 use super::codec::{Reader, SnapshotError, Writer};
-use crate::effect::{ExpiredSession, JoinOutcome, OpResult, SubscriberLimit};
-use crate::encoding::{
-    read_result, read_session, read_settings, write_result, write_session, write_settings,
-};
-use crate::event::{AckRequest, Event};
-use crate::join_replays::ReplayPoint;
-use crate::lineage::Lineage;
-use crate::records::{LifecycleKind, LifecycleRecord, WallClock};
-use crate::revocations::{Revocation, Revoked};
-use crate::room_grant::RoomGrant;
-use crate::room_rules::RoomRules;
-use crate::session::{Member, Presence, Session};
-use crate::settings::Settings;
 
 /// The result of decoding.
 pub(crate) type Decoded<T> = Result<T, SnapshotError>;
@@ -181,76 +168,3 @@ wire!(SocketId, |it, out| out.raw(&it.0), |from| from
     .array()
     .map(Self));
 wire!(Pid, |it, out| out.raw(&it.0), |from| from.array().map(Self));
-wire!(WallClock, |it, out| out.int(it.0), |from| from
-    .int()
-    .map(Self));
-wire!(RoomGrant, |it, out| it.write(out), |from| Self::read(from));
-wire!(Lineage, |it, out| it.write(out), |from| Self::read(from));
-wire!(OpResult, |it, out| write_result(out, it), |from| {
-    read_result(from)
-});
-
-impl Wire for Settings {
-    fn put(&self, out: &mut Writer) {
-        write_settings(out, self);
-        self.room_rules.write(out);
-    }
-
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
-        let mut settings = read_settings(from)?;
-        settings.room_rules = RoomRules::read(from)?;
-        Ok(settings)
-    }
-}
-
-/// A subscriber's pinned events are omitted: there can be very many, and only apply reads them.
-impl Wire for Session {
-    fn put(&self, out: &mut Writer) {
-        if self.spared_count() > 0 {
-            let mut session = self.clone();
-            if let Some(subscription) = &mut session.subscription {
-                subscription.pinned.clear();
-            }
-            return session.put(out);
-        }
-        out.text(&self.namespace);
-        out.count(self.open.len());
-        self.rooms().for_each(|room| out.text(room));
-        let numbers = self.rooms().map(|room| &**room).zip(0..).collect();
-        write_session(out, self, &numbers);
-    }
-
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
-        let (namespace, rooms) = (from.text()?, from.list(Reader::text)?);
-        read_session(from, &namespace, &rooms)
-    }
-}
-
-wire_struct! { AckRequest { number, incarnation; skip recipients } }
-wire_struct! {
-    Event { position, namespace, rooms, except, event, attachments, wall_ms, request; skip source }
-}
-wire_struct! { ExpiredSession { id, namespace, identity, data } }
-wire_struct! { JoinOutcome { start, complete, replaying } }
-wire_struct! {
-    LifecycleRecord { position, at_us, wall_clock, kind, socket, namespace, identity, data }
-}
-wire_struct! { Member { id, connected, since_ms, identity, data } }
-wire_struct! { ReplayPoint { join, event } }
-wire_struct! { Revocation { issued_s, until_us } }
-
-wire_enum! { Presence { 0 => Connected, 1 => Away { expires_us } } }
-wire_enum! { Revoked { 0 => Identity(name), 1 => Token(id) } }
-wire_enum! { SubscriberLimit { 0 => Window, 1 => Events, 2 => Bytes } }
-wire_enum! {
-    LifecycleKind {
-        0 => Connected,
-        1 => Joined { room },
-        2 => Left { room },
-        3 => Away,
-        4 => Back,
-        5 => Disconnected { reason },
-        6 => Expired,
-        7 => Updated,
-    }
-}

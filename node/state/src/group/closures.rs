@@ -14,17 +14,12 @@ use roomcast_types::ids::SocketId;
 
 use super::sessions::Ending;
 use super::{GroupState, OpContext};
-use crate::backlog::Closure;
-use crate::budget::Budget;
-use crate::effect::Effect;
+use crate::effects::Effect;
 use crate::features::Feature;
+use crate::sessions::Closure;
+use crate::work::Allowance;
 
 impl GroupState {
-    pub(super) fn is_cut_off(&self, socket: &SocketId) -> bool {
-        let closure = self.backlog.closing.get(socket);
-        closure.is_some_and(|closure| *closure != Closure::GrantRevoked)
-    }
-
     /// Closes one of the `count` sessions of an operation, or leaves it to the backlog.
     pub(super) fn close_or_defer(
         &mut self,
@@ -33,34 +28,32 @@ impl GroupState {
         closure: Closure,
         effects: &mut Vec<Effect>,
     ) {
-        if self.allowance().has_work() && count <= self.closures_max() {
+        if self.allowance().is_available() && count <= self.closures_max() {
             return self.close(ctx, socket, closure, effects);
         }
-        self.work += 1;
-        self.awaits_closures = true;
-        if !self.is_cut_off(&socket) {
-            self.backlog.closing.insert(socket, closure);
-        }
+        self.work.count(1);
+        self.notes.awaits_closures = true;
+        self.sessions.defer_closure(socket, closure);
     }
 
-    /// Closes sessions of the backlog within a budget, and returns the rest of the budget.
+    /// Closes sessions of the backlog within an allowance, and returns the rest of the allowance.
     pub(super) fn continue_closures(
         &mut self,
         ctx: OpContext,
-        mut budget: Budget,
+        mut allowance: Allowance,
         effects: &mut Vec<Effect>,
-    ) -> Budget {
+    ) -> Allowance {
         let mut sessions_left = self.closures_max();
-        while let Some(&(socket, _)) = self.backlog.closing.get_min()
+        while let Some(socket) = self.sessions.next_closing()
             && sessions_left > 0
-            && budget.has_work()
+            && allowance.is_available()
         {
             sessions_left -= 1;
-            let before = self.work;
+            let before = self.work.counted();
             self.settle_closure(ctx, socket, effects);
-            budget.spend(1 + self.work - before);
+            allowance.spend(1 + self.work.counted() - before);
         }
-        budget
+        allowance
     }
 
     /// Closes a session if it waits in the backlog.
@@ -70,15 +63,16 @@ impl GroupState {
         socket: SocketId,
         effects: &mut Vec<Effect>,
     ) {
-        if let Some(closure) = self.backlog.closing.remove(&socket) {
+        if let Some(closure) = self.sessions.take_closure(&socket) {
             self.close(ctx, socket, closure, effects);
         }
     }
 
     fn closures_max(&self) -> usize {
-        match self.backlog.sweep_sessions_max {
-            max if max > 0 && self.features().has(Feature::BoundedEntries) => max as usize,
-            _ => usize::MAX,
+        if self.log.has(Feature::BoundedEntries) {
+            self.producers.sweep_sessions_max()
+        } else {
+            usize::MAX
         }
     }
 

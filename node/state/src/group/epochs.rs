@@ -1,39 +1,30 @@
-//! Starts a new epoch after a rollback, and decides which offsets of earlier epochs are valid (see
-//! `node/raft/src/safety/rollback.rs`).
+//! Continues a backup as a new log, or starts a new epoch after a rollback (see
+//! `node/raft/src/safety/rollback.rs`). Both are as deterministic as apply.
 //!
-//! Offsets of the old epoch stay valid up to the last entry that a majority of the disks had, or
+//! After a rollback, offsets stay valid up to the last entry that a majority of the disks had, or
 //! that any of them had applied. A later entry may have been replaced after the copies were made.
 //! Readers are then treated as after a restore, except that a session without an offset is
 //! recovered. Moving all disks thus loses no session. Events within the copies keep their offsets.
 //! The server accepts their positions under the new epoch too.
 
 use roomcast_proto::command::NewEpoch;
-use roomcast_types::ids::{Incarnation, Position};
+use roomcast_types::ids::Position;
 
 use super::{GroupState, OpContext};
-use crate::effect::Effect;
-use crate::features::Feature;
-use crate::lineage::Ancestor;
+use crate::effects::Effect;
+use crate::producers::Producer;
+use crate::work::WorkMeter;
 
 impl GroupState {
     /// Starts an epoch. Producers that have written a batch are detached, so that no socket spans
     /// two epochs. The others may have registered to raise the feature level, and are ready.
     pub(super) fn begin_epoch(&mut self, ctx: OpContext, new: NewEpoch, effects: &mut Vec<Effect>) {
-        let is_due = self.features().has(Feature::Epochs) && !self.has_had_epoch(new.epoch);
-        let Some(identity) = self.identity.as_mut().filter(|_| is_due) else {
-            return;
-        };
-        let previous = std::mem::replace(&mut identity.epoch, new.epoch);
-        self.lineage
-            .branch(previous, new.shared_through, self.index);
-        self.lineage.copies = self.lineage.ancestors.len().min(self.lineage.copies + 1);
-        let producers = self
-            .producers
-            .values()
-            .filter(|it| it.sequence > 0 || it.suspended.is_some());
-        let producers: Vec<Incarnation> = producers.map(|it| it.incarnation).collect();
-        for incarnation in producers {
-            self.detach(ctx, incarnation, effects);
+        if self.log.begin_epoch(new) {
+            let has_written =
+                |producer: &Producer| producer.sequence > 0 || producer.suspended.is_some();
+            for incarnation in self.producers.select(has_written) {
+                self.detach(ctx, incarnation, effects);
+            }
         }
     }
 
@@ -46,34 +37,56 @@ impl GroupState {
     /// Whether an offset with this epoch and entry index names a position of this log. That holds
     /// for the log's own offsets, and for an earlier log's offsets that lie within the backup.
     pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
-        let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
-        self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
-    }
-
-    /// Whether this log continues a backup or copies of disks.
-    pub(crate) fn is_restored(&self) -> bool {
-        !self.lineage.ancestors.is_empty()
+        self.log.has_offset(epoch, index)
     }
 
     /// Where the latest restore continued this log. A reader with a discarded offset continues
     /// here, because it has probably read the events of the backup.
     pub fn restore_point(&self) -> Option<Position> {
-        self.is_restored()
-            .then(|| Position::new(self.lineage.restored_at, 0))
+        self.log
+            .is_restored()
+            .then(|| Position::new(self.log.restored_at(), 0))
     }
 
     /// A session from before this entry may have been sent events that a restore has discarded.
     /// A split discards none. Copies of disks count as complete, because they may have been moved.
     pub(super) fn uncertain_before(&self) -> u64 {
-        match self.fences.origin {
-            _ if self.lineage.copies > 0 => 0,
-            Some(split) if split.restored_at == self.lineage.restored_at => split.uncertain_before,
-            _ => self.lineage.restored_at,
+        match self.access.fences().origin {
+            _ if self.log.continues_copies() => 0,
+            Some(split) if split.restored_at == self.log.restored_at() => split.uncertain_before,
+            _ => self.log.restored_at(),
         }
     }
 
     /// Whether a position came from the backup or the copies that this log continues.
     pub(super) fn is_from_backup(&self, position: Position) -> bool {
-        position.index < self.lineage.restored_at
+        position.index < self.log.restored_at()
+    }
+
+    /// Turns the state of a backup into the first state of a new log. Every position stays valid.
+    /// Offsets of the old log stay valid up to entry `shared_through`. One added entry marks all
+    /// connected sessions as away.
+    ///
+    /// Nothing more is applied until a `Founding` command brings the new epoch. The first leader
+    /// chooses it at random, so two restores of one backup never share an epoch.
+    pub fn begin_restored_log(&mut self, shared_through: u64, wall_ms: u64) {
+        self.log.begin_restored_log(shared_through);
+        // The new cluster has other nodes.
+        self.settings.set_memory_limit(None);
+        let ctx = OpContext {
+            position: Position::new(self.log.index(), 0),
+            incarnation: 0,
+            wall_ms,
+        };
+        // No fan-out is running yet, so the effects are discarded.
+        let mut effects = Vec::new();
+        self.work = WorkMeter::UNLIMITED;
+        self.sweep(ctx, &mut effects);
+        for incarnation in self.producers.select(|_| true) {
+            self.detach(ctx, incarnation, &mut effects);
+        }
+        self.end_over_limit(ctx, &mut effects);
+        self.work = WorkMeter::default();
+        self.commit_records();
     }
 }

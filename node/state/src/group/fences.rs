@@ -1,8 +1,6 @@
 //! Enforces the fences: rejects operations, disconnects sessions, and stops the aging of a
 //! namespace that moves between cells (see `node/state/src/fences/mod.rs`).
 
-use std::sync::Arc;
-
 use roomcast_proto::command::change_fences::Action;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{ChangeFences, Selector, SocketRef};
@@ -11,13 +9,12 @@ use roomcast_types::ids::SocketId;
 use super::sessions::bytes16;
 use super::thin::Touch;
 use super::{GroupState, OpContext};
-use crate::budget::{Budget, LOOKUPS_PER_UNIT};
-use crate::effect::{Effect, OpResult, Refusal};
+use crate::effects::{Effect, OpResult, Refusal};
 use crate::features::Feature;
-use crate::fences::{Fence, FenceConflict, Fences, Patterns, SplitOrigin};
-use crate::namespace::FROZEN;
-use crate::session::Presence;
-use crate::timers::TimerKey;
+use crate::fences::{Fence, Fences, Patterns, SplitOrigin};
+use crate::namespaces::FROZEN;
+use crate::sessions::Presence;
+use crate::work::{LOOKUPS_PER_UNIT, WorkMeter};
 
 /// The shortest time by which the expiry of a frozen session is postponed. Part of the format.
 const POSTPONED_MIN_US: u64 = 1_000_000;
@@ -27,21 +24,21 @@ impl GroupState {
     #[doc(hidden)]
     #[must_use]
     pub fn fences(&self) -> &Fences {
-        &self.fences
+        self.access.fences()
     }
 
     /// Returns the fence that rejects an operation.
     pub(super) fn fence_of(&self, kind: &Kind) -> Option<Fence> {
         let of_socket = |socket: &Option<SocketRef>| {
             let id = SocketId(bytes16(&socket.as_ref()?.id).ok()?);
-            self.fences.of(&self.sessions.get(&id)?.namespace)
+            self.access.fences().of(&self.sessions.get(&id)?.namespace)
         };
-        let of_selector = |it: &Option<Selector>| self.fences.of(&it.as_ref()?.namespace);
+        let of_selector = |it: &Option<Selector>| self.access.fences().of(&it.as_ref()?.namespace);
         match kind {
-            Kind::Connect(it) => self.fences.of(&it.namespace),
-            Kind::Resume(it) => self.fences.of(&it.namespace),
-            Kind::Publish(it) => self.fences.of(&it.namespace),
-            Kind::SetData(it) => self.fences.of(&it.namespace),
+            Kind::Connect(it) => self.access.fences().of(&it.namespace),
+            Kind::Resume(it) => self.access.fences().of(&it.namespace),
+            Kind::Publish(it) => self.access.fences().of(&it.namespace),
+            Kind::SetData(it) => self.access.fences().of(&it.namespace),
             Kind::Renew(it) => of_socket(&it.socket),
             Kind::Join(it) => of_socket(&it.socket),
             Kind::Leave(it) => of_socket(&it.socket),
@@ -52,7 +49,8 @@ impl GroupState {
             Kind::DisconnectSockets(it) => of_selector(&it.sockets),
             // A moderator may clean up before a namespace is opened again.
             Kind::DeleteEvent(it) => self
-                .fences
+                .access
+                .fences()
                 .of(&it.namespace)
                 .filter(|it| *it != Fence::Closed),
             // These report what has already happened, or concern the whole group.
@@ -67,37 +65,15 @@ impl GroupState {
         }
     }
 
-    /// The operation is stale if the fences or the unfinished work of an earlier change forbid it.
     pub(super) fn change_fences(&mut self, change: &ChangeFences) -> Result<OpResult, Refusal> {
-        if !self.features().has(Feature::Fences) {
+        if !self.log.has(Feature::Fences) {
             return Err(Refusal::Invalid);
         }
-        self.work += change.namespaces.len() + self.namespaces.len() / LOOKUPS_PER_UNIT;
-        let mut fences = self.fences.clone();
-        let (patterns, work) = fences.apply(change, self.index).map_err(|it| match it {
-            FenceConflict::Malformed => Refusal::Invalid,
-            FenceConflict::Full => Refusal::Limit,
-            _ => Refusal::Stale,
-        })?;
-        self.work += work;
-        let is_opened = |name: &Arc<str>| fences.of(name).is_none();
-        let is_released = |name: &Arc<str>| fences.of(name) == Some(Fence::Elsewhere);
-        if change
-            .seen_index
-            .is_some_and(|seen| seen < self.fences.changed_at)
-            || self.backlog.purging.iter().any(is_opened)
-            || self
-                .backlog
-                .excluding
-                .keys()
-                .any(|it| is_opened(it) || is_released(it))
-            || change
-                .copied
-                .is_some_and(|it| !self.has_offset(it.epoch, it.index))
-        {
-            return Err(Refusal::Stale);
-        }
-        self.fences = fences;
+        self.work
+            .count(change.namespaces.len() + self.namespaces.len() / LOOKUPS_PER_UNIT);
+        let patterns = self
+            .access
+            .change_fences(change, &self.log, &mut self.work)?;
         self.enforce_fences(&patterns);
         if change.action() == Action::Purge {
             self.begin_purge(&patterns);
@@ -107,13 +83,14 @@ impl GroupState {
 
     /// Brings the existing namespaces into line with their changed fences.
     fn enforce_fences(&mut self, patterns: &Patterns<'_>) {
-        let names = self.namespaces.keys().filter(|name| patterns.cover(name));
-        let thawed_us = self.log_time_us + self.settings.resume_window_us();
-        for name in names.cloned().collect::<Vec<_>>() {
-            self.work += 1;
-            let (namespace, fence) = (&self.namespaces[&name], self.fences.of(&name));
-            if fence.is_some() && namespace.sessions.len() > namespace.away.len() {
-                self.backlog.excluding.entry(Arc::clone(&name)).or_default();
+        let mut names = self.namespaces.names();
+        names.retain(|name| patterns.cover(name));
+        let thawed_us = self.log.time_us() + self.settings.resume_window_us();
+        for name in names {
+            self.work.count(1);
+            let (namespace, fence) = (&self.namespaces[&name], self.access.fences().of(&name));
+            if fence.is_some() && namespace.sessions.len() > namespace.sessions.away().len() {
+                self.access.begin_exclusion(&name);
             }
             let is_frozen = fence.is_some_and(|fence| fence != Fence::Closed);
             if is_frozen != (namespace.frozen_until_us == FROZEN) {
@@ -123,27 +100,22 @@ impl GroupState {
         }
     }
 
-    /// Disconnects sessions of fenced namespaces, within the entry's budget.
+    /// Disconnects sessions of fenced namespaces, within the entry's allowance.
     pub(super) fn exclude_sessions(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
-        let mut names = self.backlog.excluding.keys();
-        if names.any(|name| self.fences.of(name) == Some(Fence::Leaving)) {
-            // A client's last offset may name this entry.
-            self.fences.settled_at = self.index;
-        }
-        while let Some((name, last)) = self.backlog.excluding.get_min().cloned()
-            && self.budget.has_work()
+        self.access.note_exclusions(self.log.index());
+        while let Some((name, last)) = self.access.next_exclusion()
+            && self.work.backlog.is_available()
         {
-            let (before, fence) = (self.work, self.fences.of(&name));
             let namespace = self.namespaces.get(&name);
-            let next = namespace.and_then(|it| it.sessions.after(last).next().copied());
-            match next.zip(fence) {
+            let next = namespace
+                .and_then(|namespace| namespace.sessions.all().after(last).next().copied());
+            self.backlog_step(|state| match next.zip(state.fences().of(&name)) {
                 Some((socket, fence)) => {
-                    self.exclude(ctx, socket, fence, effects);
-                    self.backlog.excluding.insert(name, next)
+                    state.exclude(ctx, socket, fence, effects);
+                    state.access.continue_exclusion(name, socket);
                 }
-                None => self.backlog.excluding.remove(&name),
-            };
-            self.budget.spend(1 + self.work - before);
+                None => state.access.finish_exclusion(&name),
+            });
         }
     }
 
@@ -171,7 +143,7 @@ impl GroupState {
     /// older session may have continued in another cell, before the namespace was forced open.
     pub(super) fn last_split_step(&self, namespace: &str) -> u64 {
         match self.namespaces.get(namespace) {
-            Some(it) if it.frozen_until_us > 0 => self.fences.settled_at,
+            Some(it) if it.frozen_until_us > 0 => self.access.fences().settled_at,
             _ => 0,
         }
     }
@@ -181,14 +153,16 @@ impl GroupState {
         let session = self.sessions.get(socket);
         let namespace = session.and_then(|it| self.namespaces.get(&it.namespace));
         let until_us = namespace.map_or(0, |it| it.frozen_until_us);
-        if until_us <= self.log_time_us {
+        if until_us <= self.log.time_us() {
             return false;
         }
         let window_us = self.settings.resume_window_us().max(POSTPONED_MIN_US);
-        let expires_us = until_us.min(self.log_time_us + window_us);
-        self.session_mut(socket).presence = Presence::Away { expires_us };
+        let expires_us = until_us.min(self.log.time_us() + window_us);
+        self.sessions.change(socket, |session| {
+            session.presence = Presence::Away { expires_us }
+        });
         self.touch(socket, || Touch::Owner);
-        self.timers.arm(expires_us, TimerKey::Session(*socket));
+
         true
     }
 
@@ -198,23 +172,22 @@ impl GroupState {
     pub fn begin_split_log(&mut self, shared_through: u64, wall_ms: u64) {
         let (epoch, uncertain_before) = (self.epoch(), self.uncertain_before());
         self.begin_restored_log(shared_through, wall_ms);
-        let Some(epoch) = epoch.filter(|_| self.features().has(Feature::Fences)) else {
+        let Some(epoch) = epoch.filter(|_| self.log.has(Feature::Fences)) else {
             return;
         };
-        self.fences.split_off(SplitOrigin {
+        self.access.split_off(SplitOrigin {
             epoch,
             index: shared_through,
-            restored_at: self.index,
+            restored_at: self.log.index(),
             uncertain_before,
         });
-        // The restore has disconnected all sessions.
-        self.backlog.excluding.clear();
+
         self.begin_purge(&Patterns::all());
-        while !self.backlog.purging.is_empty() {
-            self.budget = Budget::of_entry(None);
+        while self.access.has_backlog() {
+            self.work = WorkMeter::of_entry(self.features(), None);
             self.continue_purges(&mut Vec::new());
-            (self.budget, self.work) = (Budget::default(), 0);
         }
+        self.work = WorkMeter::default();
         self.commit_records();
     }
 }

@@ -20,22 +20,17 @@
 //! - A session keeps at most 1,024 intervals more than it has rooms. A resume from before a
 //!   discarded interval fails with `dropped`.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
 use roomcast_proto::command;
 use roomcast_types::ids::{Position, SocketId};
 
+use super::cursors::checked_position;
 use super::replay::{Owed, Run, merge_runs};
-use super::retention::checked_position;
 use super::rooms::distinct;
 use super::{GroupState, OpContext};
-use crate::effect::{JoinOutcome, OpResult, Refusal};
-use crate::event::Event;
+use crate::effects::{JoinOutcome, OpResult, Refusal};
 use crate::features::Feature;
-use crate::join_replays::{ReplayPoint, ReplayedInterval};
-use crate::namespace::{EventMeta, Namespace};
-use crate::session::{CLOSED_INTERVALS_MAX, Session};
+use crate::namespaces::Namespace;
+use crate::sessions::{CLOSED_INTERVALS_MAX, ReplayPoint, ReplayedInterval};
 
 impl GroupState {
     /// Records the replays of a join, after the sessions have entered the rooms.
@@ -47,13 +42,13 @@ impl GroupState {
         request: command::ReplayRequest,
         by_server: bool,
     ) -> OpResult {
-        let is_enabled = self.features().has(Feature::JoinReplays);
+        let is_enabled = self.log.has(Feature::JoinReplays);
         let after = request
             .after
             .filter(|after| is_enabled && self.has_offset(after.epoch, after.index))
             .map(|after| Position::new(after.index, after.op))
             .filter(|after| *after < join);
-        let has_last = request.after.is_none() && self.features().has(Feature::RoomRules);
+        let has_last = request.after.is_none() && self.log.has(Feature::RoomRules);
         let last_count = Some(request.last as usize).filter(|count| has_last && *count > 0);
         let rooms = distinct(rooms, |_| true);
         let mut outcome = JoinOutcome {
@@ -80,13 +75,13 @@ impl GroupState {
                 let last = last_event(namespace, room, seen);
                 // The interval excludes hidden events, so that a later join can replay them.
                 let events = start_of(room)
-                    .map(|after| after.max(namespace.hidden.last_of(room)))
+                    .map(|after| after.max(namespace.events.last_hidden(room)))
                     .zip(last)
                     .filter(|(after, last)| after < last);
                 // The client gets no acknowledgement of the server's join.
                 let gap = (by_server && has_gap(room)).then_some((seen, ReplayPoint::GAP_NOTICE));
                 outcome.start = events.map_or(outcome.start, |(after, _)| after.min(outcome.start));
-                let ((after, last), room) = (events.or(gap)?, namespace.intern(room));
+                let ((after, last), room) = (events.or(gap)?, namespace.rooms.intern(room));
                 Some(ReplayedInterval {
                     room,
                     join,
@@ -102,7 +97,7 @@ impl GroupState {
             outcome.complete &= is_complete;
             if !intervals.is_empty() {
                 outcome.replaying.push((*id, session.owner));
-                let session = self.session_mut(id);
+                let session = self.sessions.get_mut(id);
                 let max = CLOSED_INTERVALS_MAX + session.open.len();
                 let discarded = session.replays.get_or_insert_default().add(intervals, max);
                 session.lost_through = session.lost_through.max(discarded.unwrap_or_default());
@@ -123,7 +118,8 @@ impl GroupState {
             checked_position(ctx, trim.last)?,
         );
         let replays = self
-            .session_mut(&id)
+            .sessions
+            .get_mut(&id)
             .replays
             .as_mut()
             .ok_or(Refusal::Invalid)?;
@@ -160,12 +156,13 @@ impl GroupState {
         let through = last.copied().unwrap_or(from.join);
         positions.retain(|at| {
             namespace
-                .event(*at)
+                .events
+                .get(*at)
                 .is_some_and(|it| !session.has_seen(it, from.join))
         });
         let lost = replays
             .of_join(from.join)
-            .any(|it| is_lost(it, namespace, from));
+            .any(|it| it.is_lost(&namespace.rooms, from));
         Some(Owed {
             positions,
             through,
@@ -179,125 +176,12 @@ impl GroupState {
         join: command::Offset,
         event: Option<command::Position>,
     ) -> Option<ReplayPoint> {
-        let event = event.filter(|_| self.features().has(Feature::JoinReplays))?;
+        let event = event.filter(|_| self.log.has(Feature::JoinReplays))?;
         Some(ReplayPoint {
             join: Position::new(join.index, join.op),
             event: Position::new(event.index, event.op),
         })
     }
-}
-
-impl Session {
-    /// Whether a client that has reached a point counts as having the whole replay.
-    #[must_use]
-    pub fn ends_join_replay(&self, point: ReplayPoint) -> bool {
-        self.completed_at(point) == point.join
-    }
-
-    /// Returns the rooms for the gap notice of a join, if it has one.
-    #[must_use]
-    pub fn rooms_with_gap(&self, join: Position) -> Vec<&str> {
-        let intervals = self.replays.iter().flat_map(|it| it.of_join(join));
-        intervals
-            .filter(|it| it.by_server && !it.is_complete)
-            .map(|it| &*it.room)
-            .collect()
-    }
-
-    /// Returns the first join after a position that replays events to the session.
-    #[must_use]
-    pub fn next_join_replay(&self, after: Position) -> Option<Position> {
-        let joins = self.replays.as_ref()?.intervals.iter().map(|it| it.join);
-        joins.filter(|join| *join > after).min()
-    }
-
-    /// Returns the position after which a room was replayed, by the join that reported `start`.
-    /// With `last`, each room has its own starting point, and the join reports the earliest.
-    #[must_use]
-    pub fn replay_start(&self, room: &str, start: Position) -> Option<Position> {
-        let replays = self.replays.as_ref()?;
-        let reported = replays.intervals.iter().filter(|it| it.after == start);
-        let joins: BTreeSet<Position> = reported.map(|it| it.join).collect();
-        replays
-            .of_membership(room, Position::MAX)
-            .find(|it| it.after >= start && joins.contains(&it.join))
-            .map(|it| it.after)
-    }
-
-    /// Returns the point within a join replay at which the latest resume continued.
-    #[must_use]
-    pub fn resumed_within_replay(&self) -> Option<ReplayPoint> {
-        Some(self.replays.as_ref()?.resumed).filter(|point| *point != ReplayPoint::default())
-    }
-
-    /// Returns the rooms through which a join replays an event, or `None` if the event excludes the
-    /// session. As in a history page, the session's present rooms exclude it too.
-    #[must_use]
-    pub fn replayed_rooms(&self, join: Position, event: &Event) -> Option<Vec<Arc<str>>> {
-        let excludes = |room: &Arc<str>| self.is_in(room) || self.was_in(room, event.position);
-        let replays = self.replays.as_ref();
-        let replays = replays.filter(|_| !event.except.iter().any(excludes))?;
-        let is_replayed = |room: &&Arc<str>| {
-            replays
-                .of_membership(room, join)
-                .any(|it| it.contains(event.position))
-        };
-        Some(event.rooms.iter().filter(is_replayed).cloned().collect())
-    }
-
-    /// Returns the position after which the current membership has covered a room's events.
-    fn seen_after(&self, room: &str, now: Position) -> Option<Position> {
-        let latest = self
-            .replays
-            .as_ref()
-            .and_then(|it| it.of_membership(room, now).next());
-        latest.map(|it| it.after).or(self.member_since(room))
-    }
-
-    /// Whether an event was sent before a join, through a room that the session had not left then.
-    fn has_seen(&self, event: &EventMeta, join: Position) -> bool {
-        event.rooms.iter().any(|room| {
-            let mut replayed = self
-                .replays
-                .iter()
-                .flat_map(|it| it.of_membership(room, join));
-            self.stayed_in(room, event.position, join)
-                || replayed.any(|it| it.join < join && it.contains(event.position))
-        })
-    }
-
-    /// Returns the position up to which a client at a point has all of the session's events.
-    pub(super) fn completed_at(&self, point: ReplayPoint) -> Position {
-        let mut intervals = self
-            .replays
-            .iter()
-            .flat_map(|it| it.of_join(point.join))
-            .peekable();
-        match intervals.peek().is_some() && intervals.all(|it| it.last_due <= point.event) {
-            true => point.join,
-            false => point.join.previous(),
-        }
-    }
-
-    /// Whether a join after `start` can no longer replay all that follows `point`.
-    pub(super) fn has_lost_replay(
-        &self,
-        namespace: &Namespace,
-        start: Position,
-        point: ReplayPoint,
-    ) -> bool {
-        let mut intervals = self.replays.iter().flat_map(|it| &it.intervals);
-        intervals.any(|it| it.join > start && is_lost(it, namespace, point))
-    }
-}
-
-fn is_lost(interval: &ReplayedInterval, namespace: &Namespace, point: ReplayPoint) -> bool {
-    let reached = interval.after.max(point.progress_of(interval.join));
-    interval.is_complete
-        && reached
-            < interval
-                .last_due
-                .min(namespace.last_dropped(&interval.room))
 }
 
 /// Returns the position before a room's last `count` events, or zero if the room has fewer.

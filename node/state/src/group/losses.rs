@@ -6,20 +6,20 @@ use std::sync::Arc;
 use roomcast_proto::command;
 use roomcast_types::ids::Position;
 
-use super::retention::checked_position;
+use super::cursors::checked_position;
 use super::{GroupState, OpContext};
-use crate::budget::LOOKUPS_PER_UNIT;
-use crate::effect::{Effect, OpResult, Refusal};
+use crate::effects::{Effect, OpResult, Refusal};
 use crate::features::Feature;
-use crate::namespace::EventMeta;
+use crate::retention::EventMeta;
+use crate::work::{LOOKUPS_PER_UNIT, WorkMeter};
 
 impl GroupState {
     /// Iterates over the readable events in these entries, with their namespaces. It visits every
     /// event of the group.
     #[doc(hidden)]
     pub fn events_in(&self, entries: &BTreeSet<u64>) -> impl Iterator<Item = (Arc<str>, Position)> {
-        self.namespaces.values().flat_map(move |namespace| {
-            let positions = namespace.readable_events().map(|event| event.position);
+        self.namespaces.iter().flat_map(move |namespace| {
+            let positions = namespace.events.readable().map(|event| event.position);
             let positions = positions.filter(move |position| entries.contains(&position.index));
             positions.map(move |position| (Arc::clone(&namespace.name), position))
         })
@@ -32,7 +32,7 @@ impl GroupState {
             self.drop_lost(&name, position);
             self.count_sessions();
         }
-        self.work = 0;
+        self.work = WorkMeter::default();
     }
 
     /// The operation is stale if no reader needs the event. Several members may propose it.
@@ -42,7 +42,7 @@ impl GroupState {
         lose: &command::LoseEvent,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.features().has(Feature::LostEvents);
+        let is_supported = self.log.has(Feature::LostEvents);
         let position = checked_position(ctx, lose.position.filter(|_| is_supported))?;
         let namespace = Arc::from(lose.namespace.as_str());
         let event = self.drop_lost(&namespace, position).ok_or(Refusal::Stale)?;
@@ -58,46 +58,26 @@ impl GroupState {
     fn drop_lost(&mut self, name: &Arc<str>, position: Position) -> Option<EventMeta> {
         let namespace = self.namespaces.get(name)?;
         let event = namespace
-            .event(position)
+            .events
+            .get(position)
             .filter(|it| !it.is_deleted)?
             .clone();
-        let lookups = namespace.subscribers.by_name.len() + self.pinning.len();
-        self.work += event.work() + lookups / LOOKUPS_PER_UNIT;
+        let lookups = namespace.sessions.subscribers().len() + self.sessions.pinning().len();
+        self.work.count(event.work() + lookups / LOOKUPS_PER_UNIT);
         // The rooms record the drop for ordinary sessions. A durable subscriber relies on its
         // pinned events instead, so the loss is recorded in its session.
         for id in self.pending_subscribers(name, &event) {
-            let session = self.session_mut(&id);
+            let session = self.sessions.get_mut(&id);
             session.lost_through = session.lost_through.max(position);
-            self.work += 1;
+            self.work.count(1);
         }
         self.record_later_drops(name, std::slice::from_ref(&event));
-        self.unpin_everywhere(&event);
-        self.backlog.unpinned.remove(&(Arc::clone(name), position));
-        let moves_mark = self.features().has(Feature::LostEvents);
+        self.work.count(self.sessions.remove_pins_of(&event));
+        self.namespaces.cancel_drop(name, position);
+        let moves_mark = self.log.has(Feature::LostEvents);
         self.change_namespace(name, |namespace| {
-            namespace.lose(&event);
-            // A stream of the whole namespace learns of a gap only from this mark.
-            if moves_mark {
-                namespace.low_water_mark = namespace.low_water_mark.max(position);
-            }
+            namespace.transitions().lose(&event, moves_mark)
         });
         Some(event)
-    }
-
-    /// Removes an event from the pinned list of every subscriber.
-    fn unpin_everywhere(&mut self, event: &EventMeta) {
-        for id in self.pinning.clone() {
-            let subscription = self.sessions[&id].subscription.as_ref();
-            if subscription.is_some_and(|it| it.pinned.contains(&event.position))
-                && let Some(subscription) = &mut self.session_mut(&id).subscription
-            {
-                subscription.pinned.remove(&event.position);
-                subscription.pinned_bytes -= u64::from(event.bytes);
-                if subscription.pinned.is_empty() {
-                    self.pinning.remove(&id);
-                }
-                self.work += 1;
-            }
-        }
     }
 }

@@ -1,96 +1,94 @@
-//! [`GroupState`] and all its methods. This file applies entries and their commands.
+//! [`GroupState`], which applies entries by coordinating the components. This file applies the
+//! commands.
 //!
-//! - `connect`: the connect and resume operations.
-//! - `sessions`: how sessions go away and end, and their lifecycle records.
-//! - `detach`: detaching an incarnation, and marking its sessions as away.
+//! The steps of an entry:
+//!
+//! - `timers`: the timers of all components, and early drops.
+//! - `batch`: the operations of a batch, and the limit on their work.
+//! - `backlog`: the work that later entries continue.
+//!
+//! Commands and operations:
+//!
+//! - `connect`, `resume`: create a session, or give it a new owner.
+//! - `sessions`: how sessions go away and end, revocations, and the lifecycle records.
 //! - `closures`: closing the many sessions that one operation selects.
-//! - `work`: the limit on an entry's work, and the evictions and drops beyond it.
-//! - `epochs`: starting a new epoch, and the offsets of earlier ones.
 //! - `tokens`: token renewal, and the grants of room tokens.
-//! - `rooms`: join, leave, publish, and the server's operations on many sockets.
-//! - `join_replay`: joins with a starting point.
-//! - `retention`: timers, acknowledgements, and dropping or pinning events.
-//! - `rules`: what room rules need beyond a single namespace.
-//! - `configure`, `grace`: changes of the settings, and the time in which they can be undone.
-//! - `shares`: each identity's share of the durable subscribers and namespaces.
-//! - `memory`: the memory limit, and the growth that it rejects.
-//! - `moderation`: deleting events, and listing and lifting revocations.
+//! - `rooms`, `join_replay`: join, leave, and the server's operations on many sockets.
+//! - `publish`, `evictions`: new events, and the size limits.
+//! - `cursors`, `pins`: acknowledgements, and the events that durable subscribers keep.
+//! - `moderation`, `losses`: deleting events, lifting revocations, and lost payloads.
 //! - `fences`, `purge`: namespaces that accept no operations, and the removal of their data.
-//! - `losses`: dropping events whose payloads are lost.
+//! - `detach`: registering and detaching an incarnation.
+//! - `configure`, `memory`: changes of the settings, the feature level and the memory limit.
+//! - `epochs`: restores and rollbacks.
+//!
+//! The state as a whole:
+//!
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
 //! - `queries`: all other reads, and the form in which a thin gateway sends reads to a replica.
 //! - `thin`: what a thin gateway receives and holds.
-//! - `snapshot`: encoding, decoding, and restoring from a backup.
+//! - `snapshot`: the table of a snapshot's parts.
+//! - `invariants`: the checks of all components.
 //!
 //! An entry is applied in this order: log time advances, due timers fire, the command runs, the
 //! backlog continues, acknowledged events are dropped early, subscribers over their limits end, and
 //! the lifecycle records are stored. Each operation of a batch is applied whole or rejected whole.
 
+mod backlog;
+mod batch;
 mod closures;
 mod configure;
 mod connect;
+mod cursors;
 mod detach;
 mod epochs;
+mod evictions;
 mod fences;
-mod grace;
+mod invariants;
 mod join_replay;
 mod losses;
 mod memory;
 mod moderation;
+mod pins;
+mod publish;
 mod purge;
 pub mod queries;
 mod replay;
-mod retention;
+mod resume;
 mod rooms;
-mod rules;
 mod sessions;
-mod shares;
 mod snapshot;
 pub mod thin;
+mod timers;
 mod tokens;
-mod work;
-
-use std::sync::Arc;
 
 use bytes::Bytes;
-use imbl::{OrdMap, OrdSet, Vector};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use roomcast_proto::command;
 use roomcast_proto::command::command::Body;
-use roomcast_proto::command::op::Kind;
-use roomcast_types::ids::{Incarnation, NodeId, Pid, Position, SocketId};
+use roomcast_types::ids::{Incarnation, Position};
 
-use crate::backlog::Backlog;
-use crate::bucket::{BUCKET_COUNT, default_table};
-use crate::budget::Budget;
-use crate::effect::{Effect, OpResult, Refusal, WindowCuts};
-use crate::features::{COMMAND_VERSION, FEATURE_LEVEL, Feature, Features};
-use crate::fences::Fences;
-use crate::format::wire_struct;
-use crate::identity::GroupIdentity;
-use crate::lineage::Lineage;
-use crate::namespace::Namespace;
-use crate::producer::{AppliedBatch, Producer, Progress, SequenceCheck};
-use crate::public;
-use crate::records::{Records, WallClock};
-use crate::revocations::Revocations;
-use crate::routes::Routes;
-use crate::rule_bounds::RuleBounds;
-use crate::session::Session;
-use crate::session_index::SessionIndex;
-use crate::settings::Settings;
-use crate::subscribers::EndedByLimit;
-use crate::timers::Timers;
-use crate::tombstones::Tombstones;
-pub use grace::{GraceStatus, Removals};
-pub use memory::NamespaceMemory;
-pub use queries::{Counts, Fate, MembersPage, MembersQuery, NamespaceCounts, Payload};
-pub use replay::{
+use self::batch::decode_batch;
+pub use self::cursors::ACKNOWLEDGE_EXCEPT_MAX;
+pub use self::memory::NamespaceMemory;
+pub use self::publish::KEY_BYTES_MAX;
+pub use self::queries::{Counts, Fate, MembersPage, MembersQuery, NamespaceCounts, Payload};
+pub use self::replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,
 };
-pub use retention::ACKNOWLEDGE_EXCEPT_MAX;
-pub use rooms::{KEY_BYTES_MAX, TARGETS_MAX};
+pub use self::rooms::TARGETS_MAX;
+use crate::access::AccessControl;
+use crate::effects::{Effect, WindowCuts};
+use crate::features::{COMMAND_VERSION, FEATURE_LEVEL, Feature};
+use crate::group_settings::GroupSettings;
+use crate::log::LogHead;
+use crate::namespaces::{Namespace, NamespaceTable};
+use crate::producers::ProducerTable;
+use crate::records::Records;
+use crate::sessions::SessionTable;
+use crate::settings::Settings;
+use crate::work::WorkMeter;
 
 /// The most target and excluded rooms that the server may name from `Feature::Channels` on. Part
 /// of the format.
@@ -99,12 +97,6 @@ pub const SERVER_TARGETS_MAX: usize = 16_384;
 /// The most memberships that one operation may change, or sessions that it may select. Every
 /// replica pauses meanwhile. It equals the sessions of a full node. Part of the format.
 const AFFECTED_MAX: usize = 100_000;
-
-/// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
-const LOG_TIME_MAX_US: u64 = 1 << 62;
-
-/// The longest address of a gateway: a host name and a port. Part of the format.
-const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 /// Why an entry cannot be applied. Every error is fatal, because a replica that skipped an entry
 /// would diverge.
@@ -141,80 +133,26 @@ pub enum ApplyError {
 /// The replicated state of one group. Cloning is O(1).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupState {
-    /// The index of the last applied entry.
-    index: u64,
-    /// Microseconds measured by leaders since the group was bootstrapped. It never decreases.
-    log_time_us: u64,
-    /// When the last entry was written.
-    wall_clock: WallClock,
-    /// Set by the `Founding` command. No other command is applied before it.
-    identity: Option<GroupIdentity>,
-    /// The logs that this log was restored from.
-    lineage: Lineage,
-    /// The replicated settings in effect. Only `set_settings` changes them.
-    settings: Settings,
-    /// The same settings, for applications to borrow.
-    pub(crate) public_settings: Arc<public::Settings>,
-    /// The former settings that still decide which events are stored.
-    grace: grace::Periods,
-    /// The features that all members are known to support.
-    features: Features,
-    /// The last assigned node id.
-    assigned_node: GivenNode,
-    /// Registered incarnations.
-    producers: OrdMap<Incarnation, Producer>,
-    /// The gateways of each room.
-    routes: Routes,
-    /// Detached incarnations, oldest first; at most `RETIRED_MAX`.
-    retired: Vector<Incarnation>,
-    /// All sessions, including away ones.
-    sessions: OrdMap<SocketId, Arc<Session>>,
-    /// Sessions by pid, the secret that a client resumes with.
-    pids: OrdMap<Pid, SocketId>,
-    /// Pids of expired sessions, oldest first; at most `EXPIRED_MAX`.
-    expired: Vector<Pid>,
-    /// The pids of `expired`, for lookup.
-    expired_set: OrdSet<Pid>,
-    /// Sessions by identity and token.
-    session_index: SessionIndex,
-    /// Revoked tokens.
-    revocations: Revocations,
-    /// The namespaces that accept no operations.
-    fences: Fences,
-    /// Durable subscribers that exceeded a limit and have not reconnected.
-    ended_by_limit: EndedByLimit,
-    /// Durable subscribers that have pinned events.
-    pinning: OrdSet<SocketId>,
-    /// The work that later entries continue.
-    backlog: Backlog,
-    /// What the current entry may still do of that work. Zero between entries.
-    budget: Budget,
-    /// The work that the current entry has done, or its batch has. Zero between entries.
-    work: usize,
-    /// Whether the current operation has left sessions to the backlog. False between operations.
-    awaits_closures: bool,
-    /// Namespaces that have a session, a replayable event or a key, plus the dormant ones.
-    namespaces: OrdMap<Arc<str>, Arc<Namespace>>,
-    /// Empty namespaces that once had events, ordered by low-water mark; at most `DORMANT_MAX`.
-    /// They are kept so that history pages know what their rooms dropped.
-    dormant: OrdSet<(Position, Arc<str>)>,
-    /// The creator and the name of each namespace that has a creator.
-    creators: OrdSet<(Arc<str>, Arc<str>)>,
-    /// The low-water marks of deleted namespaces.
-    tombstones: Tombstones,
-    /// What the rooms of each rule have dropped in deleted namespaces.
-    rule_bounds: RuleBounds,
-    /// The memory limit and its use.
-    ledger: memory::Ledger,
-    /// Recent lifecycle records.
+    log: LogHead,
+    pub(crate) settings: GroupSettings,
+    producers: ProducerTable,
+    sessions: SessionTable,
+    /// Each namespace holds its rooms and its retained events.
+    namespaces: NamespaceTable,
+    access: AccessControl,
     records: Records,
-    /// Timers for session expiry, retention and idempotency keys.
-    timers: Timers,
-    /// The next early-drop check of each namespace. A due check may be deferred to a later entry.
-    drop_checks: Timers<Arc<str>>,
-    /// The current entry's early evictions. Empty between entries.
+    work: WorkMeter,
+    notes: EntryNotes,
+}
+
+/// What the current entry has noted for its own end. It has its default value between entries.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct EntryNotes {
+    /// Whether the current operation has left sessions to the backlog.
+    awaits_closures: bool,
+    /// The early evictions.
     cuts: WindowCuts,
-    /// The current entry's records for the gateways' router. Empty between entries.
+    /// The records for the gateways' router.
     journal: thin::Journal,
 }
 
@@ -248,60 +186,20 @@ impl Default for GroupState {
     }
 }
 
-/// The highest assigned node id. All lower ids count as assigned too, so that a new node is never
-/// mistaken for a former one.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct GivenNode {
-    /// The id; 0 if none was assigned since the cluster was bootstrapped.
-    pub node: NodeId,
-    /// A random number that identifies the request, because two leaders may propose the same id.
-    pub token: u64,
-}
-
-wire_struct! { GivenNode { node, token } }
-
 impl GroupState {
     /// Creates the state before the first entry.
     #[must_use]
     pub fn new() -> Self {
         Self {
-            index: 0,
-            log_time_us: 0,
-            wall_clock: WallClock::default(),
-            identity: None,
-            lineage: Lineage::default(),
-            settings: Settings::DEFAULT,
-            public_settings: Arc::new(public::Settings::DEFAULT),
-            grace: grace::Periods::default(),
-            features: Features::default(),
-            assigned_node: GivenNode::default(),
-            producers: OrdMap::new(),
-            routes: Routes::default(),
-            retired: Vector::new(),
-            sessions: OrdMap::new(),
-            pids: OrdMap::new(),
-            expired: Vector::new(),
-            expired_set: OrdSet::new(),
-            session_index: SessionIndex::default(),
-            revocations: Revocations::default(),
-            fences: Fences::default(),
-            ended_by_limit: EndedByLimit::default(),
-            pinning: OrdSet::new(),
-            backlog: Backlog::default(),
-            budget: Budget::default(),
-            work: 0,
-            awaits_closures: false,
-            namespaces: OrdMap::new(),
-            dormant: OrdSet::new(),
-            creators: OrdSet::new(),
-            tombstones: Tombstones::default(),
-            rule_bounds: RuleBounds::default(),
-            ledger: memory::Ledger::default(),
+            log: LogHead::default(),
+            settings: GroupSettings::new(Settings::DEFAULT),
+            producers: ProducerTable::default(),
+            sessions: SessionTable::default(),
+            namespaces: NamespaceTable::default(),
+            access: AccessControl::default(),
             records: Records::default(),
-            timers: Timers::default(),
-            drop_checks: Timers::default(),
-            cuts: WindowCuts::default(),
-            journal: thin::Journal::default(),
+            work: WorkMeter::default(),
+            notes: EntryNotes::default(),
         }
     }
 
@@ -329,15 +227,17 @@ impl GroupState {
         if command.version != COMMAND_VERSION {
             return Err(ApplyError::UnknownVersion(command.version));
         }
-        if index <= self.index {
+        if index <= self.log.index() {
             return Err(ApplyError::OutOfOrder {
                 index,
-                applied: self.index,
+                applied: self.log.index(),
             });
         }
         let level = match &command.body {
-            Some(Body::Founding(bootstrap)) if self.identity.is_none() => bootstrap.feature_level,
-            Some(Body::RaiseLevel(raise)) if self.identity.is_some() => raise.feature_level,
+            Some(Body::Founding(bootstrap)) if self.log.identity().is_none() => {
+                bootstrap.feature_level
+            }
+            Some(Body::RaiseLevel(raise)) if self.log.identity().is_some() => raise.feature_level,
             _ => 0,
         };
         if level > FEATURE_LEVEL {
@@ -350,19 +250,14 @@ impl GroupState {
         };
 
         let mut effects = Vec::new();
-        self.index = index;
-        let log_time_us = self.log_time_us.saturating_add(command.elapsed_us);
-        self.log_time_us = log_time_us.min(LOG_TIME_MAX_US);
-        self.wall_clock = WallClock(command.wall_ms);
+        self.log.advance(index, command);
         let ctx = OpContext {
             position: Position::new(index, 0),
             incarnation: 0,
             wall_ms: command.wall_ms,
         };
-        self.budget = match self.features().has(Feature::Slices) {
-            true => Budget::of_entry(batch.as_ref().map(|batch| batch.ops.len())),
-            false => Budget::UNLIMITED,
-        };
+        let operations = batch.as_ref().map(|batch| batch.ops.len());
+        self.work = WorkMeter::of_entry(self.features(), operations);
         let changes_header = !matches!(
             command.body,
             None | Some(Body::Batch(_) | Body::MemoryLimit(_))
@@ -371,19 +266,20 @@ impl GroupState {
         match (self.epoch(), &command.body) {
             (Some(_), body) => {
                 self.run_body(ctx, body.as_ref(), batch, &mut effects);
-                self.finish_entry(ctx, &mut effects);
+                self.continue_backlog(ctx, &mut effects);
             }
             (None, Some(Body::Founding(bootstrap))) => self.bootstrap(bootstrap, &mut effects),
             (None, _) => {}
         }
         self.count_sessions();
-        (self.budget, self.work) = (Budget::default(), 0);
+        self.work = WorkMeter::default();
+        let notes = std::mem::take(&mut self.notes);
         Ok(AppliedEntry {
             effects,
             is_tick: command.body.is_none(),
-            changes_header: changes_header || self.fences.changed_at == index,
-            cuts: std::mem::take(&mut self.cuts),
-            journal: std::mem::take(&mut self.journal),
+            changes_header: changes_header || self.access.fences().changed_at == index,
+            cuts: notes.cuts,
+            journal: notes.journal,
         })
     }
 
@@ -403,7 +299,7 @@ impl GroupState {
                 self.run_timers(ctx, effects);
             }
             Some(Body::RaiseLevel(raise)) => self.raise_level(raise.feature_level),
-            Some(Body::GiveNode(give)) => self.assign_node_id(*give),
+            Some(Body::GiveNode(give)) => self.log.assign_node_id(*give),
             Some(Body::MemoryLimit(limit)) => self.limit_memory(*limit),
             Some(Body::NewEpoch(new)) => self.begin_epoch(ctx, *new, effects),
             Some(Body::Batch(_)) => {
@@ -413,280 +309,49 @@ impl GroupState {
         }
     }
 
-    fn finish_entry(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
-        let position = self.position();
-        self.budget.reserve();
-        if !self.backlog.is_empty() {
-            self.budget =
-                self.continue_closures(OpContext { position, ..ctx }, self.budget, effects);
-            self.budget.reserve();
-            self.fit_oversized();
-            self.budget.reserve();
-            self.drop_unpinned();
-            self.budget.reserve();
-            self.exclude_sessions(OpContext { position, ..ctx }, effects);
-            self.continue_purges(effects);
-            self.budget.reserve();
-        }
-        self.sweep(OpContext { position, ..ctx }, effects);
-        self.budget.reserve();
-        self.release_acknowledged();
-        self.run_early_drops();
-        self.budget.reserve();
-        self.end_over_limit(ctx, effects);
-        // An ended subscriber may have been the last orphan, which would leave an empty backlog.
-        self.forget_swept();
-        self.commit_records();
-        self.budget.reserve();
-        self.shed_tombstones();
-    }
-
     fn bootstrap(&mut self, bootstrap: &command::Founding, effects: &mut Vec<Effect>) {
-        if let Some(identity) = &mut self.identity {
-            // A restored log takes only the epoch. Everything else comes from the backup.
-            identity.epoch = bootstrap.epoch;
-            self.lineage.awaits_epoch = false;
-            effects.push(Effect::Founded {
-                epoch: identity.epoch,
-                group: identity.group,
-            });
-            return;
-        }
-        let table = if bootstrap.table.len() == BUCKET_COUNT as usize {
-            bootstrap.table.clone()
-        } else {
-            default_table(1)
-        };
-        self.identity = Some(GroupIdentity {
-            epoch: bootstrap.epoch,
-            group: bootstrap.group,
-            table: table.into(),
-        });
-        self.features = Features::of_level(bootstrap.feature_level);
-        if let Some(settings) = &bootstrap.settings {
-            let settings = self.settings.clone().with(settings);
-            self.set_settings(settings.limited_to(self.features));
-        }
-
-        self.adopt_rules();
-        if self.features().has(Feature::Slices) {
-            self.backlog.sweep_sessions_max = bootstrap.sweep_sessions_max;
-        }
+        let is_restored = self.log.identity().is_some();
+        let group = self.log.bootstrap(bootstrap);
         effects.push(Effect::Founded {
             epoch: bootstrap.epoch,
-            group: bootstrap.group,
+            group,
         });
-    }
-
-    fn raise_level(&mut self, level: u32) {
-        let before = self.features;
-        self.features = Features::of_level(before.level().max(level));
-        if !before.has(Feature::ExactRules) && self.features().has(Feature::ExactRules) {
-            self.begin_exact_rules();
-        }
-        if !before.has(Feature::SafeResumes) {
-            for id in self.pinning.clone() {
-                self.record_earlier_drops(&id);
-            }
-        }
-    }
-
-    /// Assigns a node id, unless the same or a higher id was already assigned.
-    fn assign_node_id(&mut self, give: command::GiveNode) {
-        if self.features().has(Feature::Gateways) && give.node_id > self.assigned_node.node {
-            self.assigned_node = GivenNode {
-                node: give.node_id,
-                token: give.token,
-            };
-        }
-    }
-
-    fn register(
-        &mut self,
-        ctx: OpContext,
-        register: &command::Register,
-        effects: &mut Vec<Effect>,
-    ) {
-        let (node, incarnation) = (register.node_id, register.incarnation);
-        let has_orphans = self.backlog.detached.contains_key(&incarnation);
-        if has_orphans || self.retired.contains(&incarnation) {
+        if is_restored {
             return;
         }
-        if !self.producers.contains_key(&incarnation) {
-            let older: Vec<Incarnation> = self
-                .producers
-                .values()
-                .filter(|producer| producer.node == node)
-                .map(|producer| producer.incarnation)
-                .collect();
-            for older in older {
-                self.detach(ctx, older, effects);
-            }
-            let mut producer = Producer::new(node, incarnation);
-            let is_known = self.features().has(Feature::Gateways);
-            let address = Some(register.address.as_str()).filter(|_| is_known);
-            let fits = |address: &&str| (1..=ADDRESS_BYTES_MAX).contains(&address.len());
-            producer.gateway = address.filter(fits).map(Arc::from);
-            self.routes.gateway_count += usize::from(producer.gateway.is_some());
-            self.producers.insert(incarnation, producer);
+        if let Some(proposed) = &bootstrap.settings {
+            self.settings = GroupSettings::new(self.settings.merged(proposed, &self.log));
         }
-        effects.push(Effect::Registered { node, incarnation });
-    }
-
-    fn apply_batch(&mut self, ctx: OpContext, batch: command::Batch, effects: &mut Vec<Effect>) {
-        let command::Batch {
-            incarnation,
-            sequence,
-            ops,
-        } = batch;
-        let Some(producer) = self.producers.get(&incarnation) else {
-            effects.push(Effect::UnknownProducer {
-                incarnation,
-                sequence,
-            });
-            return;
-        };
-        match producer.check_sequence(sequence) {
-            SequenceCheck::Next => {}
-            SequenceCheck::Old => return,
-            SequenceCheck::Gap { expected } => {
-                effects.push(Effect::Gap {
-                    incarnation,
-                    sequence,
-                    expected,
-                });
-                return;
-            }
-            SequenceCheck::Repeat(applied) => {
-                for (op, result) in applied.results() {
-                    let position = Position::new(applied.index, op);
-                    effects.push(Effect::Op {
-                        incarnation,
-                        sequence,
-                        op,
-                        position,
-                        result,
-                    });
-                }
-                return;
-            }
-        }
-        let start = producer.suspended.unwrap_or_default();
-        self.apply_operations(
-            OpContext { incarnation, ..ctx },
-            (sequence, start),
-            ops,
-            effects,
-        );
-    }
-
-    /// Applies a batch from `start` on, and suspends it when the entry has done enough work.
-    fn apply_operations(
-        &mut self,
-        ctx: OpContext,
-        (sequence, start): (u64, Progress),
-        ops: Vec<command::Op>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let (index, incarnation) = (ctx.position.index, ctx.incarnation);
-        // Due timers must not keep the batch from advancing.
-        self.work = 0;
-        let op_count = u32::try_from(ops.len()).expect("an entry is smaller than 4 GiB");
-        let mut notable = Vec::new();
-        for (op, operation) in (0..).zip(ops).skip(start.op as usize) {
-            let position = Position::new(index, op);
-            let ctx = OpContext { position, ..ctx };
-            let result = if op == start.op && start.is_closing {
-                self.continue_closures(ctx, self.allowance(), effects);
-                self.awaits_closures = !self.backlog.closing.is_empty();
-                Some(OpResult::Done)
-            } else if self.allowance().has_work() {
-                self.work += self.base_work(&operation);
-                Some(self.apply_operation(ctx, operation, effects))
-            } else {
-                None
-            };
-            let is_closing = std::mem::take(&mut self.awaits_closures);
-            let Some(result) = result.filter(|_| !is_closing) else {
-                if let Some(producer) = self.producers.get_mut(&incarnation) {
-                    producer.suspended = Some(Progress { op, is_closing });
-                }
-                return effects.push(Effect::Suspended {
-                    incarnation,
-                    sequence,
-                });
-            };
-            if !matches!(result, OpResult::Done | OpResult::Joined(_)) {
-                notable.push((op, result.stored()));
-            }
-            effects.push(Effect::Op {
-                incarnation,
-                sequence,
-                op,
-                position,
-                result,
-            });
-        }
-        if let Some(producer) = self.producers.get_mut(&incarnation) {
-            producer.applied(AppliedBatch {
-                sequence,
-                index,
-                op_count,
-                notable,
-            });
+        self.namespaces
+            .adopt_rules(&self.settings.room_rules, self.log.features());
+        if self.log.has(Feature::Slices) {
+            self.producers
+                .set_sweep_sessions_max(bootstrap.sweep_sessions_max);
         }
     }
 
-    fn apply_operation(
-        &mut self,
-        ctx: OpContext,
-        operation: command::Op,
-        effects: &mut Vec<Effect>,
-    ) -> OpResult {
-        if !self.fences.is_empty()
-            && let Some(fence) = operation.kind.as_ref().and_then(|it| self.fence_of(it))
-        {
-            return OpResult::Refused(Refusal::Fenced(fence));
-        }
-        let result = match operation
-            .kind
-            .expect("the operation's type was checked when the batch was decoded")
-        {
-            Kind::Connect(connect) => self.connect(ctx, connect, effects),
-            Kind::Resume(resume) => self.resume(ctx, &resume, effects),
-            Kind::Renew(renew) => self.renew(ctx, &renew),
-            Kind::Join(join) => self.join(ctx, join, effects),
-            Kind::TrimReplay(trim) => self.trim_replay(ctx, &trim),
-            Kind::Leave(leave) => self.leave(ctx, leave, effects),
-            Kind::Publish(publish) => self.publish(ctx, publish, effects),
-            Kind::Away(away) => self.away(ctx, away, effects),
-            Kind::Disconnect(disconnect) => self.disconnect(ctx, disconnect, effects),
-            Kind::Acknowledge(acknowledge) => self.acknowledge(ctx, acknowledge),
-            Kind::AcknowledgeAll(report) => self.acknowledge_all(ctx, &report),
-            Kind::SocketsJoin(join) => self.sockets_join(ctx, &join, effects),
-            Kind::SocketsLeave(leave) => self.sockets_leave(ctx, &leave, effects),
-            Kind::DisconnectSockets(disconnect) => {
-                self.disconnect_sockets(ctx, &disconnect, effects)
-            }
-            Kind::SetStatus(set) => self.set_status(ctx, &set),
-            Kind::SetData(set) => self.set_data(ctx, &set),
-            Kind::DeleteEvent(delete) => self.delete_event(&delete),
-            Kind::LoseEvent(lose) => self.lose_event(ctx, &lose, effects),
-            Kind::LiftRevocation(lift) => self.lift_revocation(&lift),
-            Kind::ChangeFences(change) => self.change_fences(&change),
-            Kind::Revoke(revoke) => self.revoke(ctx, &revoke, effects),
-        };
-        self.count_sessions();
-        result.unwrap_or_else(OpResult::Refused)
+    /// Returns a namespace, creating it if necessary. The caller must then call
+    /// [`Self::reconcile_namespace`], unless the namespace existed and its sessions, events and
+    /// keys are unchanged.
+    fn namespace_mut(&mut self, name: &str) -> &mut Namespace {
+        self.namespaces
+            .get_or_create(name, &self.settings, self.log.features())
     }
-}
 
-/// Decodes a batch and checks that every operation has a known type.
-fn decode_batch(bytes: &Bytes) -> Result<command::Batch, ApplyError> {
-    let batch = command::Batch::decode(bytes.clone())?;
-    match batch.ops.iter().position(|op| op.kind.is_none()) {
-        Some(op) => Err(ApplyError::UnknownOperation(op)),
-        None => Ok(batch),
+    /// Changes a namespace, if it exists, and then calls [`Self::reconcile_namespace`].
+    fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut Namespace)) {
+        if let Some(namespace) = self.namespaces.get_mut(name) {
+            change(namespace);
+            self.reconcile_namespace(name);
+        }
+    }
+
+    /// Restores a namespace's invariants after a change, and pins or drops the events that have
+    /// left retention.
+    fn reconcile_namespace(&mut self, name: &str) {
+        while let Some(leaving) = self.namespaces.reconcile(name, &self.settings) {
+            self.pin_or_drop(name, leaving);
+        }
     }
 }
 
@@ -707,8 +372,10 @@ fn reject_unknown_body(entry: &Bytes) -> Result<(), ApplyError> {
 #[cfg(test)]
 mod tests {
     use roomcast_proto::command::{Command, Founding, GiveNode, RaiseLevel};
+    use roomcast_types::ids::NodeId;
 
     use super::*;
+    use crate::log::GivenNode;
 
     fn apply(state: &mut GroupState, index: u64, body: Body) {
         let command = Command {

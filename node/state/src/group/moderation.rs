@@ -11,10 +11,9 @@ use roomcast_proto::command::lift_revocation::Whose;
 use roomcast_types::ids::Position;
 
 use super::GroupState;
-use crate::effect::{OpResult, Refusal};
+use crate::access::{Revocation, Revoked, token_id};
+use crate::effects::{OpResult, Refusal};
 use crate::features::Feature;
-use crate::revocations::{Revocation, Revoked};
-use crate::token::token_id;
 
 impl GroupState {
     /// Hides an event from all readers. The operation is stale if the namespace retains no event at
@@ -23,18 +22,20 @@ impl GroupState {
         &mut self,
         delete: &command::DeleteEvent,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.features().has(Feature::UntrustedUsers);
+        let is_supported = self.log.has(Feature::UntrustedUsers);
         let offset = delete.offset.filter(|_| is_supported);
         let offset = offset.ok_or(Refusal::Invalid)?;
         let position = Position::new(offset.index, offset.op);
         let namespace = self.namespaces.get(delete.namespace.as_str());
-        let event = namespace.and_then(|namespace| namespace.event(position));
+        let event = namespace.and_then(|namespace| namespace.events.get(position));
         if event.is_none() || !self.has_offset(offset.epoch, offset.index) {
             return Err(Refusal::Stale);
         }
-        self.work += event.map_or(0, |event| event.work());
-        let now_us = self.log_time_us;
-        self.change_namespace(&delete.namespace, |it| it.delete_now(position, now_us));
+        self.work.count(event.map_or(0, |event| event.work()));
+        let now_us = self.log.time_us();
+        self.change_namespace(&delete.namespace, |namespace| {
+            namespace.transitions().delete(position, now_us)
+        });
         Ok(OpResult::Done)
     }
 
@@ -43,20 +44,20 @@ impl GroupState {
         &mut self,
         lift: &command::LiftRevocation,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.features().has(Feature::UntrustedUsers);
+        let is_supported = self.log.has(Feature::UntrustedUsers);
         let revoked = match lift.whose.as_ref().filter(|_| is_supported) {
             Some(Whose::Identity(identity)) => Revoked::Identity(identity.as_str().into()),
             Some(Whose::TokenId(id)) => Revoked::Token(token_id(id)),
             None => return Err(Refusal::Invalid),
         };
-        let lifted = self.revocations.remove(revoked);
+        let lifted = self.access.revocations_mut().remove(revoked);
         lifted.map(|_| OpResult::Done).ok_or(Refusal::Stale)
     }
 
     /// Returns the revocation of an identity or a token.
     #[must_use]
     pub fn revocation(&self, revoked: &Revoked) -> Option<Revocation> {
-        self.revocations.get(revoked)
+        self.access.revocations().get(revoked)
     }
 
     /// Iterates over the revocations that follow `after`: first identities, then tokens, by name.
@@ -64,6 +65,6 @@ impl GroupState {
         &self,
         after: Option<Revoked>,
     ) -> impl Iterator<Item = (&Revoked, &Revocation)> {
-        self.revocations.after(after)
+        self.access.revocations().after(after)
     }
 }

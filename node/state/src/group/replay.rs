@@ -10,10 +10,11 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::GroupState;
 use crate::format::{wire_enum, wire_struct};
-use crate::namespace::{EventMeta, Namespace};
+use crate::namespaces::Namespace;
 use crate::records::{LifecycleKind, LifecycleRecord};
-use crate::room::Track;
-use crate::session::Session;
+use crate::retention::EventMeta;
+use crate::rooms::Track;
+use crate::sessions::Session;
 
 /// A page of the events that are pending for a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -158,19 +159,15 @@ impl Namespace {
         after: Position,
     ) -> Box<dyn Iterator<Item = &EventMeta> + '_> {
         if query.rooms.is_empty() {
-            return Box::new(self.events.after(after).filter(|event| !event.is_deleted));
+            return Box::new(self.events.readable_after(after));
         }
         let mut positions = BTreeSet::new();
-        for room in query
-            .rooms
-            .iter()
-            .filter_map(|room| self.rooms.get(&**room))
-        {
+        for room in query.rooms.iter().filter_map(|room| self.rooms.get(room)) {
             let first = room.track.index_after(after);
             let end = first.saturating_add(query.limit + 1).min(room.track.len());
             positions.extend((first..end).filter_map(|index| room.track.get(index)));
         }
-        Box::new(positions.into_iter().filter_map(|at| self.event(at)))
+        Box::new(positions.into_iter().filter_map(|at| self.events.get(at)))
     }
 }
 
@@ -221,7 +218,7 @@ impl GroupState {
         limit: usize,
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
-        let last_dropped = self.room_complete_after(namespace, room);
+        let last_dropped = self.namespaces.complete_after(namespace, room);
         let track = found
             .and_then(|namespace| namespace.rooms.get(room))
             .map(|room| &room.track);
@@ -238,7 +235,7 @@ impl GroupState {
             }
             HistoryFrom::Oldest | HistoryFrom::After(_) => last_dropped <= after,
         };
-        let hidden = found.map_or(Position::ZERO, |it| it.hidden.last_of(room));
+        let hidden = found.map_or(Position::ZERO, |it| it.events.last_hidden(room));
         let first = track.map_or(0, |track| track.index_after(after.max(hidden)));
         let first = match from {
             HistoryFrom::Last(wanted) => count.saturating_sub(wanted).max(first),
@@ -279,9 +276,9 @@ impl GroupState {
         limit: usize,
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
-        let last_dropped = self.room_complete_after(namespace, room);
+        let last_dropped = self.namespaces.complete_after(namespace, room);
         let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
-        let hidden = found.map_or(Position::ZERO, |it| it.hidden.last_of(room));
+        let hidden = found.map_or(Position::ZERO, |it| it.events.last_hidden(room));
         let mut older = track.into_iter().flat_map(|track| {
             let indexes = track.index_after(hidden)..track.index_after(before);
             indexes
@@ -305,13 +302,13 @@ impl GroupState {
     #[must_use]
     pub fn follow_cursor(&self, after: Position) -> FollowCursor {
         let records = &self.records;
-        let index = match after < records.complete_after {
+        let index = match after < records.complete_after() {
             // The consumer has missed at least the last dropped record.
             true => None,
-            false => Some(self.records_through(after)),
+            false => Some(self.records.count_through(after)),
         };
-        let record = index.map_or(records.dropped.saturating_sub(1), |index| {
-            records.dropped + index as u64
+        let record = index.map_or(records.dropped().saturating_sub(1), |index| {
+            records.dropped() + index as u64
         });
         FollowCursor { after, record }
     }
@@ -320,7 +317,8 @@ impl GroupState {
     #[must_use]
     pub fn follow_page(&self, query: &FollowQuery<'_>, cursor: FollowCursor) -> FollowPage {
         let complete_after = self.complete_after(query, cursor);
-        if complete_after > cursor.after || cursor.record < self.records.dropped && query.lifecycle
+        if complete_after > cursor.after
+            || cursor.record < self.records.dropped() && query.lifecycle
         {
             return FollowPage::Gap(complete_after.max(cursor.after));
         }
@@ -330,7 +328,7 @@ impl GroupState {
         let through = ends.into_iter().flatten().min();
         let through = through.unwrap_or(self.position());
         let mut items: Vec<FollowItem> = events.items.into_iter().map(FollowItem::Event).collect();
-        let mut next = self.records.dropped + self.records_through(through) as u64;
+        let mut next = self.records.dropped() + self.records.count_through(through) as u64;
         let mut is_split = false;
         if records.through == Some(through)
             && let Some((extra, record)) = records.items.last()
@@ -356,30 +354,18 @@ impl GroupState {
         }
     }
 
-    /// Counts the retained records at or before a position.
-    fn records_through(&self, position: Position) -> usize {
-        let found = self.records.retained.binary_search_by(|record| {
-            // Never return `Equal`, so that the search ends after the last record at the position.
-            record
-                .position
-                .cmp(&position)
-                .then(std::cmp::Ordering::Less)
-        });
-        found.unwrap_or_else(|index| index)
-    }
-
     /// Returns the position after which nothing that matches the query has been dropped.
     fn complete_after(&self, query: &FollowQuery<'_>, cursor: FollowCursor) -> Position {
         let mut complete_after = Position::ZERO;
         if query.events {
-            let dropped = |room: &String| self.room_complete_after(query.namespace, room);
+            let dropped = |room: &String| self.namespaces.complete_after(query.namespace, room);
             complete_after = match query.rooms {
                 [] => self.floor(query.namespace),
                 rooms => rooms.iter().map(dropped).max().unwrap_or_default(),
             };
         }
-        if query.lifecycle && cursor.record < self.records.dropped {
-            complete_after = complete_after.max(self.records.complete_after);
+        if query.lifecycle && cursor.record < self.records.dropped() {
+            complete_after = complete_after.max(self.records.complete_after());
         }
         complete_after
     }
@@ -415,7 +401,7 @@ impl GroupState {
     ) -> PagePart<(u64, Arc<LifecycleRecord>)> {
         let mut items = Vec::new();
         if query.lifecycle {
-            let first = next.saturating_sub(self.records.dropped);
+            let first = next.saturating_sub(self.records.dropped());
             let first = usize::try_from(first).unwrap_or(usize::MAX);
             items = match query.rooms {
                 [] => self.records_of_namespace(query, first),
@@ -436,11 +422,11 @@ impl GroupState {
         query: &FollowQuery<'_>,
         first: usize,
     ) -> Vec<(u64, Arc<LifecycleRecord>)> {
-        let count = self.records.retained.len();
-        let records = (first..count).map(|index| (index as u64, &self.records.retained[index]));
+        let count = self.records.retained().len();
+        let records = (first..count).map(|index| (index as u64, &self.records.retained()[index]));
         let matching = records.filter(|(_, record)| *record.info.namespace == *query.namespace);
-        let matching =
-            matching.map(|(index, record)| (self.records.dropped + index, record.expand().into()));
+        let matching = matching
+            .map(|(index, record)| (self.records.dropped() + index, record.expand().into()));
         matching.take(query.limit + 1).collect()
     }
 
@@ -456,8 +442,8 @@ impl GroupState {
         let own: BTreeSet<SocketId> = rooms.iter().filter_map(|r| SocketId::parse(r)).collect();
         let mut changed: BTreeMap<SocketId, BTreeMap<&str, bool>> = BTreeMap::new();
         let mut matching = Vec::new();
-        for index in (first..self.records.retained.len()).rev() {
-            let record = &self.records.retained[index];
+        for index in (first..self.records.retained().len()).rev() {
+            let record = &self.records.retained()[index];
             if *record.info.namespace != *query.namespace {
                 continue;
             }
@@ -487,7 +473,7 @@ impl GroupState {
                 _ => false,
             };
             if concerns || own.contains(&record.socket) {
-                matching.push((self.records.dropped + index as u64, record));
+                matching.push((self.records.dropped() + index as u64, record));
             }
         }
         let first = matching.into_iter().rev().take(query.limit + 1);
@@ -511,7 +497,7 @@ pub(super) fn merge_tracks(
             runs.push(run);
         }
     };
-    run(&namespace.broadcasts, session.connected_at, None);
+    run(namespace.rooms.broadcasts(), session.connected_at, None);
     for interval in &session.open {
         if let Some(room) = namespace.rooms.get(&interval.room) {
             run(&room.track, interval.from, None);

@@ -6,21 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_proto::command;
 use roomcast_proto::command::revoke::Whose;
-use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
+use roomcast_types::ids::{Position, SocketId};
 
 use super::{AFFECTED_MAX, GroupState, OpContext};
-use crate::backlog::Closure;
-use crate::effect::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
+use crate::access::{Revocation, Revoked, token_id, truncate};
+use crate::effects::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
 use crate::features::Feature;
-use crate::footprint::SessionFootprint;
 use crate::records::{LifecycleKind, LifecycleRecord};
-use crate::revocations::{Revocation, Revoked};
-use crate::session::{Presence, Session};
-use crate::timers::TimerKey;
-use crate::token::{token_id, truncate};
-
-/// The most pids of expired sessions that are remembered, to distinguish `expired` from `unknown`.
-const EXPIRED_MAX: usize = 10_000;
+use crate::sessions::{Closure, Presence, Session};
 
 /// The most bytes of a disconnect reason that are stored. Part of the format.
 const REASON_BYTES_MAX: usize = 256;
@@ -72,7 +65,7 @@ impl GroupState {
         let owned = session.generation == socket.generation
             && session.owner == ctx.incarnation
             && session.is_connected()
-            && !self.is_cut_off(&id);
+            && !self.sessions.is_cut_off(&id);
         if owned {
             Ok(session)
         } else {
@@ -80,45 +73,10 @@ impl GroupState {
         }
     }
 
-    /// Returns a session that is known to exist.
-    pub(super) fn session_mut(&mut self, id: &SocketId) -> &mut Session {
-        let session = self.sessions.get_mut(id);
-        let session = session.expect("the caller has checked that the session exists");
-        // A thin gateway holds sessions without their namespaces, and counts no memory.
-        if !self.namespaces.is_empty() {
-            self.ledger.note_change(session);
-        }
-        Arc::make_mut(session)
-    }
-
     /// Discards the past memberships of a session that no replay needs.
     pub(super) fn prune(&mut self, id: &SocketId) {
-        if let Some(session) = self.sessions.get_mut(id).map(Arc::make_mut)
-            && let Some(namespace) = self.namespaces.get(&session.namespace)
-        {
-            self.ledger.note_change(session);
-            session.prune(namespace);
-        }
-    }
-
-    /// Registers a connected session with its owner.
-    pub(super) fn own(&mut self, session: &Session) {
-        if let Some(producer) = self.owner_mut(session.owner)
-            && producer.sessions.insert(session.id).is_none()
-            && let Some(node) = producer.gateway_node()
-        {
-            self.routes.add(node, session);
-        }
-    }
-
-    /// Unregisters a session from its former owner.
-    pub(super) fn disown(&mut self, owner: Incarnation, session: &Session) {
-        if let Some(producer) = self.owner_mut(owner)
-            && producer.sessions.remove(&session.id).is_some()
-            && let Some(node) = producer.gateway_node()
-        {
-            self.routes.remove(node, session);
-        }
+        let namespace = &self.namespaces[&self.sessions[id].namespace];
+        self.sessions.prune(id, &namespace.events);
     }
 
     pub(super) fn away(
@@ -171,22 +129,24 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let whose = revoke.whose.as_ref().ok_or(Refusal::Invalid)?;
-        if !self.features().has(Feature::Permissions) || revoke.kept_ms == 0 {
+        if !self.log.has(Feature::Permissions) || revoke.kept_ms == 0 {
             return Err(Refusal::Invalid);
         }
         let issued_s = revoke.issued_s.max(self.newest_token_s(whose));
         let (revoked, ended) = self.resolve_revocation(whose, issued_s)?;
         // A user must not escape a revocation by opening many sessions.
-        if ended.len() > AFFECTED_MAX && !self.features().has(Feature::UntrustedUsers) {
+        if ended.len() > AFFECTED_MAX && !self.log.has(Feature::UntrustedUsers) {
             return Err(Refusal::Limit);
         }
         let retention_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
         let revocation = Revocation {
             issued_s,
-            until_us: self.log_time_us.saturating_add(retention_us),
+            until_us: self.log.time_us().saturating_add(retention_us),
         };
-        self.revocations
-            .add(revoked, revocation, self.has_memory_for_revocation())?;
+        let has_memory = self.has_memory_for_revocation();
+        self.access
+            .revocations_mut()
+            .add(revoked, revocation, has_memory)?;
         let count = ended.len();
         for socket in ended {
             let session = self
@@ -211,9 +171,9 @@ impl GroupState {
     /// precede the revocation, even if their issuer's clock is ahead.
     fn newest_token_s(&self, whose: &Whose) -> u64 {
         match whose {
-            Whose::Identity(identity) if self.features().has(Feature::UntrustedUsers) => {
-                let sessions = self.session_index.of_identity(identity);
-                let tokens = sessions.filter_map(|id| self.sessions.get(&id)?.token.as_ref());
+            Whose::Identity(identity) if self.log.has(Feature::UntrustedUsers) => {
+                let sessions = self.sessions.lookup().of_identity(identity);
+                let tokens = sessions.filter_map(|id| self.sessions.get(&id)?.token());
                 tokens.map(|token| token.issued_s).max().unwrap_or(0)
             }
             _ => 0,
@@ -229,7 +189,7 @@ impl GroupState {
     ) -> Result<(Revoked, Vec<SocketId>), Refusal> {
         let is_older = |id: &SocketId| {
             let session = self.session_by_id(id);
-            let token = session.and_then(|session| session.token.as_ref());
+            let token = session.and_then(|session| session.token());
             token.is_none_or(|token| token.issued_s <= issued_s)
         };
         match whose {
@@ -237,13 +197,17 @@ impl GroupState {
                 Err(Refusal::Invalid)
             }
             Whose::Identity(identity) => {
-                let sessions = self.session_index.of_identity(identity).filter(is_older);
+                let sessions = self
+                    .sessions
+                    .lookup()
+                    .of_identity(identity)
+                    .filter(is_older);
                 let sessions = sessions.collect();
                 Ok((Revoked::Identity(identity.as_str().into()), sessions))
             }
             Whose::TokenId(id) => {
                 let id = token_id(id);
-                let sessions = self.session_index.of_token(&id).collect();
+                let sessions = self.sessions.lookup().of_token(&id).collect();
                 Ok((Revoked::Token(id), sessions))
             }
         }
@@ -256,14 +220,15 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         let session = self.sessions.get(socket);
-        self.budget
+        self.work
+            .backlog
             .spend(session.map_or(0, |session| session.work()));
         if session.is_some_and(|session| session.subscription.is_some()) {
             return self.end_at_limit(position, socket, SubscriberLimit::Window, effects);
         }
         let pid = session.and_then(|session| session.pid);
         self.end_session(position, socket, Ending::Expired, effects);
-        self.remember_expired(pid);
+        self.sessions.remember_expired(pid);
     }
 
     /// Ends a durable subscriber that exceeded a limit, and remembers its name so that the client
@@ -281,22 +246,11 @@ impl GroupState {
         let (pid, namespace) = (session.pid, Arc::clone(&session.namespace));
         let name = session.subscriber_name();
         self.end_session(position, socket, Ending::Limit(limit), effects);
-        self.remember_expired(pid);
+        self.sessions.remember_expired(pid);
         if let Some(name) = name {
-            self.ended_by_limit.remember(namespace, name, position);
-        }
-    }
-
-    fn remember_expired(&mut self, pid: Option<Pid>) {
-        if let Some(pid) = pid
-            && self.expired_set.insert(pid).is_none()
-        {
-            self.expired.push_back(pid);
-            if self.expired.len() > EXPIRED_MAX
-                && let Some(oldest) = self.expired.pop_front()
-            {
-                self.expired_set.remove(&oldest);
-            }
+            self.sessions
+                .ended_by_limit_mut()
+                .remember(namespace, name, position);
         }
     }
 
@@ -317,12 +271,12 @@ impl GroupState {
             self.end_session(ctx.position, socket, ending, effects);
             return false;
         }
-        self.work += session.work();
+        self.work.count(session.work());
         let window_us = match session.subscription {
             Some(_) => self.settings.subscriber_window_us(),
             None => self.settings.resume_window_us(),
         };
-        let expires_us = self.log_time_us.saturating_add(window_us);
+        let expires_us = self.log.time_us().saturating_add(window_us);
         let owner = session.owner;
         self.change_session(socket, |session| {
             session.presence = Presence::Away { expires_us };
@@ -330,29 +284,17 @@ impl GroupState {
             session.held = None;
         });
         self.mark_presence(socket);
-        self.timers.arm(expires_us, TimerKey::Session(*socket));
+
         self.record_change_by_id(ctx.position, socket, LifecycleKind::Away);
-        self.disown(owner, &Arc::clone(&self.sessions[socket]));
+        self.producers.disown(owner, &self.sessions[socket]);
         true
     }
 
     /// Updates a session's namespace and rooms with whether it is away.
     pub(super) fn mark_presence(&mut self, socket: &SocketId) {
-        let Some(session) = self.sessions.get(socket).cloned() else {
-            return;
-        };
-        let namespace = self.namespace_mut(&session.namespace);
-        match session.is_connected() {
-            true => namespace.away.remove(socket),
-            false => namespace.away.insert(*socket),
-        };
-        for name in session
-            .rooms()
-            .filter(|it| SocketId::parse(it) != Some(*socket))
-        {
-            if let Some(room) = namespace.rooms.value_mut(name).filter(|it| !it.private) {
-                room.set_connected(*socket, session.is_connected());
-            }
+        let session = &self.sessions[socket];
+        if let Some(namespace) = self.namespaces.get_mut(&session.namespace) {
+            namespace.update_presence(session);
         }
     }
 
@@ -364,26 +306,21 @@ impl GroupState {
         ending: Ending<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        if self.pinning.contains(socket) {
+        if self.sessions.pinning().contains(socket) {
             self.unpin_through(socket, Position::new(u64::MAX, u32::MAX));
         }
-        let Some(session) = self.sessions.remove(socket) else {
+        let Some((session, counted)) = self.sessions.remove(socket) else {
             return;
         };
-        self.work += session.work();
-        self.backlog.closing.remove(socket);
-        self.session_index.remove(&session);
-        if let Some(pid) = session.pid {
-            self.pids.remove(&pid);
-        }
-        if let Presence::Away { expires_us } = session.presence {
-            self.timers.cancel(expires_us, TimerKey::Session(*socket));
-        }
-        self.disown(session.owner, &session);
-        self.unhold(socket, session.held_by());
+        self.work.count(session.work());
+
+        self.producers.disown(session.owner, &session);
+        self.producers.unhold(socket, session.held_by());
         let name = Arc::clone(&session.namespace);
         let rooms: Vec<Arc<str>> = session.rooms().cloned().collect();
-        self.remove_from_namespace(&session);
+        self.change_namespace(&name, |namespace| {
+            namespace.remove_session(&session, counted)
+        });
         if let Some(kind) = ending.kind() {
             self.record_leaves(position, &session, &rooms);
             self.record_change(position, &session, kind);
@@ -411,7 +348,7 @@ impl GroupState {
         });
         if expired
             && !self.is_connected(&session)
-            && let Some(runner) = self.expiry_runner(owner)
+            && let Some(runner) = self.producers.expiry_runner(owner)
         {
             effects.push(Effect::Expired {
                 position,
@@ -426,37 +363,6 @@ impl GroupState {
         }
     }
 
-    fn remove_from_namespace(&mut self, session: &Session) {
-        let socket = &session.id;
-        let counted = self.ledger.take_counted(session);
-        self.change_namespace(&session.namespace, |namespace| {
-            let (usage, identity) = (&mut namespace.usage, session.identity.as_ref());
-            usage.replace_session(identity, counted, SessionFootprint::default());
-            namespace.sessions.remove(socket);
-            namespace.away.remove(socket);
-            namespace
-                .cursors_mut(session.subscription.is_some())
-                .remove(session.cursor_key());
-            if let Some(name) = session.subscriber_name() {
-                namespace.subscribers.by_name.remove(&name);
-                namespace.subscribers.leavers.remove(socket);
-            }
-            for room in session.rooms() {
-                namespace.remove_member(room, socket);
-            }
-        });
-    }
-
-    /// Chooses the incarnation that notifies the application of an expiry. Every replica chooses
-    /// the same one.
-    fn expiry_runner(&self, owner: Incarnation) -> Option<Incarnation> {
-        if self.producers.contains_key(&owner) {
-            return Some(owner);
-        }
-        let lowest = self.producers.values().min_by_key(|producer| producer.node);
-        lowest.map(|producer| producer.incarnation)
-    }
-
     /// Writes a lifecycle record for a session.
     pub(super) fn record_change(
         &mut self,
@@ -466,8 +372,8 @@ impl GroupState {
     ) {
         let record = LifecycleRecord {
             position,
-            at_us: self.log_time_us,
-            wall_clock: self.wall_clock,
+            at_us: self.log.time_us(),
+            wall_clock: self.log.wall_clock(),
             kind,
             socket: session.id,
             namespace: Arc::clone(&session.namespace),
@@ -517,7 +423,8 @@ impl GroupState {
     pub(super) fn commit_records(&mut self) {
         self.count_sessions();
         let spare = self.spare_memory();
-        self.records.commit(&self.settings, self.log_time_us, spare);
+        self.records
+            .commit(&self.settings, self.log.time_us(), spare);
     }
 }
 

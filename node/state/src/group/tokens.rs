@@ -14,13 +14,11 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::thin::Touch;
 use super::{GroupState, OpContext};
-use crate::backlog::Closure;
-use crate::effect::{Effect, OpResult, Refusal};
+use crate::access::{RoomGrant, Token};
+use crate::effects::{Effect, OpResult, Refusal};
 use crate::features::Feature;
 use crate::records::LifecycleKind;
-use crate::room_grant::RoomGrant;
-use crate::session::Session;
-use crate::token::Token;
+use crate::sessions::{Closure, Session};
 
 impl GroupState {
     pub(super) fn renew(
@@ -28,11 +26,15 @@ impl GroupState {
         ctx: OpContext,
         renew: &command::Renew,
     ) -> Result<OpResult, Refusal> {
-        if !self.features().has(Feature::UntrustedUsers) {
+        if !self.log.has(Feature::UntrustedUsers) {
             return Err(Refusal::Invalid);
         }
         let session = self.owned_session(ctx, renew.socket.as_ref())?;
-        let token = self.check_token(session.identity.as_deref(), renew.token.as_ref())?;
+        let token = self.access.check_token(
+            &self.log,
+            session.identity.as_deref(),
+            renew.token.as_ref(),
+        )?;
         let id = session.id;
         self.replace_token(ctx.position, &id, token, &renew.token_data);
         Ok(OpResult::Done)
@@ -48,14 +50,10 @@ impl GroupState {
     ) {
         let session = &self.sessions[socket];
         let has_new_data = session.data_from_token && session.data != data;
-        if session.token != token {
-            self.session_index.remove(session);
-            self.session_mut(socket).token = token;
-            self.session_index.insert(&self.sessions[socket]);
-        }
+        self.sessions.replace_token(socket, token);
         self.touch(socket, || Touch::Data);
         if has_new_data {
-            self.session_mut(socket).data = Bytes::copy_from_slice(data);
+            self.sessions.get_mut(socket).data = Bytes::copy_from_slice(data);
             self.record_change_by_id(position, socket, LifecycleKind::Updated);
         }
     }
@@ -66,11 +64,15 @@ impl GroupState {
         session: &Session,
         join: &command::Join,
     ) -> Result<Vec<RoomGrant>, Refusal> {
-        let is_supported = self.features().has(Feature::UntrustedUsers);
+        let is_supported = self.log.has(Feature::UntrustedUsers);
         let Some(grant) = join.grant.as_ref().filter(|_| is_supported) else {
             return Ok(Vec::new());
         };
-        let token = self.check_token(session.identity.as_deref(), grant.token.as_ref())?;
+        let token = self.access.check_token(
+            &self.log,
+            session.identity.as_deref(),
+            grant.token.as_ref(),
+        )?;
         let token = *token.ok_or(Refusal::Invalid)?;
         let grants = join.rooms.iter().map(|room| RoomGrant {
             room: room.as_str().into(),
@@ -84,17 +86,12 @@ impl GroupState {
     /// Stores a grant in place of the room's previous one.
     pub(super) fn add_grant(&mut self, socket: &SocketId, grant: RoomGrant) {
         self.remove_grant(socket, &grant.room);
-        self.session_index.insert_grant(*socket, &grant);
         self.touch(socket, || Touch::Room(Arc::clone(&grant.room)));
-        let session = self.session_mut(socket);
-        let (Ok(at) | Err(at)) = session.find_grant(&grant.room);
-        session.grants.insert(at, grant);
+        self.sessions.add_grant(socket, grant);
     }
 
     pub(super) fn remove_grant(&mut self, socket: &SocketId, room: &str) {
-        if let Ok(at) = self.sessions[socket].find_grant(room) {
-            let grant = self.session_mut(socket).grants.remove(at);
-            self.session_index.remove_grant(*socket, &grant);
+        if let Some(grant) = self.sessions.remove_grant(socket, room) {
             self.touch(socket, || Touch::Room(grant.room));
         }
     }
@@ -108,12 +105,12 @@ impl GroupState {
         token: &Arc<str>,
         effects: &mut Vec<Effect>,
     ) {
-        let grants = self.session_index.grants_of_token(token);
+        let grants = self.sessions.lookup().grants_of_token(token);
         let count = grants.len();
         for (socket, room) in grants {
             // A session that cannot recover may have ended with its previous grant.
-            if self.sessions.contains_key(&socket) {
-                self.work += 1;
+            if self.sessions.contains(&socket) {
+                self.work.count(1);
                 self.remove_grant(&socket, &room);
                 self.close_or_defer(ctx, (socket, count), Closure::GrantRevoked, effects);
             }

@@ -48,8 +48,8 @@ pub struct AckRequest {
     pub expected: Arc<[SocketId]>,
 }
 
-impl From<crate::event::Event> for Event {
-    fn from(event: crate::event::Event) -> Self {
+impl From<crate::effects::Event> for Event {
+    fn from(event: crate::effects::Event) -> Self {
         Self {
             position: event.position,
             namespace: event.namespace,

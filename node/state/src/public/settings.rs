@@ -2,9 +2,7 @@
 
 use roomcast_proto::command;
 
-use crate::overrides::{self, RetentionOverride};
-use crate::room_rules::RoomRules;
-use crate::settings::{self, CrowdPolicy};
+use crate::settings::{self, CrowdPolicy, RetentionOverride, RoomRules};
 
 /// The settings in effect in a group. [`crate::Settings`] describes the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,11 +31,11 @@ pub struct Settings {
 
 /// The retention of some namespaces and rooms.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RetentionOverrides(overrides::RetentionOverrides, RoomRules);
+pub struct RetentionOverrides(settings::RetentionOverrides, RoomRules);
 
 impl RetentionOverrides {
     /// No overrides.
-    pub const NONE: Self = Self(overrides::RetentionOverrides::NONE, RoomRules::NONE);
+    pub const NONE: Self = Self(settings::RetentionOverrides::NONE, RoomRules::NONE);
 
     /// Iterates over the overrides for namespaces, sorted by pattern.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &RetentionOverride> {

@@ -71,6 +71,7 @@ impl Cell {
             .apply_entry(index, &entry)
             .expect("a known command");
         self.log.insert(index, entry);
+        assert_eq!(self.state.check_invariants(), Ok(()));
         assert!(
             reloaded(&self.state) == self.state,
             "the snapshot of entry {index} differs"

@@ -121,6 +121,7 @@ fn fuzz_commands() {
             black_box((kept::trim(&entry, &[0, 2]), state.for_gateway(2, &entry, 0)));
             is_applied &= apply(&mut state, &entry);
         }
+        assert_eq!(state.check_since(&log[at].0), Ok(()));
         // The checks of snapshots must accept every state that commands can produce.
         let decoded = GroupState::decode(&state.encode()).expect("a state's own snapshot");
         assert!(decoded == state, "the snapshot differs from the state");

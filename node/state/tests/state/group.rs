@@ -98,5 +98,6 @@ impl Group {
 pub(crate) fn reload(group: &mut Group) {
     let decoded = GroupState::decode(&group.state.encode()).expect("its own snapshot");
     assert!(decoded == group.state);
+    assert_eq!(group.state.check_invariants(), Ok(()));
     group.state = decoded;
 }

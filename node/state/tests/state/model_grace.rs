@@ -239,7 +239,9 @@ proptest! {
         group.ops(&["connect s1 pid=p1 /"]);
         let mut model = Model { group, now_ms: 0, policy, former: Vec::new(), events: Vec::new() };
         for step in &steps {
+            let before = model.group.state.clone();
             model.apply(step, &policies);
+            assert_eq!(model.group.state.check_since(&before), Ok(()));
             model.check_storage();
             ROOMS.into_iter().for_each(|room| model.check_history(room));
         }

@@ -79,6 +79,7 @@ fn run(text: &str) -> String {
         wall_ms += command.elapsed_us / 1000;
         command.wall_ms = wall_ms;
         out += &format!("> @{index}\n");
+        let before = state.clone();
         match state.apply_command(index, &command) {
             Ok(entry) => {
                 for effect in &entry.effects {
@@ -87,6 +88,7 @@ fn run(text: &str) -> String {
             }
             Err(error) => out += &format!("> stops: {error}\n"),
         }
+        assert_eq!(state.check_since(&before), Ok(()), "after: {line}");
         let restored = GroupState::decode(&state.encode()).expect("its own snapshot");
         assert_eq!(restored, state, "after: {line}");
         state = restored;

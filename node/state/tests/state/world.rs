@@ -98,11 +98,13 @@ impl World {
         };
         let bytes: Bytes = entry.encode_to_vec().into();
         self.entries.push(bytes.clone());
+        let before = self.state.clone();
         let effects = self
             .state
             .apply_entry(self.index, &bytes)
             .expect("a known command")
             .effects;
+        assert_eq!(self.state.check_since(&before), Ok(()));
         let less = self.state.for_gateway(2, &bytes, 0);
         let followed = self
             .gateway

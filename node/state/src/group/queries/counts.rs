@@ -54,12 +54,12 @@ pub struct NamespaceUsage;
 
 impl NamespaceUsage {
     pub(super) fn read(self, state: &GroupState) -> Vec<(NamespaceCounts, u64, usize)> {
-        let all = state.namespace_counts().zip(state.namespaces.values());
+        let all = state.namespace_counts().zip(state.namespaces.iter());
         all.map(|(counts, it)| {
             (
                 counts,
-                it.usage.counted.total(),
-                it.subscribers.by_name.len(),
+                it.counted().total(),
+                it.sessions.subscribers().len(),
             )
         })
         .collect()
@@ -76,12 +76,12 @@ impl GroupState {
             namespaces: self.namespaces.len(),
             ..Counts::default()
         };
-        for namespace in self.namespaces.values() {
+        for namespace in self.namespaces.iter() {
             counts.rooms += namespace.rooms.len();
-            counts.events += namespace.readable_count();
-            counts.event_bytes += namespace.events.bytes() + namespace.pinned_bytes;
-            counts.spared += namespace.pinned.len();
-            counts.subscribers += namespace.subscribers.by_name.len();
+            counts.events += namespace.events.readable_count();
+            counts.event_bytes += namespace.events.bytes();
+            counts.spared += namespace.events.pinned_count();
+            counts.subscribers += namespace.sessions.subscribers().len();
             counts.keys += namespace.keys.len();
         }
         counts
@@ -89,7 +89,7 @@ impl GroupState {
 
     /// Returns the size of each namespace.
     pub fn namespace_counts(&self) -> impl Iterator<Item = NamespaceCounts> {
-        self.namespaces.values().map(|namespace| {
+        self.namespaces.iter().map(|namespace| {
             let sessions = namespace.sessions.len();
             let connected = self.count_connected(&namespace.name, None);
             NamespaceCounts {
@@ -97,8 +97,8 @@ impl GroupState {
                 connected,
                 away: sessions - connected,
                 rooms: namespace.rooms.len().saturating_sub(sessions),
-                events: namespace.readable_count(),
-                event_bytes: namespace.events.bytes() + namespace.pinned_bytes,
+                events: namespace.events.readable_count(),
+                event_bytes: namespace.events.bytes(),
             }
         })
     }
@@ -107,7 +107,7 @@ impl GroupState {
     #[must_use]
     pub fn connected_count(&self) -> usize {
         self.producers
-            .values()
+            .iter()
             .map(|producer| producer.sessions.len())
             .sum()
     }
@@ -128,12 +128,12 @@ impl GroupState {
     /// Counts the retained lifecycle records.
     #[must_use]
     pub fn record_count(&self) -> usize {
-        self.records.retained.len()
+        self.records.retained().len()
     }
 
     /// Counts the revocations in effect.
     #[must_use]
     pub fn revocation_count(&self) -> usize {
-        self.revocations.len()
+        self.access.revocations().len()
     }
 }

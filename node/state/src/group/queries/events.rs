@@ -10,9 +10,8 @@ use crate::group::GroupState;
 use crate::group::replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed, merge_tracks,
 };
-use crate::join_replays::ReplayPoint;
-use crate::namespace::Namespace;
-use crate::session::Session;
+use crate::namespaces::Namespace;
+use crate::sessions::{ReplayPoint, Session};
 
 /// Whether an event is addressed to a session of its namespace, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,23 +37,21 @@ impl GroupState {
     /// Returns the position of the latest event, dropped or not, in any existing namespace.
     #[must_use]
     pub fn last_event(&self) -> Position {
-        let last = |namespace: &Arc<Namespace>| {
+        let last = |namespace: &Namespace| {
             namespace
+                .events
                 .newest()
                 .unwrap_or_default()
-                .max(namespace.low_water_mark)
+                .max(namespace.events.low_water_mark())
         };
-        self.namespaces.values().map(last).max().unwrap_or_default()
+        self.namespaces.iter().map(last).max().unwrap_or_default()
     }
 
     /// Returns a namespace's low-water mark: the last event that has left retention or is hidden,
     /// or zero if none is known.
     #[must_use]
     pub fn floor(&self, namespace: &str) -> Position {
-        match self.namespaces.get(namespace) {
-            Some(namespace) => namespace.low_water_mark.max(namespace.hidden.through),
-            None => self.tombstones.last_dropped(namespace),
-        }
+        self.namespaces.visible_after(namespace)
     }
 
     /// Whether an event can still be replayed.
@@ -63,7 +60,7 @@ impl GroupState {
         let event = self
             .namespaces
             .get(namespace)
-            .and_then(|it| it.event(position));
+            .and_then(|it| it.events.get(position));
         event.is_some_and(|event| !event.is_deleted)
     }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position};
 
 use crate::features::Features;
-use crate::group::{GivenNode, GroupState};
+use crate::group::GroupState;
+use crate::log::GivenNode;
 use crate::settings::Settings;
 
 impl GroupState {
@@ -13,27 +14,26 @@ impl GroupState {
     /// position.
     #[must_use]
     pub fn position(&self) -> Position {
-        Position::new(self.index, u32::MAX)
+        Position::new(self.log.index(), u32::MAX)
     }
 
     /// Returns the log's epoch, once bootstrapped. A restored log has none until its first leader
     /// chooses one.
     #[must_use]
     pub fn epoch(&self) -> Option<u64> {
-        let identity = self.identity.as_ref()?;
-        (!self.lineage.awaits_epoch).then_some(identity.epoch)
+        self.log.epoch()
     }
 
     /// Returns this group's id, once bootstrapped.
     #[must_use]
     pub fn group(&self) -> Option<GroupId> {
-        self.identity.as_ref().map(|identity| identity.group)
+        self.log.identity().map(|identity| identity.group)
     }
 
     /// Returns the group of a bucket, once bootstrapped; see [`crate::bucket_of`].
     #[must_use]
     pub fn group_of_bucket(&self, bucket: u32) -> Option<GroupId> {
-        self.identity.as_ref()?.table.get(bucket as usize).copied()
+        self.log.identity()?.table.get(bucket as usize).copied()
     }
 
     /// Returns the settings in effect.
@@ -45,31 +45,32 @@ impl GroupState {
     /// Returns the feature level that all members are known to support.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
-        self.features.level()
+        self.log.features().level()
     }
 
     /// Returns the features of that level.
     #[doc(hidden)]
     #[must_use]
     pub fn features(&self) -> Features {
-        self.features
+        self.log.features()
     }
 
     /// Returns the log time, in microseconds.
     #[must_use]
     pub fn log_time_us(&self) -> u64 {
-        self.log_time_us
+        self.log.time_us()
     }
 
     /// Estimates the log time at wall-clock time `now_ms`. Log time itself does not advance while
     /// the log is idle.
     #[must_use]
     pub fn log_time_at(&self, now_ms: u64) -> u64 {
-        let since_ms = match self.wall_clock.0 {
+        let since_ms = match self.log.wall_clock().0 {
             0 => 0,
             wall_clock => now_ms.saturating_sub(wall_clock),
         };
-        self.log_time_us
+        self.log
+            .time_us()
             .saturating_add(since_ms.saturating_mul(1000))
     }
 
@@ -78,25 +79,26 @@ impl GroupState {
     #[must_use]
     pub fn next_due(&self) -> Option<u64> {
         let due = [
-            self.timers.next_due_us(),
-            self.drop_checks.next_due_us(),
-            self.grace_end_us(),
+            self.sessions.next_expiry_us(),
+            self.namespaces.next_timer_us(),
+            self.namespaces.next_drop_check_us(),
+            self.settings.grace_end_us(),
         ];
-        let backlog = (!self.backlog.is_empty() || self.must_shed()).then_some(self.log_time_us);
+        let backlog = (self.has_deferred_work() || self.must_shed()).then_some(self.log.time_us());
         due.into_iter().flatten().chain(backlog).min()
     }
 
     /// Whether the last entry has left work that was due. The leader then writes further ticks.
     #[must_use]
     pub fn has_backlog(&self) -> bool {
-        self.next_due().is_some_and(|due| due <= self.log_time_us)
+        self.next_due().is_some_and(|due| due <= self.log.time_us())
     }
 
     /// Returns the registered incarnations with their nodes.
     #[must_use]
     pub fn producer_incarnations(&self) -> Vec<(NodeId, Incarnation)> {
         self.producers
-            .values()
+            .iter()
             .map(|producer| (producer.node, producer.incarnation))
             .collect()
     }
@@ -105,14 +107,14 @@ impl GroupState {
     #[must_use]
     pub fn producer_sequence(&self, incarnation: Incarnation) -> Option<u64> {
         self.producers
-            .get(&incarnation)
+            .get(incarnation)
             .map(|producer| producer.sequence)
     }
 
     /// Iterates over the registered gateways, with their addresses and their number of sessions in
     /// this group.
     pub fn gateways(&self) -> impl Iterator<Item = (NodeId, &Arc<str>, usize)> {
-        self.producers.values().filter_map(|producer| {
+        self.producers.iter().filter_map(|producer| {
             let address = producer.gateway.as_ref()?;
             Some((producer.node, address, producer.sessions.len()))
         })
@@ -121,6 +123,6 @@ impl GroupState {
     /// Returns the last assigned node id.
     #[must_use]
     pub fn given_node(&self) -> GivenNode {
-        self.assigned_node
+        self.log.assigned_node()
     }
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_types::ids::SocketId;
 
+use crate::collections::Members;
+use crate::effects::Recipients;
 use crate::format::wire_struct;
 use crate::group::GroupState;
-use crate::members::Members;
-use crate::recipients::Recipients;
-use crate::room::Room;
-use crate::session::{Member, Session};
+use crate::rooms::Room;
+use crate::sessions::{Member, Session};
 
 /// Which members to list.
 #[derive(Debug, Clone, Copy)]
@@ -88,13 +88,13 @@ impl GroupState {
             None => self
                 .namespaces
                 .get(namespace)
-                .map(|it| (&it.sessions, &it.away)),
+                .map(|it| (it.sessions.all(), it.sessions.away())),
             Some(room) => {
                 let room = self.room(namespace, room).filter(|room| !room.private);
                 room.map(|room| (&room.members, &room.away))
             }
         };
-        match sets.filter(|_| self.backlog.detached.is_empty()) {
+        match sets.filter(|_| self.producers.detached().next().is_none()) {
             Some((all, away)) => all.len() - away.len(),
             None => self
                 .recipients(namespace, room.as_slice(), &[""; 0])
@@ -114,14 +114,17 @@ impl GroupState {
             return Recipients::default();
         };
         let members = |room: &str| Some(namespace.rooms.get(room)?.members.clone());
-        let everyone = rooms.is_empty().then(|| namespace.sessions.clone());
+        let everyone = rooms.is_empty().then(|| namespace.sessions.all().clone());
         let targets = rooms.iter().filter_map(|room| members(room.as_ref()));
-        let orphans = self.backlog.detached.values().map(|(_, of)| &of.sessions);
+        let orphans = self.producers.detached().map(|(_, of)| &of.sessions);
         let except = except.iter().filter_map(|it| members(it.as_ref()));
         Recipients::new(
             targets.chain(everyone).collect(),
             except.collect(),
-            orphans.chain([&namespace.away]).cloned().collect(),
+            orphans
+                .chain([namespace.sessions.away()])
+                .cloned()
+                .collect(),
         )
     }
 
@@ -177,7 +180,7 @@ impl GroupState {
     ) -> Option<&Members> {
         let namespace = self.namespaces.get(namespace)?;
         match room {
-            None => Some(&namespace.sessions),
+            None => Some(namespace.sessions.all()),
             Some(room) => namespace.rooms.get(room).map(|room| &room.members),
         }
     }

@@ -27,11 +27,11 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::GroupState;
 use super::replay::HistoryPage;
+use crate::access::{Revocation, Revoked};
 use crate::fences::Fences;
 use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
 use crate::records::LifecycleRecord;
-use crate::revocations::{Revocation, Revoked};
-use crate::session::Session;
+use crate::sessions::Session;
 pub use counts::{Counts, NamespaceCounts, NamespaceUsage};
 pub use events::{
     Fate, History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage,
@@ -88,9 +88,7 @@ pub struct FenceStatus;
 
 impl FenceStatus {
     fn read(self, state: &GroupState) -> (Fences, usize) {
-        let (excluding, purging) = (&state.backlog.excluding, &state.backlog.purging);
-        let others = excluding.keys().filter(|name| !purging.contains(*name));
-        (state.fences.clone(), purging.len() + others.count())
+        (state.fences().clone(), state.access.backlog_count())
     }
 }
 

@@ -8,8 +8,8 @@ use roomcast_proto::omitted::omit;
 use roomcast_types::ids::{NodeId, Position};
 
 use crate::group::GroupState;
-use crate::group::rooms::payload_bytes;
-use crate::idempotency::body_digest;
+use crate::group::publish::payload_bytes;
+use crate::namespaces::body_digest;
 
 /// The location and size of a replayable event in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,8 +27,8 @@ impl GroupState {
     pub fn first_needed_index(&self) -> Option<u64> {
         let oldest = self
             .namespaces
-            .values()
-            .filter_map(|namespace| namespace.readable_events().next());
+            .iter()
+            .filter_map(|namespace| namespace.events.readable().next());
         oldest.map(|event| event.position.index).min()
     }
 
@@ -38,12 +38,8 @@ impl GroupState {
         let first = Position::new(*indexes.start(), 0);
         let last = Position::new(*indexes.end(), u32::MAX);
         let mut payloads = Vec::new();
-        for namespace in self.namespaces.values() {
-            let pinned = namespace.pinned.values_from(first).map(|it| &it.event);
-            let pinned = pinned.take_while(|event| event.position <= last);
-            let retained = namespace.events.starting_at(first);
-            let retained = retained.take_while(|event| event.position <= last);
-            let events = pinned.chain(retained).filter(|event| !event.is_deleted);
+        for namespace in self.namespaces.iter() {
+            let events = namespace.events.readable_between(first, last);
             payloads.extend(events.map(|event| Payload {
                 position: event.position,
                 bytes: event.logged_bytes(&namespace.name),
@@ -57,14 +53,14 @@ impl GroupState {
     #[doc(hidden)]
     #[must_use]
     pub fn logged_bytes(&self, namespace: &str, position: Position) -> Option<u64> {
-        let event = self.namespaces.get(namespace)?.event(position)?;
+        let event = self.namespaces.get(namespace)?.events.get(position)?;
         Some(event.logged_bytes(namespace))
     }
 
     /// Returns the entries that hold a replayable payload, in ascending order.
     #[must_use]
     pub fn needed_entries(&self) -> Vec<u64> {
-        let events = self.namespaces.values().flat_map(|it| it.readable_events());
+        let events = self.namespaces.iter().flat_map(|it| it.events.readable());
         let mut needed: Vec<u64> = events.map(|event| event.position.index).collect();
         needed.sort_unstable();
         needed.dedup();
@@ -79,7 +75,9 @@ impl GroupState {
     #[must_use]
     pub fn for_gateway(&self, node: NodeId, entry: &Bytes, bytes_min: usize) -> Option<Bytes> {
         omit(entry, bytes_min, |publish| {
-            let gateways = self.routes.gateways(&publish.namespace, &publish.rooms);
+            let gateways = self
+                .producers
+                .gateways_of(&publish.namespace, &publish.rooms);
             // A broadcast with acknowledgements cannot be read from a log later.
             let is_needed = publish.request.is_some() || gateways.contains(&node);
             (!is_needed).then(|| describe_omitted(publish))

@@ -13,13 +13,13 @@ use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
 use crate::group::replay::{FollowItem, FollowPage, FollowQuery};
 use crate::records::LifecycleKind;
-use crate::session::Member;
+use crate::sessions::Member;
 
 impl GroupState {
     /// Returns the names of the namespaces that have connected or away sessions, sorted.
     #[must_use]
     pub fn inhabited(&self) -> Vec<Arc<str>> {
-        let namespaces = self.namespaces.values();
+        let namespaces = self.namespaces.iter();
         let inhabited = namespaces.filter(|namespace| !namespace.sessions.is_empty());
         inhabited
             .map(|namespace| Arc::clone(&namespace.name))
@@ -63,8 +63,7 @@ impl GroupState {
         let Some(namespace) = self.namespaces.get(namespace) else {
             return Vec::new();
         };
-        let start = after.map_or(0, |name| namespace.rooms.count_through(name));
-        let rooms = namespace.rooms.iter_from(start);
+        let rooms = namespace.rooms.after(after);
         let shown = rooms.filter(|(_, room)| !room.private && !room.members.is_empty());
         let found = shown.filter(|(name, _)| contains_ignore_case(name, &search));
         let counted = found.map(|(name, room)| (Arc::clone(name), room.members.len()));
@@ -163,10 +162,10 @@ pub fn room_bucket(namespace: &str, room: &str) -> u64 {
 impl ChangedRooms {
     pub(super) fn read(self, state: &GroupState) -> Option<Vec<u64>> {
         let records = &state.records;
-        if state.has_unrecorded_detach(self.after) || self.after < records.complete_after {
+        if state.has_unrecorded_detach(self.after) || self.after < records.complete_after() {
             return None;
         }
-        let newest_first = records.retained.iter().rev();
+        let newest_first = records.retained().iter().rev();
         let (mut buckets, mut updated) = (BTreeSet::new(), BTreeSet::new());
         for record in newest_first.take_while(|record| record.position > self.after) {
             let namespace = &record.info.namespace;

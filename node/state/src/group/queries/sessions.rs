@@ -6,11 +6,11 @@ use roomcast_proto::command::Token;
 use roomcast_types::ids::{Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_types::limits::PAGE_BYTES_MAX;
 
+use crate::access::{Revocation, Revoked};
 use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
 use crate::records::{CompactRecord, LifecycleKind, LifecycleRecord};
-use crate::revocations::{Revocation, Revoked};
-use crate::session::Session;
+use crate::sessions::Session;
 
 /// The approximate size of a socket in a list, without its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;
@@ -24,13 +24,13 @@ impl GroupState {
 
     /// Iterates over all sessions, including away ones, in order of id.
     pub fn sessions(&self) -> impl Iterator<Item = &Session> {
-        self.sessions.values().map(AsRef::as_ref)
+        self.sessions.iter().map(AsRef::as_ref)
     }
 
     /// Returns the connected sessions of an incarnation, sorted by id.
     #[must_use]
     pub fn sessions_of(&self, incarnation: Incarnation) -> Vec<SocketId> {
-        let producer = self.producers.get(&incarnation);
+        let producer = self.producers.get(incarnation);
         producer.map_or(Vec::new(), |producer| {
             producer.sessions.iter().copied().collect()
         })
@@ -42,7 +42,7 @@ impl GroupState {
         namespace: &str,
         identity: &str,
     ) -> impl Iterator<Item = &Session> {
-        let ids = self.session_index.of_identity_in(identity, namespace);
+        let ids = self.sessions.lookup().of_identity_in(identity, namespace);
         ids.filter_map(|id| self.session_by_id(&id))
     }
 
@@ -50,19 +50,21 @@ impl GroupState {
     /// incarnation was detached.
     #[must_use]
     pub fn node_of(&self, session: &Session) -> Option<NodeId> {
-        let producer = self.producers.get(&session.owner)?;
+        let producer = self.producers.get(session.owner)?;
         Some(producer.node)
     }
 
     /// Iterates over the retained lifecycle records, in log order.
     pub fn records(&self) -> impl DoubleEndedIterator<Item = LifecycleRecord> {
-        self.records.retained.iter().map(CompactRecord::expand)
+        self.records.retained().iter().map(CompactRecord::expand)
     }
 
     /// Whether a token of this identity was revoked.
     #[must_use]
     pub fn is_revoked(&self, identity: Option<&str>, token: &Token) -> bool {
-        self.check_token(identity, Some(token)).is_err()
+        self.access
+            .check_token(&self.log, identity, Some(token))
+            .is_err()
     }
 }
 
@@ -89,7 +91,7 @@ impl FindSession {
     pub(super) fn read(&self, state: &GroupState) -> Option<Arc<Session>> {
         let id = match self {
             Self::Id(id) => *id,
-            Self::Pid(pid) => *state.pids.get(pid)?,
+            Self::Pid(pid) => state.sessions.by_pid(pid)?.id,
             Self::Subscriber {
                 namespace,
                 identity,
@@ -162,7 +164,7 @@ wire_struct! { ConnectedSessions { limit } }
 
 impl ConnectedSessions {
     pub(super) fn read(self, state: &GroupState) -> Vec<Arc<Session>> {
-        let connected = state.sessions.values().filter(|it| state.is_connected(it));
+        let connected = state.sessions.iter().filter(|it| state.is_connected(it));
         connected.take(self.limit).cloned().collect()
     }
 }

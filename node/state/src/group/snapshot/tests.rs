@@ -8,11 +8,14 @@ use roomcast_proto::command::{
     Batch, Command, Connect, Founding, Offset, Op, Publish, Register, Resume, command::Body,
     op::Kind, resume,
 };
-use roomcast_types::ids::SocketId;
+use roomcast_types::ids::{Position, SocketId};
 
 use super::*;
+use crate::group_settings::GroupSettings;
+use crate::producers::AppliedBatch;
+use crate::retention::EventMeta;
 use crate::{
-    COMMAND_VERSION, Effect, FEATURE_LEVEL, HistoryFrom, OpResult, ResumeRefusal, Verdict,
+    COMMAND_VERSION, Effect, FEATURE_LEVEL, HistoryFrom, OpResult, ResumeRefusal, Settings, Verdict,
 };
 
 const OLD_EPOCH: u64 = 7;
@@ -129,6 +132,7 @@ impl Log {
     fn survives_a_snapshot(&self) {
         let again = GroupState::decode(&self.state.encode()).unwrap();
         assert!(again == self.state, "a snapshot loses something");
+        assert_eq!(again.check_invariants(), Ok(()));
     }
 }
 
@@ -206,29 +210,50 @@ fn losing_a_pinned_event_fails_the_resume_of_its_subscriber() {
 #[test]
 fn a_snapshot_with_an_impossible_value_is_rejected() {
     const ID: SocketId = SocketId([1; 16]);
-    fn producer(state: &mut GroupState) -> &mut crate::producer::Producer {
-        state.producers.get_mut(&10).unwrap()
+    fn finish_batch(state: &mut GroupState, sequence: u64, op_count: u32) {
+        let batch = AppliedBatch {
+            sequence,
+            index: 1,
+            op_count,
+            notable: Vec::new(),
+        };
+        state.producers.finish_batch(10, batch);
+    }
+    fn configure(state: &mut GroupState, change: fn(&mut Settings)) {
+        let mut settings = Settings::DEFAULT;
+        change(&mut settings);
+        state.settings = GroupSettings::new(settings);
     }
     type Damage = fn(&mut GroupState);
-    let damages: [(&str, Damage); 12] = [
-        ("counter", |state| state.index = u64::MAX),
-        ("counter", |state| state.records.dropped = u64::MAX),
-        ("counter", |state| producer(state).sequence = u64::MAX),
+    let damages: [(&str, Damage); 11] = [
+        ("counter", |state| state.log.follow_mark(u64::MAX, 0)),
+        ("counter", |state| finish_batch(state, u64::MAX, 1)),
         ("counter", |state| {
-            state.session_mut(&ID).generation = u64::MAX;
+            state.sessions.get_mut(&ID).generation = u64::MAX;
         }),
-        ("log time", |state| state.log_time_us = u64::MAX),
+        ("log time", |state| state.log.follow_mark(0, u64::MAX)),
         ("log time", |state| {
-            let events = &mut state.namespace_mut("/").events;
-            let first = events.front().unwrap().position;
-            events.get_mut(first).unwrap().at_us = 1 << 60;
+            let event = EventMeta::new(state.position(), 1 << 60, 1, [][..].into(), None, 0);
+            state
+                .namespace_mut("/")
+                .transitions()
+                .record(event, &mut Default::default());
         }),
         ("position", |state| {
-            state.namespace_mut("/").broadcasts.last_dropped.index = 99;
+            state
+                .namespace_mut("/")
+                .rooms
+                .drop_event(&[], Position::new(99, 0));
         }),
-        ("setting", |state| state.settings.retention_ms = 1 << 50),
-        ("setting", |state| state.settings.key_window_ms = 1 << 50),
-        ("membership", |state| state.session_mut(&ID).open.clear()),
+        ("setting", |state| {
+            configure(state, |settings| settings.retention_ms = 1 << 50)
+        }),
+        ("setting", |state| {
+            configure(state, |settings| settings.key_window_ms = 1 << 50)
+        }),
+        ("membership", |state| {
+            state.sessions.get_mut(&ID).open.clear()
+        }),
         ("idempotency key", |state| {
             let keys = &mut state.namespace_mut("/").keys;
             let (name, record) = keys.iter().next().unwrap();
@@ -237,9 +262,7 @@ fn a_snapshot_with_an_impossible_value_is_rejected() {
             keys.insert(name, record);
         }),
         // A repeated batch would produce four billion effects.
-        ("operation count", |state| {
-            Arc::make_mut(&mut producer(state).recent[0]).op_count = u32::MAX;
-        }),
+        ("operation count", |state| finish_batch(state, 9, u32::MAX)),
     ];
     let mut log = Log::new();
     log.connect(1, None);
@@ -251,4 +274,69 @@ fn a_snapshot_with_an_impossible_value_is_rejected() {
     });
     let expected = damages.map(|(what, _)| Some(SnapshotError::Invalid(what)));
     assert_eq!(outcomes, expected);
+}
+
+#[test]
+fn each_component_detects_a_change_that_bypasses_the_others() {
+    const ID: SocketId = SocketId([1; 16]);
+    type Damage = fn(&mut GroupState);
+    let damages: [(&str, Damage); 7] = [
+        ("left its work", |state| state.work.count(1)),
+        ("is open", |state| state.access.begin_purge(&"/".into())),
+        ("was not counted", |state| {
+            state.sessions.get_mut(&ID).manual = false
+        }),
+        ("pids differ", |state| {
+            state.sessions.change(&ID, |session| session.pid = None);
+        }),
+        ("producer's lists", |state| {
+            state.producers.disown(10, &state.sessions[&ID])
+        }),
+        ("lists session", |state| {
+            state
+                .namespace_mut("/")
+                .rooms
+                .remove_member(&ROOM.into(), &ID);
+        }),
+        ("does not list it", |state| {
+            let namespace = state.namespace_mut("/");
+            let position = namespace.events.newest().unwrap();
+            namespace.rooms.drop_event(&[ROOM.into()], position);
+        }),
+    ];
+    let mut log = Log::new();
+    log.connect(1, None);
+    log.publish("k");
+    assert_eq!(log.state.check_invariants(), Ok(()));
+    for (expected, damage) in damages {
+        let mut state = log.state.clone();
+        damage(&mut state);
+        let error = state.check_invariants().unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_dropped_event_must_not_return() {
+    let mut log = Log::new();
+    log.connect(1, None);
+    let event = log.publish("k").0;
+    let before = log.state.clone();
+    log.state.lose_entries(&BTreeSet::from([event.index]));
+    assert_eq!(log.state.check_since(&before), Ok(()));
+    let error = before.check_since(&log.state).unwrap_err();
+    assert!(error.contains("Dropped"), "{error}");
+}
+
+#[test]
+fn only_the_formats_from_the_first_release_to_the_latest_are_read() {
+    let mut bytes = Log::new().state.encode().to_vec();
+    assert_eq!(Format(bytes[4]), latest_format());
+    for format in [Format::FIRST.0 - 1, latest_format().0 + 1] {
+        bytes[4] = format;
+        assert_eq!(
+            GroupState::decode(&bytes),
+            Err(SnapshotError::UnknownVersion(format))
+        );
+    }
 }

@@ -6,14 +6,9 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use roomcast_types::ids::{Incarnation, Position};
-
 use super::journal::Touch;
-use crate::format::{wire_enum, wire_struct};
-use crate::room_grant::RoomGrant;
-use crate::session::{OpenInterval, Presence, Session};
-use crate::token::Token;
+use crate::format::wire_enum;
+use crate::sessions::{Patch, Session};
 
 /// All that one entry has changed in one session.
 #[derive(Debug, Default)]
@@ -31,29 +26,7 @@ pub(super) enum Change {
     Patch(Patch),
 }
 
-/// The changed parts of a session.
-#[derive(Debug)]
-pub(super) struct Patch {
-    owner: Incarnation,
-    generation: u64,
-    presence: Presence,
-    /// The data and the token, if one of them may have changed.
-    data: Option<(Bytes, Option<Token>)>,
-    /// `None` stands for a room that the session is not in.
-    rooms: Vec<(Arc<str>, Option<Membership>)>,
-}
-
-#[derive(Debug)]
-struct Membership {
-    from: Position,
-    by_server: bool,
-    grant: Option<RoomGrant>,
-}
-
 wire_enum! { Change { 0 => Remove, 1 => Replace(session), 2 => Patch(patch) } }
-wire_struct! { Patch { owner, generation, presence, data, rooms } }
-wire_struct! { Token { issued_s, id } }
-wire_struct! { Membership { from, by_server, grant } }
 
 impl Touched {
     pub(super) fn add(&mut self, touch: &Touch) {
@@ -79,52 +52,7 @@ impl Touched {
         }
         self.rooms.sort_unstable();
         self.rooms.dedup();
-        let membership = |room: Arc<str>| {
-            let grant = session.find_grant(&room).ok();
-            let membership = session.find(&room).ok().map(|at| Membership {
-                from: session.open[at].from,
-                by_server: session.open[at].by_server,
-                grant: grant.map(|at| session.grants[at].clone()),
-            });
-            (room, membership)
-        };
-        Change::Patch(Patch {
-            owner: session.owner,
-            generation: session.generation,
-            presence: session.presence,
-            data: (self.has_data)
-                .then(|| (session.data.clone(), session.token.as_deref().cloned())),
-            rooms: self.rooms.into_iter().map(membership).collect(),
-        })
-    }
-}
 
-impl Patch {
-    pub(super) fn apply(self, copy: &mut Session) {
-        (copy.owner, copy.generation) = (self.owner, self.generation);
-        copy.presence = self.presence;
-        if let Some((data, token)) = self.data {
-            (copy.data, copy.token) = (data, token.map(Box::new));
-        }
-        for (room, membership) in self.rooms {
-            if let Ok(at) = copy.find(&room) {
-                copy.open.remove(at);
-            }
-            let grant_at = copy.find_grant(&room);
-            if let Ok(at) = grant_at {
-                copy.grants.remove(at);
-            }
-            let Some(membership) = membership else {
-                continue;
-            };
-            if let (Some(grant), Ok(at) | Err(at)) = (membership.grant, grant_at) {
-                copy.grants.insert(at, grant);
-            }
-            copy.open(OpenInterval {
-                room,
-                from: membership.from,
-                by_server: membership.by_server,
-            });
-        }
+        Change::Patch(Patch::of(session, self.has_data, self.rooms))
     }
 }

@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 
-use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
+use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use crate::group::GroupState;
-use crate::session::Session;
 
 /// The records of one entry. They stay empty in a group without gateways.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,24 +32,13 @@ pub(crate) enum Touch {
 }
 
 impl GroupState {
-    /// Returns the node of an incarnation, if that is a registered gateway.
-    pub(super) fn gateway_node(&self, incarnation: Incarnation) -> Option<NodeId> {
-        self.producers.get(&incarnation)?.gateway_node()
-    }
-
-    /// Returns the gateway under which the routing table counts a session.
-    pub(in crate::group) fn route_of(&self, session: &Session) -> Option<NodeId> {
-        let owner = Some(session.owner).filter(|_| session.is_connected())?;
-        self.owner(owner)?.gateway_node()
-    }
-
     /// Records a change to a session, if a gateway owns it.
     pub(in crate::group) fn touch(&mut self, socket: &SocketId, touch: impl FnOnce() -> Touch) {
-        if self.routes.gateway_count > 0
+        if self.producers.has_gateways()
             && let Some(session) = self.sessions.get(socket)
-            && let Some(node) = self.gateway_node(session.owner)
+            && let Some(node) = self.producers.gateway_node(session.owner)
         {
-            self.journal.touched.push((node, *socket, touch()));
+            self.notes.journal.touched.push((node, *socket, touch()));
         }
     }
 
@@ -61,9 +49,9 @@ impl GroupState {
         namespace: &str,
         rooms: &[Arc<str>],
     ) {
-        let nodes = self.routes.gateways(namespace, rooms);
+        let nodes = self.producers.gateways_of(namespace, rooms);
         if !nodes.is_empty() {
-            self.journal.routes.push((position.op, nodes));
+            self.notes.journal.routes.push((position.op, nodes));
         }
     }
 
@@ -71,6 +59,6 @@ impl GroupState {
     /// if `rooms` is empty.
     #[must_use]
     pub fn gateways_of(&self, namespace: &str, rooms: &[Arc<str>]) -> Vec<NodeId> {
-        self.routes.gateways(namespace, rooms)
+        self.producers.gateways_of(namespace, rooms)
     }
 }

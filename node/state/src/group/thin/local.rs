@@ -1,6 +1,6 @@
 //! The state of a group on one node, and the reads that every kind of node can do without help.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
@@ -8,11 +8,14 @@ use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
 use super::copies::Change;
 use super::page::{Contents, Page, Summary};
 use super::update::EntryEffects;
-use crate::effect::Effect;
+use crate::access::AccessControl;
+use crate::effects::Effect;
 use crate::features::Features;
 use crate::fences::Fence;
-use crate::group::{GivenNode, GroupState};
-use crate::session::{Presence, Session};
+use crate::group::GroupState;
+use crate::group_settings::GroupSettings;
+use crate::log::{GivenNode, LogHead};
+use crate::sessions::{Presence, Session};
 use crate::settings::Settings;
 
 /// How long, in log time, a thin gateway keeps its copy of a session that it no longer owns. The
@@ -68,27 +71,21 @@ impl LocalState {
     #[must_use]
     pub fn thin_part(whole: &GroupState, node: NodeId) -> Self {
         let mut thin = Thin {
-            header_index: whole.index,
+            header_index: whole.log.index(),
             summary: whole.summary(),
             last_change: whole.position(),
             private_rooms: whole.unchecked_private_rooms(),
-            former: Some((whole.log_time_us, whole.clone())),
+            former: Some((whole.log.time_us(), whole.clone())),
             ..Thin::default()
         };
         let mut state = GroupState {
-            index: whole.index,
-            log_time_us: whole.log_time_us,
-            identity: whole.identity.clone(),
-            lineage: whole.lineage.clone(),
-            fences: whole.fences.clone(),
-            features: whole.features,
-            assigned_node: whole.assigned_node,
+            log: whole.log.clone(),
+            settings: GroupSettings::new(Settings::clone(&whole.settings)),
+            access: AccessControl::with_fences(whole.fences().clone()),
             ..GroupState::new()
         };
-        state.set_settings(whole.settings.clone());
-        let producers = whole.producers.values().filter(|it| it.node == node);
-        let own: BTreeSet<Incarnation> = producers.map(|it| it.incarnation).collect();
-        for session in whole.sessions.values().filter(|it| own.contains(&it.owner)) {
+        let own = whole.producers.select(|producer| producer.node == node);
+        for session in whole.sessions.iter().filter(|it| own.contains(&it.owner)) {
             thin.insert(&mut state, Arc::clone(session));
         }
         for (name, used) in &mut thin.namespaces {
@@ -116,7 +113,7 @@ impl LocalState {
         if let Some(start) = page.start {
             (page.header.is_some() && entries.is_empty()).then_some(())?;
             let former = std::mem::take(&mut self.state);
-            self.state.identity = Some(start.identity);
+            self.state.log = LogHead::with_identity(start.identity);
             self.thin = Some(Box::new(Thin {
                 private_rooms: start.private_rooms,
                 former: Some((mark.log_time_us, former)),
@@ -124,18 +121,19 @@ impl LocalState {
             }));
         }
         let (state, thin) = (&mut self.state, self.thin.as_mut()?);
-        if entries.first().is_some_and(|it| it.index <= state.index) {
+        if entries
+            .first()
+            .is_some_and(|it| it.index <= state.log.index())
+        {
             return None;
         }
-        // A gateway may have come from a replica that was further ahead.
-        state.index = state.index.max(mark.index);
-        state.log_time_us = state.log_time_us.max(mark.log_time_us);
+        state.log.follow_mark(mark.index, mark.log_time_us);
         thin.last_change = thin.last_change.max(mark.last_change);
         // A feed sends the fences once, even in a header that is older than the gateway's.
         if let Some((_, header)) = &page.header
-            && header.fences.changed_at > state.fences.changed_at
+            && header.fences.changed_at > state.access.fences().changed_at
         {
-            state.fences = header.fences.clone();
+            state.access = AccessControl::with_fences(header.fences.clone());
         }
         if let Some((index, header)) = page.header.filter(|(at, _)| *at >= thin.header_index) {
             thin.header_index = index;
@@ -149,7 +147,7 @@ impl LocalState {
     /// Removes the state that a thin gateway had before its last start, as soon as no handler needs
     /// it. Freeing it can be slow.
     pub fn take_former(&mut self) -> Option<GroupState> {
-        let now_us = self.state.log_time_us;
+        let now_us = self.state.log.time_us();
         let former = &mut self.thin.as_mut()?.former;
         Some(
             former
@@ -191,13 +189,13 @@ impl LocalState {
     /// Returns why a namespace accepts no operations.
     #[must_use]
     pub fn fence(&self, namespace: &str) -> Option<Fence> {
-        self.state.fences.of(namespace)
+        self.state.access.fences().of(namespace)
     }
 
     /// Whether some namespace is leaving or arriving.
     #[must_use]
     pub fn is_splitting(&self) -> bool {
-        self.state.fences.is_splitting()
+        self.state.access.fences().is_splitting()
     }
 
     /// See [`GroupState::given_node`].
@@ -215,7 +213,7 @@ impl LocalState {
     /// The earlier epoch that the events of an entry keep, because they came from copies of disks.
     #[must_use]
     pub fn kept_epoch(&self, index: u64) -> Option<u64> {
-        self.state.lineage.kept_epoch(index)
+        self.state.log.kept_epoch(index)
     }
 
     /// See [`GroupState::restore_point`].
@@ -258,7 +256,7 @@ impl LocalState {
             || match &self.thin {
                 Some(thin) => thin.private_rooms.binary_search(&id).is_ok(),
                 None => {
-                    self.state.sessions.contains_key(&id)
+                    self.state.sessions.contains(&id)
                         || self.state.is_private(namespace, &id.to_string())
                 }
             }
@@ -326,13 +324,11 @@ impl LocalState {
 
 impl Thin {
     fn set_header(&mut self, state: &mut GroupState, header: Contents) {
-        if let Some(identity) = &mut state.identity {
-            identity.epoch = header.epoch;
-        }
-        state.lineage = header.lineage;
-        state.set_settings(header.settings);
-        state.features = Features::of_level(header.feature_level);
-        state.assigned_node = header.assigned_node;
+        let features = Features::of_level(header.feature_level);
+        state
+            .log
+            .follow_header(header.epoch, header.lineage, features, header.assigned_node);
+        state.settings = GroupSettings::new(header.settings);
         self.summary = header.summary;
     }
 
@@ -346,10 +342,12 @@ impl Thin {
             match change {
                 Change::Remove => self.remove(state, &id),
                 Change::Replace(session) => self.insert(state, session),
-                // After a start, the gateway has no copies of its earlier incarnation's sessions.
-                Change::Patch(_) if !state.sessions.contains_key(&id) => {}
                 Change::Patch(patch) => {
-                    let (now_us, copy) = (state.log_time_us, state.session_mut(&id));
+                    // After a start, the gateway has no copies of its earlier incarnation's sessions.
+                    let Some(copy) = state.sessions.copy_mut(&id) else {
+                        continue;
+                    };
+                    let now_us = state.log.time_us();
                     let owner = copy.owner;
                     patch.apply(copy);
                     if copy.owner != owner {
@@ -369,11 +367,11 @@ impl Thin {
         self.remove(state, &session.id);
         let used = self.namespaces.entry(Arc::clone(&session.namespace));
         used.or_default().copies += 1;
-        state.sessions.insert(session.id, session);
+        state.sessions.insert_copy(session);
     }
 
     fn remove(&mut self, state: &mut GroupState, id: &SocketId) {
-        if let Some(copy) = state.sessions.remove(id)
+        if let Some(copy) = state.sessions.remove_copy(id)
             && let Some(used) = self.namespaces.get_mut(&copy.namespace)
         {
             used.copies -= 1;
@@ -387,9 +385,13 @@ impl Thin {
     /// for them.
     fn detach(&mut self, state: &mut GroupState, incarnation: Incarnation) {
         self.detached = incarnation;
-        let owned = state.sessions.values().filter(|it| it.owner == incarnation);
+        let owned = state.sessions.iter().filter(|it| it.owner == incarnation);
         for id in owned.map(|copy| copy.id).collect::<Vec<_>>() {
-            let (now_us, copy) = (state.log_time_us, state.session_mut(&id));
+            let now_us = state.log.time_us();
+            let copy = state
+                .sessions
+                .copy_mut(&id)
+                .expect("the copy was just listed");
             copy.presence = Presence::Away { expires_us: now_us };
             self.departed.push_back((now_us, id, copy.generation));
         }
@@ -398,7 +400,7 @@ impl Thin {
     fn forget_departed(&mut self, state: &mut GroupState) {
         let kept_min = self.departed.len().saturating_sub(FORGOTTEN_PER_PAGE);
         while let Some(&(at_us, id, generation)) = self.departed.front()
-            && state.log_time_us - at_us >= DEPARTED_US
+            && state.log.time_us() - at_us >= DEPARTED_US
             && self.departed.len() > kept_min
         {
             self.departed.pop_front();

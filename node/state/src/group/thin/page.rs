@@ -8,13 +8,11 @@ use roomcast_proto::kept;
 use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
-use crate::encoding::{read_grace_ms, read_identity, write_identity};
 use crate::fences::Fences;
 use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer, wire_struct};
-use crate::group::{GivenNode, GroupState};
-use crate::identity::GroupIdentity;
-use crate::lineage::Lineage;
-use crate::settings::Settings;
+use crate::group::GroupState;
+use crate::log::{GivenNode, GroupIdentity, Lineage};
+use crate::settings::{Settings, read_grace_ms};
 
 /// How far the log has come.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -148,28 +146,18 @@ impl Contents {
     }
 }
 
-impl Wire for GroupIdentity {
-    fn put(&self, out: &mut Writer) {
-        write_identity(out, self);
-    }
-
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
-        read_identity(from)
-    }
-}
-
 impl GroupState {
     /// Returns the mark for a gateway that has its updates through an applied entry.
     #[must_use]
     pub fn mark(&self, through: u64) -> Mark {
-        let detaches = self.backlog.detached.values().map(|(at, _)| *at);
-        let recorded = self.records.retained.back().map(|record| record.position);
+        let detaches = self.producers.detached().map(|(at, _)| *at);
+        let recorded = self.records.retained().back().map(|record| record.position);
         let last_change = detaches.chain(recorded).max().unwrap_or_default();
         Mark {
             through,
-            index: self.index.min(through),
-            log_time_us: self.log_time_us,
-            last_change: last_change.max(self.records.complete_after),
+            index: self.log.index().min(through),
+            log_time_us: self.log.time_us(),
+            last_change: last_change.max(self.records.complete_after()),
         }
     }
 
@@ -177,17 +165,17 @@ impl GroupState {
     #[must_use]
     pub fn header(&self, origins: Vec<SettingOrigin>) -> Header {
         let contents = Contents {
-            epoch: self.identity.as_ref().map_or(0, |identity| identity.epoch),
-            lineage: self.lineage.clone(),
-            settings: self.settings.clone(),
+            epoch: self.log.identity().map_or(0, |identity| identity.epoch),
+            lineage: self.log.lineage().clone(),
+            settings: Settings::clone(&self.settings),
             origins,
-            feature_level: self.features.level(),
-            assigned_node: self.assigned_node,
+            feature_level: self.features().level(),
+            assigned_node: self.log.assigned_node(),
             summary: self.summary(),
-            fences: self.fences.clone(),
+            fences: self.access.fences().clone(),
         };
         Header {
-            index: self.index,
+            index: self.log.index(),
             contents: contents.encode(),
             fences: Some(contents.fences).filter(|it| it.changed_at > 0),
         }
@@ -212,7 +200,7 @@ impl GroupState {
     /// earlier version generated them. No more of them appear at `Feature::ThinGateways`.
     /// It visits every room.
     pub(super) fn unchecked_private_rooms(&self) -> Vec<SocketId> {
-        let rooms = self.namespaces.values().flat_map(|it| it.rooms.iter());
+        let rooms = self.namespaces.iter().flat_map(|it| it.rooms.after(None));
         let private = rooms.filter(|(_, room)| room.private);
         let ids = private.filter_map(|(name, _)| SocketId::parse(name));
         let mut ids: Vec<SocketId> = ids.filter(|id| !id.is_generated()).collect();
@@ -236,11 +224,16 @@ impl Page {
     /// Encodes the first page for a gateway without a state. It visits every room.
     #[must_use]
     pub fn encode_start(state: &GroupState, origins: Vec<SettingOrigin>) -> Bytes {
-        let start = state.identity.clone().map(|identity| Start {
+        let start = state.log.identity().cloned().map(|identity| Start {
             identity,
             private_rooms: state.unchecked_private_rooms(),
         });
-        (start, state.mark(state.index), Some(state.header(origins))).to_bytes()
+        (
+            start,
+            state.mark(state.log.index()),
+            Some(state.header(origins)),
+        )
+            .to_bytes()
     }
 
     /// Encodes a later page. `entry` returns the log entry of an update that has events.

@@ -10,10 +10,9 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits::GATEWAY_UPDATES_RETAINED;
 
 use super::update::{UPDATE_BYTES, Update, split};
-use crate::effect::Effect;
+use crate::effects::{Effect, RecentRequests};
 use crate::features::Feature;
 use crate::group::{AppliedEntry, GroupState};
-use crate::recent_requests::RecentRequests;
 
 /// The most expired updates that one entry frees. Later entries free the rest.
 const EXPIRED_PER_ENTRY_MAX: usize = 4_096;
@@ -59,7 +58,7 @@ impl Router {
     #[must_use]
     pub fn starting_at(state: &GroupState) -> Self {
         Self {
-            complete_after: state.index,
+            complete_after: state.log.index(),
             ..Self::default()
         }
     }
@@ -67,12 +66,12 @@ impl Router {
     /// Stores the updates of the entry that `state` has just applied, and returns their gateways.
     /// It must be called after every entry. The caller limits the memory with [`Self::shrink_to`].
     pub fn route(&mut self, state: &GroupState, entry: &AppliedEntry) -> Vec<NodeId> {
-        if !state.features().has(Feature::ThinGateways) {
-            self.complete_after = state.index;
+        if !state.log.has(Feature::ThinGateways) {
+            self.complete_after = state.log.index();
             return Vec::new();
         }
         self.evict_old(state);
-        if state.routes.gateway_count == 0 && !entry.changes_header {
+        if !state.producers.has_gateways() && !entry.changes_header {
             return Vec::new();
         }
         for effect in &entry.effects {
@@ -83,13 +82,14 @@ impl Router {
                 self.requests.note(event, recipients);
             }
         }
-        if state.routes.gateway_count == 0 {
+        if !state.producers.has_gateways() {
             self.requests = RecentRequests::default();
         }
         let updates = split(state, entry, &self.requests);
         let store = |(node, update): (NodeId, Update)| {
             self.bytes += update.bytes();
-            self.order.push_back((state.log_time_us, node, state.index));
+            self.order
+                .push_back((state.log.time_us(), node, state.log.index()));
             let queue = self.queues.entry(node).or_default();
             queue.bytes += update.bytes();
             queue.updates.push_back(Arc::new(update));
@@ -104,7 +104,7 @@ impl Router {
         let age_max_us = age_max_us.max(state.settings.lease_ms.saturating_mul(1000));
         let kept_min = self.order.len().saturating_sub(EXPIRED_PER_ENTRY_MAX);
         while let Some(&(at_us, node, index)) = self.order.front()
-            && state.log_time_us - at_us > age_max_us
+            && state.log.time_us() - at_us > age_max_us
             && self.order.len() > kept_min
         {
             self.order.pop_front();

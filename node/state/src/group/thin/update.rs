@@ -13,12 +13,11 @@ use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 use super::copies::{Change, Touched};
 use super::journal::{Journal, Touch};
-use crate::effect::{Effect, JoinOutcome, OpResult, Verdict};
-use crate::event::{AckRequest, Event};
+use crate::effects::{
+    AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests, Recipients, Verdict,
+};
 use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer, wire_enum};
 use crate::group::{AppliedEntry, GroupState};
-use crate::recent_requests::RecentRequests;
-use crate::recipients::Recipients;
 
 /// The approximate memory of an update, without its contents.
 pub(super) const UPDATE_BYTES: usize = 192;
@@ -83,30 +82,6 @@ wire_enum! {
     }
 }
 
-wire_enum! {
-    Effect {
-        0 => Joined { position, socket, owner, namespace, rooms },
-        1 => Left { position, socket, owner, namespace, rooms },
-        2 => Published(event),
-        3 => Fenced { position, socket, owner, generation; skip is_takeover },
-        4 => Kicked { position, socket, owner, close },
-        5 => Revoked { position, socket, owner },
-        6 => CrowdedOut { position, socket, owner },
-        7 => WentAway { position, socket, owner },
-        8 => Ended { position, socket, owner, namespace, expired, limit },
-        9 => Expired { position, runner, session },
-        10 => Op { incarnation, sequence, op, position, result },
-        11 => Gap { incarnation, sequence, expected },
-        12 => UnknownProducer { incarnation, sequence },
-        13 => Registered { node, incarnation },
-        14 => Detached { position, node, incarnation },
-        15 => Founded { epoch, group },
-        16 => Suspended { incarnation, sequence },
-        17 => Lost { position, namespace, rooms },
-        18 => Excluded { position, socket, owner, fence },
-    }
-}
-
 /// The incarnation, the sequence number and the position of an operation.
 type OpId = (Incarnation, u64, Position);
 
@@ -161,7 +136,7 @@ impl Draft {
             self.add(&Item::Requests(is_outstanding, missed));
         }
         Update {
-            index: state.index,
+            index: state.log.index(),
             events: self.events,
             items: self.items.finish_small(),
             recipients: self.recipients,
@@ -193,7 +168,7 @@ pub(super) fn split(
     let mut splitter = Splitter {
         state,
         journal,
-        producer: producer.and_then(|producer| state.gateway_node(producer)),
+        producer: producer.and_then(|producer| state.producers.gateway_node(producer)),
         drafts: BTreeMap::new(),
     };
     effects.iter().for_each(|effect| splitter.effect(effect));
@@ -222,7 +197,7 @@ impl Splitter<'_> {
 
     /// Sends an effect to an incarnation, if that is a gateway, and returns its draft.
     fn send(&mut self, to: Incarnation, effect: &Effect) -> Option<&mut Draft> {
-        let draft = self.draft(self.state.gateway_node(to)?);
+        let draft = self.draft(self.state.producers.gateway_node(to)?);
         draft.add(&Item::Effect(effect.clone()));
         Some(draft)
     }
@@ -330,7 +305,7 @@ impl Splitter<'_> {
         };
         let mut replaying = BTreeMap::from_iter(self.producer.map(|node| (node, Vec::new())));
         for (socket, owner) in &join.replaying {
-            if let Some(node) = self.state.gateway_node(*owner) {
+            if let Some(node) = self.state.producers.gateway_node(*owner) {
                 replaying.entry(node).or_default().push((*socket, *owner));
             }
         }

@@ -1,0 +1,180 @@
+//! Tokens that were revoked before their expiry.
+//!
+//! Revoking a token writes an entry to each group. The operation ends all sessions that were opened
+//! with the token, including away sessions. Later connects and resumes with the token are rejected
+//! as `token_revoked`.
+//!
+//! Revoking an identity covers all tokens that were issued for it up to now. Issue times have a
+//! resolution of one second, so a token that is issued in the same second is rejected too. The
+//! issue time comes from the issuer's clock. That clock may be ahead, so every session of the
+//! identity ends, and the revocation extends to the latest issue time among their tokens. Each
+//! group sees only its own sessions. The node therefore repeats the revocation with the latest time
+//! until all groups agree. A token with a later issue time that no session uses stays valid. A
+//! token without an issue time counts as issued before the revocation.
+//!
+//! The log contains a token's time and ID, never the token itself. A revocation is forgotten after
+//! the tokens that it covers have expired, measured in log time. No revocation is forgotten earlier
+//! unless it is lifted, because that would readmit a revoked client.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+
+use super::token::Token;
+use crate::effects::Refusal;
+use crate::format::{Reader, SnapshotError, Writer, wire_enum, wire_struct};
+use crate::invariant::{Checked, ensure};
+use crate::work::Allowance;
+
+/// The most revocations that a group stores. Further ones are rejected, because evicting one would
+/// make a revoked token valid again. Part of the format.
+const REVOCATIONS_MAX: usize = 100_000;
+
+/// The tokens that a revocation applies to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Revoked {
+    /// The tokens of this identity.
+    Identity(Arc<str>),
+    /// The token with this id.
+    Token(Arc<str>),
+}
+
+/// The extent of a revocation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Revocation {
+    /// Tokens issued at or before this Unix second are revoked.
+    pub issued_s: u64,
+    /// The log time at which the revocation expires, in microseconds.
+    pub until_us: u64,
+}
+
+/// All revocations of a group.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct RevocationTable {
+    of: OrdMap<Revoked, Revocation>,
+    /// The same revocations, ordered by expiry.
+    by_end: OrdSet<(u64, Revoked)>,
+}
+
+impl RevocationTable {
+    pub(crate) fn len(&self) -> usize {
+        self.of.len()
+    }
+
+    /// Adds a revocation, or extends an existing one. `has_memory` says whether a new one fits.
+    pub(crate) fn add(
+        &mut self,
+        revoked: Revoked,
+        revocation: Revocation,
+        has_memory: bool,
+    ) -> Result<(), Refusal> {
+        let Revocation { issued_s, until_us } = revocation;
+        let before = self.of.get(&revoked).copied();
+        if before.is_none() && (self.of.len() >= REVOCATIONS_MAX || !has_memory) {
+            return Err(Refusal::RevocationsFull);
+        }
+        if let Some(before) = before {
+            self.by_end.remove(&(before.until_us, revoked.clone()));
+        }
+        let reaches = before.map_or(revocation, |before| Revocation {
+            issued_s: before.issued_s.max(issued_s),
+            until_us: before.until_us.max(until_us),
+        });
+        self.by_end.insert((reaches.until_us, revoked.clone()));
+        self.of.insert(revoked, reaches);
+        Ok(())
+    }
+
+    pub(crate) fn get(&self, revoked: &Revoked) -> Option<Revocation> {
+        self.of.get(revoked).copied()
+    }
+
+    pub(crate) fn after(
+        &self,
+        after: Option<Revoked>,
+    ) -> impl Iterator<Item = (&Revoked, &Revocation)> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.of.range((start, Bound::Unbounded))
+    }
+
+    pub(crate) fn remove(&mut self, revoked: Revoked) -> Option<Revocation> {
+        let revocation = self.of.remove(&revoked)?;
+        self.by_end.remove(&(revocation.until_us, revoked));
+        Some(revocation)
+    }
+
+    /// Removes the expired revocations, within an allowance.
+    pub(crate) fn expire(&mut self, now_us: u64, allowance: &mut Allowance) {
+        while allowance.is_available()
+            && self.by_end.get_min().is_some_and(|(end, _)| *end <= now_us)
+            && let Some((_, revoked)) = self.by_end.remove_min()
+        {
+            allowance.spend(1);
+            self.of.remove(&revoked);
+        }
+    }
+
+    pub(crate) fn covers(&self, identity: Option<&str>, token: &Token) -> bool {
+        if self.of.is_empty() {
+            return false;
+        }
+        let of_identity = identity.and_then(|identity| {
+            let revoked = Revoked::Identity(Arc::from(identity));
+            self.of.get(&revoked)
+        });
+        let one = Revoked::Token(Arc::clone(&token.id));
+        of_identity.is_some_and(|revocation| token.issued_s <= revocation.issued_s)
+            || !token.id.is_empty() && self.of.contains_key(&one)
+    }
+
+    /// Writes the revocations to a snapshot, in key order.
+    pub(crate) fn write(&self, out: &mut Writer) {
+        out.count(self.of.len());
+        for (revoked, Revocation { issued_s, until_us }) in &self.of {
+            let (kind, name) = match revoked {
+                Revoked::Identity(identity) => (0, identity),
+                Revoked::Token(id) => (1, id),
+            };
+            out.byte(kind);
+            out.text(name);
+            out.int(*issued_s);
+            out.int(*until_us);
+        }
+    }
+
+    /// Reads what [`Self::write`] wrote.
+    pub(crate) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+        let mut all = Self::default();
+        for _ in 0..from.count()? {
+            let revoked = match from.byte()? {
+                0 => Revoked::Identity(from.text()?),
+                1 => Revoked::Token(from.text()?),
+                _ => return Err(SnapshotError::Invalid("revocation")),
+            };
+            let revocation = Revocation {
+                issued_s: from.int()?,
+                until_us: from.int()?,
+            };
+            let added = all.add(revoked, revocation, true);
+            added.map_err(|_| SnapshotError::Invalid("revocation"))?;
+        }
+        Ok(all)
+    }
+
+    /// Checks that the order of expiry lists each revocation once.
+    pub(crate) fn check(&self) -> Checked {
+        let is_listed = |(until_us, revoked): &(u64, Revoked)| {
+            self.get(revoked)
+                .is_some_and(|revocation| revocation.until_us == *until_us)
+        };
+        ensure!(
+            self.by_end.len() == self.of.len() && self.by_end.iter().all(is_listed),
+            "the revocations differ from their order of expiry"
+        );
+        Ok(())
+    }
+}
+
+wire_struct! { Revocation { issued_s, until_us } }
+wire_enum! { Revoked { 0 => Identity(name), 1 => Token(id) } }

@@ -1,0 +1,41 @@
+//! The checks of all components, for tests and for the simulation. They visit the whole state.
+
+use super::{EntryNotes, GroupState};
+use crate::invariant::ensure;
+use crate::work::WorkMeter;
+
+impl GroupState {
+    /// Checks the invariants that hold between entries.
+    ///
+    /// # Errors
+    /// Describes the first invariant that does not hold.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) -> Result<(), String> {
+        ensure!(
+            self.work == WorkMeter::default() && self.notes == EntryNotes::default(),
+            "an entry has left its work or its notes behind"
+        );
+        self.settings.check()?;
+        self.access.check()?;
+        self.records.check()?;
+        self.sessions.check()?;
+        self.producers.check(&self.sessions)?;
+        self.namespaces.check(&self.sessions, &self.settings)
+    }
+
+    /// Like [`Self::check_invariants`], and checks each event's transitions since an earlier state.
+    ///
+    /// # Errors
+    /// Describes the first invariant that does not hold.
+    #[doc(hidden)]
+    pub fn check_since(&self, before: &Self) -> Result<(), String> {
+        for namespace in self.namespaces.iter() {
+            if let Some(earlier) = before.namespaces.get(&namespace.name) {
+                namespace
+                    .events
+                    .check_transitions(&earlier.events, before.position())?;
+            }
+        }
+        self.check_invariants()
+    }
+}

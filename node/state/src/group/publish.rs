@@ -1,0 +1,271 @@
+//! The publish operation, which adds an event to its rooms and remembers its idempotency key.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_proto::command;
+use roomcast_types::ids::Position;
+
+use super::rooms::{TARGETS_MAX, distinct};
+use super::{GroupState, OpContext};
+use crate::effects::{AckRequest, Effect, Event, OpResult, Refusal, Source, WindowCuts};
+use crate::features::Feature;
+use crate::footprint;
+use crate::memory::Growth;
+use crate::namespaces::{KeyName, KeyRecord, KeyScope, Namespace, body_digest};
+use crate::retention::{EventMeta, Targets};
+use crate::work::Allowance;
+
+/// The bytes that retention charges per event in addition to payload and names: its metadata in the
+/// state and its framing in the log. Part of the format.
+const EVENT_BYTES: u64 = 64;
+
+/// The bytes that retention charges per target or excluded room in addition to the name: one slot
+/// in the event's list and one in the room's track. Part of the format.
+const NAME_BYTES: u64 = 32;
+
+/// A publish charges at most this many times the keys and events that it can displace. That spreads
+/// the work for a namespace that was full when its group got shares. Part of the format.
+const CHARGE_RATE: usize = 2;
+
+/// The size of a publish in the log, excluding payload and names.
+const LOGGED_BYTES: u64 = 24;
+
+/// The size of the tag and length that precede a name in the log.
+const TAG_BYTES: u64 = 3;
+
+/// The longest idempotency key, in bytes. Every replica stores many keys. Part of the format.
+pub const KEY_BYTES_MAX: usize = 256;
+
+impl EventMeta {
+    /// Estimates the size of the publish in the log. The estimate must be at least half the size of
+    /// an entry that holds only this publish; otherwise archives of such entries would be rewritten
+    /// forever.
+    pub(super) fn logged_bytes(&self, namespace: &str) -> u64 {
+        let charged = EVENT_BYTES + NAME_BYTES * self.rooms.len() as u64;
+        let bytes = u64::from(self.bytes).saturating_sub(charged);
+        let tags = TAG_BYTES * self.rooms.len() as u64;
+        bytes + LOGGED_BYTES + tags + namespace.len() as u64
+    }
+}
+
+impl GroupState {
+    pub(super) fn publish(
+        &mut self,
+        ctx: OpContext,
+        publish: command::Publish,
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let scope = self.check_publisher(ctx, &publish)?;
+        if payload_bytes(&publish) > u64::from(self.settings.event_bytes_max) {
+            return Err(Refusal::TooLarge);
+        }
+        self.check_targets(&publish)?;
+        self.namespaces
+            .check_count(&publish.namespace, &self.settings)?;
+        self.admit_publish(&publish, &scope)?;
+        let deposit = self.deposit_for(&publish, &scope);
+
+        let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
+        let has_shares = self.log.has(Feature::UntrustedUsers);
+        let owner = if has_shares { scope.owner() } else { None };
+        let at_us = self.log.time_us();
+        let window = (at_us, self.settings.resume_window_us());
+        let position = ctx.position;
+        let (mut cuts, mut keys) = (WindowCuts::default(), 0);
+        let is_bounded = self.log.has(Feature::BoundedEntries);
+        let namespace = self.namespace_mut(&publish.namespace);
+        let (mut turn, rate) = eviction_limits(namespace, is_bounded);
+        if let Some(key) = &publish.key {
+            let name = KeyName {
+                scope,
+                key: Arc::from(key.as_str()),
+            };
+            let record = KeyRecord {
+                body: body_digest(&publish),
+                first: position,
+                at_us,
+            };
+            if let Some(first) = remember_key(namespace, name, record)? {
+                return Ok(OpResult::Duplicate { first });
+            }
+            keys = namespace
+                .keys
+                .shrink(keys_max, has_shares.then_some(rate), &mut turn);
+        }
+        let name = Arc::clone(&namespace.name);
+        let rooms = match publish.request {
+            None => intern_all(&publish.rooms, |it| {
+                namespace.rooms.add_to_track(it, position)
+            }),
+            Some(_) => intern_all(&publish.rooms, |room| namespace.rooms.intern(room)),
+        };
+        let except = intern_all(&publish.except, |room| namespace.rooms.intern(room));
+        if publish.request.is_none() {
+            let names = rooms.iter().chain(&except);
+            let bytes = payload_bytes(&publish) + publish.sender.len() as u64 + charge(names);
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            let rooms = match has_shares {
+                true => Targets::busiest_first(&rooms, &namespace.rooms),
+                false => rooms.as_slice().into(),
+            };
+            let event = EventMeta::new(position, at_us, bytes, rooms, owner, deposit);
+            let mut transitions = namespace.transitions();
+            transitions.record(event, &mut turn);
+            let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
+            let charges_max = has_shares.then_some(rate.saturating_mul(displaced));
+            cuts = transitions.enforce_size(capacity, charges_max, window, &mut turn);
+        }
+        self.finish_evictions(&name, rooms.len(), turn, &WindowCuts { keys, ..cuts });
+        self.route_event(position, &name, &rooms);
+        let event = self.event_of(ctx, publish, name, rooms, except);
+        effects.push(Effect::Published(event));
+        Ok(OpResult::Done)
+    }
+
+    /// A retry is never rejected for memory, because that would say that it was not written.
+    fn admit_publish(&self, publish: &command::Publish, scope: &KeyScope) -> Result<(), Refusal> {
+        let key = publish.key.as_deref();
+        let event = publish
+            .request
+            .map_or(footprint::publish(&publish.rooms), |_| 0);
+        let growth = Growth::Events(event + key.map_or(0, footprint::key));
+        let identity = match scope {
+            KeyScope::Identity(identity) => Some(&**identity),
+            KeyScope::Server | KeyScope::Session(_) => None,
+        };
+        let original = || {
+            let (scope, key) = (scope.clone(), key?.into());
+            let namespace = self.namespaces.get(&publish.namespace)?;
+            namespace.keys.get(&KeyName { scope, key })
+        };
+        let admitted = self.admit(&publish.namespace, identity, growth);
+        admitted.or_else(|refusal| original().map(drop).ok_or(refusal))
+    }
+
+    /// Builds the event of a publish, and captures its recipients if they are to acknowledge it.
+    fn event_of(
+        &self,
+        ctx: OpContext,
+        mut publish: command::Publish,
+        namespace: Arc<str>,
+        rooms: Vec<Arc<str>>,
+        except: Vec<Arc<str>>,
+    ) -> Arc<Event> {
+        if publish.request.is_some() {
+            // Ack requests are retained, and a slice would keep the whole entry in memory.
+            let parts = [&mut publish.event, &mut publish.sender].into_iter();
+            for part in parts.chain(&mut publish.attachments) {
+                *part = Bytes::copy_from_slice(part);
+            }
+        }
+        Arc::new(Event {
+            request: publish.request.map(|number| AckRequest {
+                number,
+                incarnation: ctx.incarnation,
+                recipients: Some(self.recipients(&namespace, &rooms, &except)),
+            }),
+            position: ctx.position,
+            namespace,
+            rooms,
+            except,
+            event: publish.event,
+            attachments: publish.attachments,
+            source: Source {
+                by_server: publish.by_server,
+                sender: publish.sender,
+            },
+            wall_ms: ctx.wall_ms,
+        })
+    }
+
+    fn check_targets(&self, publish: &command::Publish) -> Result<(), Refusal> {
+        self.check_names(&publish.rooms)?;
+        self.check_names(&publish.except)?;
+        let key_bytes = publish.key.as_ref().map_or(0, String::len);
+        let names = publish.rooms.len() + publish.except.len();
+        let names_max = match publish.socket {
+            Some(_) => TARGETS_MAX,
+            None => self.server_targets_max(),
+        };
+        if key_bytes > KEY_BYTES_MAX || names > names_max {
+            return Err(Refusal::Limit);
+        }
+        Ok(())
+    }
+
+    /// Checks that the publisher is the server or an owned socket of the namespace, and returns the
+    /// scope of its idempotency keys.
+    fn check_publisher(
+        &self,
+        ctx: OpContext,
+        publish: &command::Publish,
+    ) -> Result<KeyScope, Refusal> {
+        if !publish.namespace.starts_with('/') {
+            return Err(Refusal::Invalid);
+        }
+        if publish.socket.is_none() {
+            return Ok(KeyScope::Server);
+        }
+        let session = self.owned_session(ctx, publish.socket.as_ref())?;
+        if *session.namespace != *publish.namespace {
+            return Err(Refusal::Invalid);
+        }
+        Ok(match &session.identity {
+            Some(identity) => KeyScope::Identity(Arc::clone(identity)),
+            None => KeyScope::Session(session.id),
+        })
+    }
+}
+
+/// Returns the allowance for a publish's first turn of evictions, and its [`CHARGE_RATE`].
+fn eviction_limits(namespace: &Namespace, is_bounded: bool) -> (Allowance, usize) {
+    match is_bounded {
+        true => (
+            Allowance::of_turn(namespace.sessions.subscribers().len()),
+            usize::MAX,
+        ),
+        false => (Allowance::UNLIMITED, CHARGE_RATE),
+    }
+}
+
+/// Returns the shared copies of room names, without duplicates.
+fn intern_all(rooms: &[String], mut intern: impl FnMut(&str) -> Arc<str>) -> Vec<Arc<str>> {
+    match rooms {
+        [] => Vec::new(),
+        [room] => vec![intern(room.as_str())],
+        _ => distinct(rooms, |_| true).into_iter().map(intern).collect(),
+    }
+}
+
+/// Returns the size of the payload, which `event_bytes_max` limits.
+pub(super) fn payload_bytes(publish: &command::Publish) -> u64 {
+    if let Some(omitted) = &publish.omitted {
+        return u64::from(omitted.bytes);
+    }
+    let attachments = publish.attachments.iter().map(Bytes::len);
+    (publish.event.len() + attachments.sum::<usize>()) as u64
+}
+
+/// Returns the bytes charged for an event with these names, excluding its payload.
+fn charge<'a>(names: impl Iterator<Item = &'a Arc<str>>) -> u64 {
+    let names = names.map(|name| NAME_BYTES + name.len() as u64);
+    EVENT_BYTES + names.sum::<u64>()
+}
+
+/// Records a new idempotency key. If the key is already known with the same body, returns the
+/// position of the original publish.
+fn remember_key(
+    namespace: &mut Namespace,
+    name: KeyName,
+    record: KeyRecord,
+) -> Result<Option<Position>, Refusal> {
+    match namespace.keys.get(&name) {
+        Some(known) if known.body == record.body => Ok(Some(known.first)),
+        Some(_) => Err(Refusal::KeyReused),
+        None => {
+            namespace.keys.insert(name, record);
+            Ok(None)
+        }
+    }
+}

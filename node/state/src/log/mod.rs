@@ -1,0 +1,286 @@
+//! The head of a group's log: its position, time, epoch and features.
+//!
+//! - `identity`: the values that are fixed when a group is bootstrapped.
+//! - `bucket`: maps namespaces to groups.
+//! - `lineage`: the logs that a restored log continues.
+
+mod bucket;
+mod identity;
+mod lineage;
+
+use roomcast_proto::command;
+use roomcast_types::ids::{GroupId, NodeId};
+
+pub use self::bucket::{BUCKET_COUNT, bucket_of, default_table};
+pub(crate) use self::identity::GroupIdentity;
+use self::lineage::Ancestor;
+pub(crate) use self::lineage::Lineage;
+use crate::features::{FEATURE_LEVEL, Feature, Features};
+use crate::format::{Decoded, Format, Reader, SnapshotError, Wire, Writer, wire_struct};
+
+/// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
+const LOG_TIME_MAX_US: u64 = 1 << 62;
+
+/// The highest assigned node id. All lower ids count as assigned too, so that a new node is never
+/// mistaken for a former one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GivenNode {
+    /// The id; 0 if none was assigned since the cluster was bootstrapped.
+    pub node: NodeId,
+    /// A random number that identifies the request, because two leaders may propose the same id.
+    pub token: u64,
+}
+
+wire_struct! { GivenNode { node, token } }
+
+/// The leader's wall clock at an entry, in Unix milliseconds; 0 if unknown. It is for display only:
+/// snapshots omit it, and comparisons of states ignore it.
+#[derive(Debug, Clone, Copy, Default, Eq)]
+pub(crate) struct WallClock(pub(crate) u64);
+
+impl PartialEq for WallClock {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Wire for WallClock {
+    fn put(&self, out: &mut Writer) {
+        out.int(self.0);
+    }
+
+    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+        from.int().map(Self)
+    }
+}
+
+/// What is known of the log as a whole. A thin gateway has all of it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct LogHead {
+    /// The index of the last applied entry.
+    index: u64,
+    /// Microseconds measured by leaders since the group was bootstrapped. It never decreases.
+    time_us: u64,
+    /// When the last entry was written.
+    wall_clock: WallClock,
+    /// Set by the `Founding` command. No other command is applied before it.
+    identity: Option<GroupIdentity>,
+    lineage: Lineage,
+    /// The features that all members are known to support.
+    features: Features,
+    assigned_node: GivenNode,
+}
+
+impl LogHead {
+    /// Returns the head of a thin gateway that has received no header yet.
+    pub(crate) fn with_identity(identity: GroupIdentity) -> Self {
+        Self {
+            identity: Some(identity),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn index(&self) -> u64 {
+        self.index
+    }
+
+    pub(crate) fn time_us(&self) -> u64 {
+        self.time_us
+    }
+
+    pub(crate) fn wall_clock(&self) -> WallClock {
+        self.wall_clock
+    }
+
+    pub(crate) fn identity(&self) -> Option<&GroupIdentity> {
+        self.identity.as_ref()
+    }
+
+    pub(crate) fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    pub(crate) fn features(&self) -> Features {
+        self.features
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.has(feature)
+    }
+
+    pub(crate) fn assigned_node(&self) -> GivenNode {
+        self.assigned_node
+    }
+
+    /// Returns `None` until the group is bootstrapped, or until a restored log has a new epoch.
+    pub(crate) fn epoch(&self) -> Option<u64> {
+        let identity = self.identity.as_ref()?;
+        (!self.lineage.awaits_epoch).then_some(identity.epoch)
+    }
+
+    /// Whether an offset with this epoch and entry index names a position of this log.
+    pub(crate) fn has_offset(&self, epoch: u64, index: u64) -> bool {
+        let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
+        self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
+    }
+
+    /// Whether this log continues a backup or copies of disks.
+    pub(crate) fn is_restored(&self) -> bool {
+        !self.lineage.ancestors.is_empty()
+    }
+
+    /// Whether the latest restore was from copies of disks.
+    pub(crate) fn continues_copies(&self) -> bool {
+        self.lineage.copies > 0
+    }
+
+    /// Returns the entry that the latest restore added, or zero.
+    pub(crate) fn restored_at(&self) -> u64 {
+        self.lineage.restored_at
+    }
+
+    /// The earlier epoch that the events of an entry keep, because they came from copies of disks.
+    pub(crate) fn kept_epoch(&self, index: u64) -> Option<u64> {
+        self.lineage.kept_epoch(index)
+    }
+
+    /// Moves to the next entry.
+    pub(crate) fn advance(&mut self, index: u64, command: &command::Command) {
+        self.index = index;
+        self.time_us = self
+            .time_us
+            .saturating_add(command.elapsed_us)
+            .min(LOG_TIME_MAX_US);
+        self.wall_clock = WallClock(command.wall_ms);
+    }
+
+    /// Applies a `Founding` command, and returns the group's id. A restored log takes only the
+    /// epoch, because everything else comes from the backup.
+    pub(crate) fn bootstrap(&mut self, bootstrap: &command::Founding) -> GroupId {
+        if let Some(identity) = &mut self.identity {
+            identity.epoch = bootstrap.epoch;
+            self.lineage.awaits_epoch = false;
+            return identity.group;
+        }
+        let table = if bootstrap.table.len() == BUCKET_COUNT as usize {
+            bootstrap.table.clone()
+        } else {
+            default_table(1)
+        };
+        self.identity = Some(GroupIdentity {
+            epoch: bootstrap.epoch,
+            group: bootstrap.group,
+            table: table.into(),
+        });
+        self.features = Features::of_level(bootstrap.feature_level);
+        bootstrap.group
+    }
+
+    pub(crate) fn raise_level(&mut self, level: u32) {
+        self.features = Features::of_level(self.features.level().max(level));
+    }
+
+    /// Assigns a node id, unless the same or a higher id was already assigned.
+    pub(crate) fn assign_node_id(&mut self, give: command::GiveNode) {
+        if self.has(Feature::Gateways) && give.node_id > self.assigned_node.node {
+            self.assigned_node = GivenNode {
+                node: give.node_id,
+                token: give.token,
+            };
+        }
+    }
+
+    /// Starts an epoch after a rollback. Returns false if the log has already had that epoch.
+    pub(crate) fn begin_epoch(&mut self, new: command::NewEpoch) -> bool {
+        let is_due = self.has(Feature::Epochs) && !self.has_offset(new.epoch, 0);
+        let Some(identity) = self.identity.as_mut().filter(|_| is_due) else {
+            return false;
+        };
+        let previous = std::mem::replace(&mut identity.epoch, new.epoch);
+        self.lineage
+            .branch(previous, new.shared_through, self.index);
+        self.lineage.copies = self.lineage.ancestors.len().min(self.lineage.copies + 1);
+        true
+    }
+
+    /// Adds the entry with which a restore continues a backup.
+    pub(crate) fn begin_restored_log(&mut self, shared_through: u64) {
+        if let Some(epoch) = self.epoch() {
+            self.lineage.branch(epoch, shared_through, self.index + 1);
+            self.lineage.copies = 0;
+            self.lineage.awaits_epoch = true;
+        }
+        self.index += 1;
+    }
+
+    /// Moves a thin gateway forward. It may have come from a replica that was further ahead.
+    pub(crate) fn follow_mark(&mut self, index: u64, time_us: u64) {
+        self.index = self.index.max(index);
+        self.time_us = self.time_us.max(time_us);
+    }
+
+    /// Takes the values of a header that a thin gateway has received.
+    pub(crate) fn follow_header(
+        &mut self,
+        epoch: u64,
+        lineage: Lineage,
+        features: Features,
+        assigned_node: GivenNode,
+    ) {
+        if let Some(identity) = &mut self.identity {
+            identity.epoch = epoch;
+        }
+        self.lineage = lineage;
+        self.features = features;
+        self.assigned_node = assigned_node;
+    }
+
+    pub(crate) fn write(&self, out: &mut Writer) {
+        out.int(self.index);
+        out.int(self.time_us);
+        self.identity.put(out);
+    }
+
+    /// Also tells the reader the latest position and time that it may accept.
+    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.index = from.counter()?;
+        self.time_us = from.int_up_to(LOG_TIME_MAX_US, "log time")?;
+        (from.last_index, from.now_us) = (self.index, self.time_us);
+        self.identity = Wire::get(from)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_level(&self, out: &mut Writer) {
+        self.features.level().put(out);
+    }
+
+    pub(crate) fn read_level(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        let level = from.int32()?;
+        if level > FEATURE_LEVEL {
+            return Err(SnapshotError::UnknownLevel(level));
+        }
+        if from.format.has(Feature::Epochs) && from.format > Format::of_level(level) {
+            return Err(SnapshotError::Invalid("feature level"));
+        }
+        self.features = Features::of_level(level);
+        Ok(())
+    }
+
+    pub(crate) fn write_assigned_node(&self, out: &mut Writer) {
+        self.assigned_node.put(out);
+    }
+
+    pub(crate) fn read_assigned_node(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.assigned_node = Wire::get(from)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_lineage(&self, out: &mut Writer) {
+        self.lineage.put(out);
+    }
+
+    pub(crate) fn read_lineage(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.lineage = Lineage::read_from_snapshot(from)?;
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! Encodes the namespaces. The order of the values is that of the released formats, so the parts of
+//! a namespace take turns. New data belongs in a new part; see `group::snapshot`.
+
+use std::sync::Arc;
+
+use super::NamespaceTable;
+use super::namespace::Namespace;
+use crate::features::{Feature, Features};
+use crate::format::{Decoded, Format, Reader, SnapshotError, Wire, Writer};
+use crate::group_settings::GroupSettings;
+use crate::rooms::{RoomNumbers, RuleBounds, Tombstones};
+use crate::sessions::Session;
+use crate::settings::{RoomRules, Settings};
+
+impl Namespace {
+    /// Writes everything except the sessions, and returns the numbers of the rooms.
+    pub(crate) fn write(&self, out: &mut Writer) -> RoomNumbers<'_> {
+        out.text(&self.name);
+        out.position(self.events.low_water_mark());
+        self.events.write_next_check(out);
+        self.rooms.write_drops(out);
+        self.keys.write(out);
+        let numbers = self.rooms.write(out);
+        self.events.write(out, &numbers);
+        if out.format.has(Feature::UntrustedUsers) {
+            self.keys.write_charged(out);
+            self.creator.put(out);
+        }
+        self.events.write_states(out);
+        if out.format.has(Feature::Fences) {
+            out.int(self.frozen_until_us);
+        }
+        if out.format.has(Feature::ExactRules) {
+            self.events.write_rechecks(out);
+            self.rooms.tombstones().write_ruled(out);
+        }
+        numbers
+    }
+
+    /// Reads what follows the name and the low-water mark, and returns the rooms by their numbers.
+    fn read(&mut self, from: &mut Reader<'_>) -> Decoded<Vec<Arc<str>>> {
+        self.events.read_next_check(from)?;
+        self.rooms.read_drops(from)?;
+        self.keys.read(from)?;
+        let names = self.transitions().read(from)?;
+        if from.format.has(Feature::UntrustedUsers) {
+            self.keys.read_charged(from)?;
+            self.creator = Wire::get(from)?;
+        }
+        self.events.read_states(from, &self.rooms)?;
+        if from.format.has(Feature::Fences) {
+            self.frozen_until_us = from.int()?;
+        }
+        if from.format.has(Feature::ExactRules) {
+            self.events.read_rechecks(from)?;
+            self.rooms
+                .tombstones_mut()
+                .read_ruled(from, &self.events.policy().rules)?;
+        }
+        Ok(names)
+    }
+
+    /// Adds a decoded session to its rooms and to its pinned events.
+    pub(crate) fn restore_session(&mut self, session: &mut Session) -> Decoded<()> {
+        for room in session.rooms() {
+            self.rooms.enter(
+                room,
+                session.id,
+                session.subscription.is_some(),
+                session.is_connected(),
+            );
+        }
+        session.restore_pins(&mut self.events)?;
+        self.add_session(session)
+            .then_some(())
+            .ok_or(SnapshotError::Invalid("subscriber"))
+    }
+}
+
+impl NamespaceTable {
+    /// Reads a namespace without its sessions, and returns it with its rooms by their numbers.
+    pub(crate) fn read_namespace(
+        &self,
+        from: &mut Reader<'_>,
+        settings: &GroupSettings,
+        features: Features,
+    ) -> Decoded<(Namespace, Vec<Arc<str>>)> {
+        let mut namespace = self.new_namespace(from.text()?, from.position()?, settings, features);
+        let rooms = namespace.read(from)?;
+        Ok((namespace, rooms))
+    }
+
+    /// Adds a decoded namespace after its sessions have been restored.
+    pub(crate) fn restore(
+        &mut self,
+        namespace: Namespace,
+        format: Format,
+        settings: &Settings,
+    ) -> Decoded<()> {
+        let name = Arc::clone(&namespace.name);
+        for (position, _) in namespace
+            .events
+            .pin_counts()
+            .filter(|(_, count)| *count == 0)
+        {
+            if !format.has(Feature::BoundedEntries) {
+                return Err(SnapshotError::Invalid("pinned event"));
+            }
+            self.released.insert((Arc::clone(&name), position));
+        }
+        if let Some(creator) = namespace.creator.clone() {
+            self.creators.insert((creator, Arc::clone(&name)));
+        }
+        if self
+            .by_name
+            .insert(Arc::clone(&name), Arc::new(namespace))
+            .is_some()
+        {
+            return Err(SnapshotError::Invalid("namespace"));
+        }
+        self.reconcile_settled(&name, settings);
+        Ok(())
+    }
+
+    pub(crate) fn write_tombstones(&self, out: &mut Writer) {
+        self.tombstones.write(out);
+    }
+
+    pub(crate) fn read_tombstones(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.tombstones = Tombstones::read(from)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_rule_bounds(&self, out: &mut Writer) {
+        self.rule_bounds.write(out);
+    }
+
+    pub(crate) fn read_rule_bounds(
+        &mut self,
+        from: &mut Reader<'_>,
+        rules: &RoomRules,
+    ) -> Decoded<()> {
+        self.rule_bounds = RuleBounds::read(from, rules)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_oversized(&self, out: &mut Writer) {
+        Vec::from_iter(self.oversized.clone()).put(out);
+    }
+
+    pub(crate) fn read_oversized(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.oversized.extend(Vec::<(Arc<str>, bool)>::get(from)?);
+        Ok(())
+    }
+}

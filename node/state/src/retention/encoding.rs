@@ -1,0 +1,159 @@
+//! Encodes and decodes the pinned and retained events of a namespace, in log order.
+//!
+//! Up to format 8, the pinned events come first. From format 9 on, each event has flags and the
+//! number of its owner. An owner's name follows the first use of its number. Format 12 adds its
+//! deposit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::event::EventMeta;
+use super::extended::Extended;
+use super::hidden::Hidden;
+use super::pins::PinnedEvent;
+use super::{RetainedEvents, Transitions};
+use crate::eviction::Publisher;
+use crate::features::Feature;
+use crate::format::{Decoded, Reader, SnapshotError, Writer};
+use crate::rooms::{RoomNumbers, RoomTable};
+
+impl RetainedEvents {
+    /// Writes the events, and how many of them are charged.
+    pub(crate) fn write(&self, out: &mut Writer, rooms: &RoomNumbers<'_>) {
+        if !out.format.has(Feature::UntrustedUsers) {
+            out.count(self.pinned.len());
+        }
+        out.count(self.pinned.len() + self.queue.len());
+        let mut owners: BTreeMap<&Publisher, usize> = BTreeMap::new();
+        for event in self.all() {
+            out.position(event.position);
+            out.int(event.at_us);
+            out.int(u64::from(event.bytes));
+            out.count(event.rooms.len());
+            event
+                .rooms
+                .iter()
+                .for_each(|room| out.count(rooms[&**room]));
+            if out.format.has(Feature::UntrustedUsers) {
+                out.flag(self.pinned.get(&event.position).is_some());
+                out.flag(event.is_deleted);
+                let next = owners.len();
+                let number = *owners.entry(&event.owner).or_insert(next);
+                out.count(number);
+                if number == next {
+                    out.option(event.owner.as_deref(), Writer::text);
+                }
+            }
+            if out.format.has(Feature::MemoryLimits) {
+                out.int(event.deposit.into());
+            }
+        }
+        if out.format.has(Feature::UntrustedUsers) {
+            out.count(self.queue.charged_count());
+        }
+    }
+
+    /// Writes the states and eviction ranks of the events in retention.
+    pub(crate) fn write_states(&self, out: &mut Writer) {
+        if out.format.has(Feature::RoomRules) {
+            self.write_protected(out);
+            self.extended.write(out, &self.queue);
+        }
+        self.queue.write_rebuild(out);
+        if out.format.has(Feature::Grace) {
+            out.option(self.acknowledged, Writer::position);
+            self.hidden.write(out);
+        }
+    }
+
+    pub(crate) fn read_states(&mut self, from: &mut Reader<'_>, rooms: &RoomTable) -> Decoded<()> {
+        if from.format.has(Feature::RoomRules) {
+            self.read_protected(from)?;
+            self.extended = Extended::read(from, &mut self.queue)?;
+        }
+        self.queue.read_rebuild(from)?;
+        if from.format.has(Feature::Grace) {
+            self.acknowledged = from.option(Reader::position)?;
+            self.hidden = Hidden::read(from, rooms)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the earliest log time of the next early-drop check.
+    pub(crate) fn write_next_check(&self, out: &mut Writer) {
+        out.int(self.check_after_us);
+    }
+
+    pub(crate) fn read_next_check(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.check_after_us = from.int()?;
+        Ok(())
+    }
+}
+
+impl Transitions<'_> {
+    /// Reads the rooms and then the events, and returns the names of the rooms by their numbers.
+    /// [`RetainedEvents::read_states`] must follow.
+    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<Vec<Arc<str>>> {
+        let mut rooms = self.rooms.read(from)?;
+        let has_flags = from.format.has(Feature::UntrustedUsers);
+        let pinned = if has_flags { 0 } else { from.count()? };
+        let (mut owners, mut deleted) = (Vec::new(), Vec::new());
+        for number in 0..from.count()? {
+            let (position, at_us, bytes) = (from.position()?, from.past_time()?, from.int32()?);
+            let targets = rooms.read_targets(from, position)?.as_slice().into();
+            let mut event = EventMeta::new(position, at_us, bytes, targets, None, 0);
+            let (mut is_pinned, mut is_deleted) = (number < pinned, false);
+            if has_flags {
+                (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
+                event.owner = read_owner(from, &mut owners)?;
+            }
+            if from.format.has(Feature::MemoryLimits) {
+                event.deposit = from.int_up_to(u16::MAX.into(), "deposit")? as u16;
+            }
+            let is_possible = if position > self.events.low_water_mark {
+                !is_pinned
+            } else {
+                is_pinned || has_flags
+            };
+            if !is_possible || self.events.newest() >= Some(position) {
+                return Err(SnapshotError::Invalid("event position"));
+            }
+            self.restore(event, is_pinned);
+            deleted.extend(is_deleted.then_some(position));
+        }
+        let names = self.rooms.restore_tracks(rooms);
+        deleted
+            .into_iter()
+            .for_each(|position| self.mark_deleted(position));
+        self.events
+            .queue
+            .restore_charged(if has_flags { from.count()? } else { 0 });
+        Ok(names)
+    }
+
+    fn restore(&mut self, event: EventMeta, is_pinned: bool) {
+        self.usage
+            .add_event(event.owner.as_ref(), &event.rooms, event.deposit);
+        if is_pinned {
+            self.events.pinned_bytes += u64::from(event.bytes);
+            let (position, pin_count) = (event.position, 0);
+            self.events
+                .pinned
+                .push((position, PinnedEvent { event, pin_count }));
+        } else {
+            self.events.queue.push_back(event);
+        }
+    }
+}
+
+fn read_owner(
+    from: &mut Reader<'_>,
+    known: &mut Vec<Publisher>,
+) -> Result<Publisher, SnapshotError> {
+    let number = from.count()?;
+    if number == known.len() {
+        known.push(from.option(Reader::text)?);
+    }
+    let owner = known.get(number).cloned();
+    owner.ok_or(SnapshotError::Invalid("event owner"))
+}

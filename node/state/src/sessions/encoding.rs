@@ -1,0 +1,318 @@
+//! Encodes sessions. The writers destructure their values, so that a new field cannot be forgotten.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roomcast_types::ids::{Pid, SocketId};
+
+use super::join_replays::JoinReplays;
+use super::session::{ClosedInterval, OpenInterval, Presence, Session};
+use super::subscribers::{EndedByLimit, Subscription};
+use super::{Closure, SessionTable};
+use crate::access::{RoomGrant, Token};
+use crate::effects::ResumeRefusal;
+use crate::features::Feature;
+use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
+use crate::rooms::RoomNumbers;
+
+/// Writes a session.
+pub(crate) fn write_session(out: &mut Writer, session: &Session, numbers: &RoomNumbers<'_>) {
+    let Session {
+        id,
+        pid,
+        namespace: _,
+        identity,
+        data,
+        status,
+        recoverable,
+        connected_at,
+        generation,
+        owner,
+        presence,
+        since_ms,
+        cursor,
+        held,
+        manual,
+        subscription,
+        token,
+        data_from_token,
+        grants,
+        open,
+        closed,
+        replays,
+        lost_through,
+    } = session;
+    out.raw(&id.0);
+    out.option(pid.as_ref(), |out, pid| out.raw(&pid.0));
+    out.option(identity.as_ref(), |out, identity| out.text(identity));
+    out.bytes(data);
+    if out.format.has(Feature::UntrustedUsers) {
+        out.option(status.as_deref(), Writer::bytes);
+    }
+    out.flag(*recoverable);
+    out.position(*connected_at);
+    out.int(*generation);
+    out.int(*owner);
+    out.option(
+        match presence {
+            Presence::Connected => None,
+            Presence::Away { expires_us } => Some(*expires_us),
+        },
+        Writer::int,
+    );
+    out.int(*since_ms);
+    out.position(*cursor);
+    out.option(*held, Writer::position);
+    out.flag(*manual);
+    out.option(subscription.as_deref(), write_subscription);
+    if out.format.has(Feature::Permissions) {
+        out.option(token.as_deref(), |out, token| token.put(out));
+    }
+    if out.format.has(Feature::UntrustedUsers) {
+        out.flag(*data_from_token);
+        out.count(grants.len());
+        grants.iter().for_each(|grant| grant.put(out));
+    }
+    if out.format.has(Feature::JoinReplays) {
+        out.option(replays.as_deref(), |out, replays| replays.write(out));
+    }
+    out.position(*lost_through);
+    write_memberships(out, (open, closed), numbers);
+}
+
+fn write_memberships(
+    out: &mut Writer,
+    (open, closed): (&[OpenInterval], &[ClosedInterval]),
+    numbers: &RoomNumbers<'_>,
+) {
+    out.count(open.len());
+    for interval in open {
+        out.count(numbers[&*interval.room]);
+        out.position(interval.from);
+        if out.format.has(Feature::Permissions) {
+            out.flag(interval.by_server);
+        }
+    }
+    out.count(closed.len());
+    for interval in closed {
+        // Written by name, because the room may no longer exist.
+        out.text(&interval.room);
+        out.position(interval.from);
+        out.position(interval.to);
+        out.option(interval.last_inside, Writer::position);
+        if out.format.has(Feature::Permissions) {
+            out.flag(interval.by_server);
+        }
+    }
+}
+
+fn write_subscription(out: &mut Writer, subscription: &Subscription) {
+    // `pinned_bytes` is recomputed from the events.
+    let Subscription {
+        name,
+        start,
+        resumed_at,
+        loss,
+        pinned,
+        pinned_bytes: _,
+    } = subscription;
+    out.text(name);
+    out.position(*start);
+    out.count(pinned.len());
+    pinned.iter().for_each(|at| out.position(*at));
+    if out.format.has(Feature::JoinReplays) {
+        out.position(*resumed_at);
+        out.byte(match loss {
+            None => 0,
+            Some(ResumeRefusal::Limit) => 1,
+            Some(_) => 2,
+        });
+    }
+}
+
+fn read_subscription(from: &mut Reader<'_>) -> Result<Subscription, SnapshotError> {
+    let mut subscription = Subscription::new(from.text()?, from.position()?, None);
+    subscription.pinned = from.list(Reader::position)?.into_iter().collect();
+    if from.format.has(Feature::JoinReplays) {
+        subscription.resumed_at = from.position()?;
+        subscription.loss = match from.byte()? {
+            0 => None,
+            1 => Some(ResumeRefusal::Limit),
+            2 => Some(ResumeRefusal::Dropped),
+            _ => return Err(SnapshotError::Invalid("a subscriber's loss")),
+        };
+    }
+    Ok(subscription)
+}
+
+fn read_room(from: &mut Reader<'_>, names: &[Arc<str>]) -> Result<Arc<str>, SnapshotError> {
+    names
+        .get(from.count()?)
+        .cloned()
+        .ok_or(SnapshotError::Invalid("room"))
+}
+
+/// Reads a session.
+pub(crate) fn read_session(
+    from: &mut Reader<'_>,
+    namespace: &Arc<str>,
+    names: &[Arc<str>],
+) -> Result<Session, SnapshotError> {
+    let session = Session {
+        id: SocketId(from.array()?),
+        pid: from.option(|from| Ok(Pid(from.array()?)))?,
+        namespace: Arc::clone(namespace),
+        identity: from.option(Reader::text)?,
+        data: Bytes::copy_from_slice(from.bytes()?),
+        status: if from.format.has(Feature::UntrustedUsers) {
+            from.option(|from| from.bytes().map(Arc::from))?
+        } else {
+            None
+        },
+        recoverable: from.flag()?,
+        connected_at: from.position()?,
+        generation: from.counter()?,
+        owner: from.int()?,
+        presence: match from.option(Reader::int)? {
+            None => Presence::Connected,
+            Some(expires_us) => Presence::Away { expires_us },
+        },
+        since_ms: from.int()?,
+        cursor: from.position()?,
+        held: from.option(Reader::position)?,
+        manual: from.flag()?,
+        subscription: from.option(read_subscription)?.map(Box::new),
+        token: if from.format.has(Feature::Permissions) {
+            from.option(Token::get)?.map(Box::new)
+        } else {
+            None
+        },
+        data_from_token: from.format.has(Feature::UntrustedUsers) && from.flag()?,
+        grants: match from.format.has(Feature::UntrustedUsers) {
+            true => from.list(RoomGrant::get)?,
+            false => Vec::new(),
+        },
+        replays: match from.format.has(Feature::JoinReplays) {
+            true => from.option(JoinReplays::read)?.map(Box::new),
+            false => None,
+        },
+        lost_through: from.position()?,
+        open: from.list(|from| {
+            Ok(OpenInterval {
+                room: read_room(from, names)?,
+                from: from.position()?,
+                by_server: from.format.has(Feature::Permissions) && from.flag()?,
+            })
+        })?,
+        closed: from.list(|from| {
+            Ok(ClosedInterval {
+                room: from.text()?,
+                from: from.position()?,
+                to: from.position()?,
+                last_inside: from.option(Reader::position)?,
+                by_server: from.format.has(Feature::Permissions) && from.flag()?,
+            })
+        })?,
+    };
+    check_memberships(session)
+}
+
+fn check_memberships(session: Session) -> Result<Session, SnapshotError> {
+    let sorted = session
+        .open
+        .windows(2)
+        .all(|pair| pair[0].room < pair[1].room)
+        && session.grants.is_sorted_by(|a, b| a.room < b.room);
+    // Every session is in its private room.
+    if sorted && session.is_in(&session.id.to_string()) {
+        Ok(session)
+    } else {
+        Err(SnapshotError::Invalid("membership"))
+    }
+}
+
+/// A subscriber's pinned events are omitted: there can be very many, and only apply reads them.
+impl Wire for Session {
+    fn put(&self, out: &mut Writer) {
+        if self.spared_count() > 0 {
+            let mut session = self.clone();
+            if let Some(subscription) = &mut session.subscription {
+                subscription.pinned.clear();
+            }
+            return session.put(out);
+        }
+        out.text(&self.namespace);
+        out.count(self.open.len());
+        self.rooms().for_each(|room| out.text(room));
+        let numbers = self.rooms().map(|room| &**room).zip(0..).collect();
+        write_session(out, self, &numbers);
+    }
+
+    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+        let (namespace, rooms) = (from.text()?, from.list(Reader::text)?);
+        read_session(from, &namespace, &rooms)
+    }
+}
+
+/// The parts of a snapshot. The sessions themselves follow their namespaces.
+impl SessionTable {
+    pub(crate) fn write_expired(&self, out: &mut Writer) {
+        out.count(self.expired.len());
+        self.expired.iter().for_each(|pid| pid.put(out));
+    }
+
+    pub(crate) fn read_expired(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.expired = from.list(Pid::get)?.into_iter().collect();
+        self.expired_set = self.expired.iter().copied().collect();
+        Ok(())
+    }
+
+    pub(crate) fn write_ended_by_limit(&self, out: &mut Writer) {
+        self.ended_by_limit.write(out);
+    }
+
+    pub(crate) fn read_ended_by_limit(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.ended_by_limit = EndedByLimit::read(from)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_subscriber_backlog(&self, out: &mut Writer) {
+        for sockets in [&self.to_unpin, &self.over_limit] {
+            out.count(sockets.len());
+            sockets.iter().for_each(|id| id.put(out));
+        }
+    }
+
+    pub(crate) fn read_subscriber_backlog(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.to_unpin.extend(from.list(SocketId::get)?);
+        self.over_limit.extend(from.list(SocketId::get)?);
+        Ok(())
+    }
+
+    pub(crate) fn write_closures(&self, out: &mut Writer) {
+        out.count(self.closing.len());
+        for (id, closure) in &self.closing {
+            (*id, *closure).put(out);
+        }
+    }
+
+    pub(crate) fn read_closures(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+        self.closing.extend(Vec::<(SocketId, Closure)>::get(from)?);
+        Ok(())
+    }
+}
+
+impl Wire for Closure {
+    fn put(&self, out: &mut Writer) {
+        out.byte(*self as u8);
+    }
+
+    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+        match from.byte()? {
+            0 => Ok(Self::Kicked),
+            1 => Ok(Self::Revoked),
+            2 => Ok(Self::GrantRevoked),
+            _ => Err(SnapshotError::Invalid("closure")),
+        }
+    }
+}
