@@ -8,8 +8,9 @@ use super::syntax::{imports, is_test_only, segments};
 use super::{expect_none, root, sources};
 
 /// The source folders with layers, and the prefix of their modules in the tables.
-const LAYERED: [(&str, &str); 3] = [
+const LAYERED: [(&str, &str); 4] = [
     ("node/src/", ""),
+    ("node/state/src/", "state::"),
     ("node/cluster/src/", "cluster::"),
     ("node/raft/src/", "raft::"),
 ];
