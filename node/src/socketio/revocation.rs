@@ -1,4 +1,5 @@
-//! Makes, lists and lifts revocations across the cluster (see `node/state/src/access/revocations.rs`).
+//! Makes, lists and lifts revocations across the cluster (see
+//! `node/state/src/access/revocations.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

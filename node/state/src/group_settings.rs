@@ -24,7 +24,7 @@ use std::sync::Arc;
 use roomcast_proto::command::{self, MemoryLimit};
 
 use crate::features::Feature;
-use crate::format::{Decoded, Reader, Wire, Writer, wire_struct};
+use crate::format::{Decoded, ValueReader, ValueWriter, Wire, wire_struct};
 use crate::invariant::{Checked, ensure};
 use crate::log::LogHead;
 use crate::public;
@@ -193,35 +193,35 @@ impl GroupSettings {
         Ok(())
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         write_settings(out, &self.current);
     }
 
-    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         *self = Self::new(read_settings(from)?);
         Ok(())
     }
 
-    pub(crate) fn write_room_rules(&self, out: &mut Writer) {
+    pub(crate) fn write_room_rules(&self, out: &mut ValueWriter) {
         self.current.room_rules.write(out);
     }
 
-    pub(crate) fn read_room_rules(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_room_rules(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let rules = RoomRules::read(from)?;
         self.amend(|current| current.room_rules = rules);
         Ok(())
     }
 
-    pub(crate) fn write_memory_limit(&self, out: &mut Writer) {
+    pub(crate) fn write_memory_limit(&self, out: &mut ValueWriter) {
         self.memory_limit.put(out);
     }
 
-    pub(crate) fn read_memory_limit(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_memory_limit(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.memory_limit = Wire::get(from)?;
         Ok(())
     }
 
-    pub(crate) fn write_grace(&self, out: &mut Writer) {
+    pub(crate) fn write_grace(&self, out: &mut ValueWriter) {
         out.int(self.current.retention_grace_ms);
         out.count(self.periods.len());
         for period in &self.periods {
@@ -231,7 +231,7 @@ impl GroupSettings {
         }
     }
 
-    pub(crate) fn read_grace(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_grace(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let grace_ms = read_grace_ms(from)?;
         self.amend(|current| current.retention_grace_ms = grace_ms);
         for _ in 0..from.int_up_to(PERIODS_MAX as u64, "grace period")? {

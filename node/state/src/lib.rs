@@ -63,7 +63,7 @@ mod work;
 #[cfg(test)]
 mod costs;
 
-pub use access::{Revocation, Revoked, RoomGrant};
+pub use access::{RevocationExtent, Revoked, RoomGrant};
 pub use effects::{
     AckRequest, Effect, Event, ExpiredSession, JoinOutcome, OpResult, RecentRequests, Recipients,
     Refusal, ResumeRefusal, Source, SubscriberLimit, Verdict, WindowCuts,

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use imbl::Vector;
 use roomcast_types::ids::{Position, SocketId};
 
-use crate::format::{Decoded, Reader, SnapshotError, Writer, wire_enum, wire_struct};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, wire_enum, wire_struct};
 use crate::invariant::{Checked, ensure};
 use crate::log::WallClock;
 use crate::settings::Settings;
@@ -345,7 +345,7 @@ impl Records {
     }
 
     /// Writes the records to a snapshot, after tables of their distinct strings and data.
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         let mut texts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut data: BTreeMap<&[u8], usize> = BTreeMap::new();
         let mut previous = Previous::default();
@@ -405,10 +405,10 @@ impl Records {
     }
 
     /// Reads what [`Self::write`] wrote.
-    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
-        let texts = from.list(Reader::text)?;
+    pub(crate) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
+        let texts = from.list(ValueReader::text)?;
         let data = from.list(|from| Ok(Bytes::copy_from_slice(from.bytes()?)))?;
-        let text = |from: &mut Reader<'_>| {
+        let text = |from: &mut ValueReader<'_>| {
             let found = texts.get(from.count()?).cloned();
             found.ok_or(SnapshotError::Invalid("lifecycle record string"))
         };
@@ -473,13 +473,13 @@ mod tests {
 
     #[test]
     fn a_count_of_dropped_records_that_could_overflow_is_rejected() {
-        let mut out = Writer::default();
+        let mut out = ValueWriter::default();
         Records {
             dropped: u64::MAX,
             ..Records::default()
         }
         .write(&mut out);
-        let read = Records::default().read(&mut Reader::new(&out.finish()));
+        let read = Records::default().read(&mut ValueReader::new(&out.finish()));
         assert_eq!(read, Err(SnapshotError::Invalid("counter")));
     }
 }

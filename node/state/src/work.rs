@@ -14,12 +14,12 @@ const SLICE_WORK: usize = 2_048;
 /// format.
 const BATCH_WORK: usize = 512;
 
-/// What each operation adds to the allowance of its batch, so that expiry keeps up with the load. Part
-/// of the format.
+/// What each operation adds to the allowance of its batch, so that expiry keeps up with the load.
+/// Part of the format.
 const OPERATION_WORK: usize = 4;
 
-/// What each kind of backlog may do even if the work before it has used up the allowance. Part of the
-/// format.
+/// What each kind of backlog may do even if the work before it has used up the allowance. Part of
+/// the format.
 const RESERVED_WORK: usize = 128;
 
 /// The most work that a namespace's timer does in one turn. It is small, because pinning the events

@@ -95,7 +95,7 @@ impl Source {
         parts[1] == "tests"
             || parts
                 .iter()
-                .any(|part| ["tests", "tests.rs", "testing.rs"].contains(part))
+                .any(|part| ["tests", "tests.rs", "testing.rs", "costs.rs"].contains(part))
     }
 }
 

@@ -15,19 +15,16 @@ const EXCEPTIONS: [(&str, &str); 7] = [
     ("Payload", "openraft's term, and released in `state`"),
 ];
 
-/// Names that `roomcast-state` shares with another crate, which mostly shows applications the same
-/// concept. Do not add to this list.
-const SHARED_WITH_STATE: [&str; 11] = [
+/// Names that `roomcast-state` shares with another crate. Both types of each name are released, so
+/// neither can be renamed. Do not add to this list.
+const SHARED_WITH_STATE: [&str; 8] = [
     "Event",
     "ExpiredSession",
-    "History",
     "HistoryFrom",
     "HistoryPage",
     "Member",
     "Presence",
     "Refusal",
-    "Revocation",
-    "Rooms",
     "SnapshotError",
 ];
 

@@ -8,7 +8,7 @@ use roomcast_proto::api::{
     MembersResponse, RoomsRequest, RoomsResponse, history_request::From, history_response::Logged,
     rooms_response::Room,
 };
-use roomcast_state::queries::{ListedSocket, Rooms};
+use roomcast_state::queries::{ListedSocket, RoomNames};
 use roomcast_types::limits;
 
 use super::{Operations, check_lengths, check_names, to_refusal};
@@ -83,7 +83,7 @@ impl Operations {
     pub(crate) async fn rooms(&self, request: RoomsRequest) -> Result<RoomsResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
-        let query = Rooms {
+        let query = RoomNames {
             namespace: io.namespace().into(),
             search: request.search,
             after: Some(request.after).filter(|after| !after.is_empty()),

@@ -7,7 +7,7 @@ use roomcast_cluster::{MetaView, Wait, offset};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_state::Event as StoredEvent;
 use roomcast_state::public::Event;
-use roomcast_state::queries::{FindSession, History, HistoryBefore};
+use roomcast_state::queries::{FindSession, HistoryBefore, RoomHistory};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 
@@ -114,7 +114,7 @@ impl HistoryQuery {
                 HistoryFrom::Oldest => Start::Oldest,
                 HistoryFrom::Last(count) => Start::Last(count),
             };
-            io.query(History {
+            io.query(RoomHistory {
                 namespace,
                 room,
                 from,

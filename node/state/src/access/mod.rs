@@ -17,14 +17,14 @@ use roomcast_types::ids::SocketId;
 
 pub(crate) use self::allowed_rooms::AllowedRooms;
 use self::revocations::RevocationTable;
-pub use self::revocations::{Revocation, Revoked};
+pub use self::revocations::{RevocationExtent, Revoked};
 pub use self::room_grant::RoomGrant;
 pub(crate) use self::token::{Token, token_id, truncate};
 use crate::effects::Refusal;
 use crate::features::Feature;
 use crate::fences::{Fence, FenceConflict, Fences, Patterns, SplitOrigin};
 use crate::footprint;
-use crate::format::{Decoded, Reader, Wire, Writer};
+use crate::format::{Decoded, ValueReader, ValueWriter, Wire};
 use crate::invariant::{Checked, ensure};
 use crate::log::LogHead;
 use crate::work::WorkMeter;
@@ -201,33 +201,33 @@ impl AccessControl {
         self.revocations.check()
     }
 
-    pub(crate) fn write_revocations(&self, out: &mut Writer) {
+    pub(crate) fn write_revocations(&self, out: &mut ValueWriter) {
         self.revocations.write(out);
     }
 
-    pub(crate) fn read_revocations(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_revocations(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.revocations = RevocationTable::read(from)?;
         Ok(())
     }
 
-    pub(crate) fn write_fences(&self, out: &mut Writer) {
+    pub(crate) fn write_fences(&self, out: &mut ValueWriter) {
         self.fences.put(out);
     }
 
-    pub(crate) fn read_fences(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_fences(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.fences = Wire::get(from)?;
         Ok(())
     }
 
-    pub(crate) fn write_backlog(&self, out: &mut Writer) {
+    pub(crate) fn write_backlog(&self, out: &mut ValueWriter) {
         Vec::from_iter(self.excluding.clone()).put(out);
         Vec::from_iter(self.purging.clone()).put(out);
     }
 
-    pub(crate) fn read_backlog(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_backlog(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.excluding
             .extend(Vec::<(Arc<str>, Option<SocketId>)>::get(from)?);
-        self.purging.extend(from.list(Reader::text)?);
+        self.purging.extend(from.list(ValueReader::text)?);
         Ok(())
     }
 }

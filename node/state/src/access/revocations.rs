@@ -23,7 +23,7 @@ use imbl::{OrdMap, OrdSet};
 
 use super::token::Token;
 use crate::effects::Refusal;
-use crate::format::{Reader, SnapshotError, Writer, wire_enum, wire_struct};
+use crate::format::{SnapshotError, ValueReader, ValueWriter, wire_enum, wire_struct};
 use crate::invariant::{Checked, ensure};
 use crate::work::Allowance;
 
@@ -42,7 +42,7 @@ pub enum Revoked {
 
 /// The extent of a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Revocation {
+pub struct RevocationExtent {
     /// Tokens issued at or before this Unix second are revoked.
     pub issued_s: u64,
     /// The log time at which the revocation expires, in microseconds.
@@ -52,7 +52,7 @@ pub struct Revocation {
 /// All revocations of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct RevocationTable {
-    of: OrdMap<Revoked, Revocation>,
+    of: OrdMap<Revoked, RevocationExtent>,
     /// The same revocations, ordered by expiry.
     by_end: OrdSet<(u64, Revoked)>,
 }
@@ -66,10 +66,10 @@ impl RevocationTable {
     pub(crate) fn add(
         &mut self,
         revoked: Revoked,
-        revocation: Revocation,
+        revocation: RevocationExtent,
         has_memory: bool,
     ) -> Result<(), Refusal> {
-        let Revocation { issued_s, until_us } = revocation;
+        let RevocationExtent { issued_s, until_us } = revocation;
         let before = self.of.get(&revoked).copied();
         if before.is_none() && (self.of.len() >= REVOCATIONS_MAX || !has_memory) {
             return Err(Refusal::RevocationsFull);
@@ -77,7 +77,7 @@ impl RevocationTable {
         if let Some(before) = before {
             self.by_end.remove(&(before.until_us, revoked.clone()));
         }
-        let reaches = before.map_or(revocation, |before| Revocation {
+        let reaches = before.map_or(revocation, |before| RevocationExtent {
             issued_s: before.issued_s.max(issued_s),
             until_us: before.until_us.max(until_us),
         });
@@ -86,19 +86,19 @@ impl RevocationTable {
         Ok(())
     }
 
-    pub(crate) fn get(&self, revoked: &Revoked) -> Option<Revocation> {
+    pub(crate) fn get(&self, revoked: &Revoked) -> Option<RevocationExtent> {
         self.of.get(revoked).copied()
     }
 
     pub(crate) fn after(
         &self,
         after: Option<Revoked>,
-    ) -> impl Iterator<Item = (&Revoked, &Revocation)> {
+    ) -> impl Iterator<Item = (&Revoked, &RevocationExtent)> {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.of.range((start, Bound::Unbounded))
     }
 
-    pub(crate) fn remove(&mut self, revoked: Revoked) -> Option<Revocation> {
+    pub(crate) fn remove(&mut self, revoked: Revoked) -> Option<RevocationExtent> {
         let revocation = self.of.remove(&revoked)?;
         self.by_end.remove(&(revocation.until_us, revoked));
         Some(revocation)
@@ -129,9 +129,9 @@ impl RevocationTable {
     }
 
     /// Writes the revocations to a snapshot, in key order.
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         out.count(self.of.len());
-        for (revoked, Revocation { issued_s, until_us }) in &self.of {
+        for (revoked, RevocationExtent { issued_s, until_us }) in &self.of {
             let (kind, name) = match revoked {
                 Revoked::Identity(identity) => (0, identity),
                 Revoked::Token(id) => (1, id),
@@ -144,7 +144,7 @@ impl RevocationTable {
     }
 
     /// Reads what [`Self::write`] wrote.
-    pub(crate) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let mut all = Self::default();
         for _ in 0..from.count()? {
             let revoked = match from.byte()? {
@@ -152,7 +152,7 @@ impl RevocationTable {
                 1 => Revoked::Token(from.text()?),
                 _ => return Err(SnapshotError::Invalid("revocation")),
             };
-            let revocation = Revocation {
+            let revocation = RevocationExtent {
                 issued_s: from.int()?,
                 until_us: from.int()?,
             };
@@ -176,5 +176,5 @@ impl RevocationTable {
     }
 }
 
-wire_struct! { Revocation { issued_s, until_us } }
+wire_struct! { RevocationExtent { issued_s, until_us } }
 wire_enum! { Revoked { 0 => Identity(name), 1 => Token(id) } }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::token::Token;
-use crate::format::{Reader, SnapshotError, Wire, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter, Wire};
 
 /// What a room token allows. A session has at most one grant for each room that it is in.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct RoomGrant {
 }
 
 impl Wire for RoomGrant {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         out.text(&self.room);
         out.text(&self.permissions);
         out.int(self.expires_s);
@@ -26,7 +26,7 @@ impl Wire for RoomGrant {
         out.text(&self.token.id);
     }
 
-    fn get(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    fn get(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         Ok(Self {
             room: from.text()?,
             permissions: from.text()?,

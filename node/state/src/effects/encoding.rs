@@ -7,11 +7,11 @@ use super::{
     Effect, ExpiredSession, JoinOutcome, OpResult, Refusal, ResumeRefusal, SubscriberLimit, Verdict,
 };
 use crate::fences::Fence;
-use crate::format::{Reader, SnapshotError, Wire, Writer, wire_enum, wire_struct};
+use crate::format::{SnapshotError, ValueReader, ValueWriter, Wire, wire_enum, wire_struct};
 
 impl Wire for OpResult {
     /// Writes [`OpResult::stored`].
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         match self {
             OpResult::Done | OpResult::Joined(_) => out.byte(0),
             OpResult::Duplicate { first } => {
@@ -59,7 +59,7 @@ impl Wire for OpResult {
         }
     }
 
-    fn get(from: &mut Reader<'_>) -> Result<OpResult, SnapshotError> {
+    fn get(from: &mut ValueReader<'_>) -> Result<OpResult, SnapshotError> {
         let not_recovered = |reason| OpResult::Resume(Verdict::NotRecovered(reason));
         Ok(match from.byte()? {
             0 => OpResult::Done,
@@ -71,7 +71,7 @@ impl Wire for OpResult {
                 pid: from.option(|from| Ok(Pid(from.array()?)))?,
                 generation: from.int()?,
                 start: from.position()?,
-                rooms: from.list(Reader::text)?,
+                rooms: from.list(ValueReader::text)?,
                 loss: None,
             }),
             3 => not_recovered(ResumeRefusal::Unknown),

@@ -27,7 +27,7 @@ use self::accounts::Accounts;
 pub(crate) use self::accounts::{Item, Publisher};
 use crate::collections::Sorted;
 use crate::features::Feature;
-use crate::format::{Decoded, Reader, Writer};
+use crate::format::{Decoded, ValueReader, ValueWriter};
 use crate::invariant::{Checked, ensure};
 use crate::work::{Allowance, LOOKUPS_PER_UNIT};
 
@@ -345,7 +345,7 @@ impl<T: Item> FairQueue<T> {
     }
 
     /// Writes how far a rebuild of the accounts has come.
-    pub(crate) fn write_rebuild(&self, out: &mut Writer) {
+    pub(crate) fn write_rebuild(&self, out: &mut ValueWriter) {
         if out.format.has(Feature::BoundedEntries) {
             out.option(self.unweighed, |out, first| {
                 out.position(first);
@@ -362,7 +362,7 @@ impl<T: Item> FairQueue<T> {
     }
 
     /// Reads what [`Self::write_rebuild`] wrote, and builds the accounts.
-    pub(crate) fn read_rebuild(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_rebuild(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let mut unweighed = None;
         if from.format.has(Feature::BoundedEntries) && from.flag()? {
             unweighed = Some(from.position()?);

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 
 use super::NamespaceStatus;
 use super::patterns::Pattern;
-use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::settings::is_namespace_pattern;
 
 /// The memory of a rule without its text. Part of the format.
@@ -93,14 +93,14 @@ impl Table {
 }
 
 impl Wire for Table {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         out.count(self.names.len() + self.prefixes.len());
         for (pattern, status) in self.within(Pattern::ALL) {
             (pattern.written(), status).put(out);
         }
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         let rules = Vec::<(Arc<str>, NamespaceStatus)>::get(from)?;
         let (mut table, mut last) = (Self::default(), None);
         for (written, status) in &rules {

@@ -36,7 +36,7 @@ pub enum SnapshotError {
 
 /// Writes values in sequence.
 #[derive(Default)]
-pub(crate) struct Writer {
+pub(crate) struct ValueWriter {
     /// The layout to write.
     pub(crate) format: Format,
     bytes: Vec<u8>,
@@ -44,8 +44,8 @@ pub(crate) struct Writer {
     digest: Option<Box<Xxh3>>,
 }
 
-impl Writer {
-    /// Creates a writer for [`Writer::digest`], which never holds a copy of a large state in
+impl ValueWriter {
+    /// Creates a writer for [`ValueWriter::digest`], which never holds a copy of a large state in
     /// memory.
     pub(crate) fn digesting(seed: u64) -> Self {
         Self {
@@ -131,7 +131,7 @@ impl Writer {
 
 /// Reads values in sequence.
 #[derive(Debug)]
-pub(crate) struct Reader<'a> {
+pub(crate) struct ValueReader<'a> {
     rest: &'a [u8],
     /// The layout to read.
     pub(crate) format: Format,
@@ -141,7 +141,7 @@ pub(crate) struct Reader<'a> {
     pub(crate) now_us: u64,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ValueReader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self {
             rest: bytes,
@@ -282,13 +282,13 @@ mod tests {
     #[test]
     fn a_streaming_digest_equals_the_hash_of_the_encoded_bytes() {
         for count in [0_u64, 1, 150, 300, 200_000] {
-            let write = |mut out: Writer| {
+            let write = |mut out: ValueWriter| {
                 (0..count).for_each(|value| out.int(value));
                 out.text("the end");
                 out
             };
-            let retained = write(Writer::default()).finish();
-            let digest = |seed| write(Writer::digesting(seed)).digest();
+            let retained = write(ValueWriter::default()).finish();
+            let digest = |seed| write(ValueWriter::digesting(seed)).digest();
             assert_eq!(digest(0).digest128(), xxh3_128(&retained), "{count}");
             // Earlier versions hash the encoded bytes, and replicas compare digests.
             assert_eq!(

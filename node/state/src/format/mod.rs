@@ -1,14 +1,14 @@
 //! The building blocks of snapshots and of the messages to thin gateways. Each component encodes
 //! its own data with them, and `group::snapshot` lists the parts of a snapshot.
 //!
-//! - `codec`: [`Writer`] and [`Reader`], for integers, bytes and lists.
+//! - `codec`: [`ValueWriter`] and [`ValueReader`], for integers, bytes and lists.
 //! - `wire`: the trait [`Wire`], for values that are encoded field by field.
 
 mod codec;
 mod wire;
 
 pub use self::codec::SnapshotError;
-pub(crate) use self::codec::{Reader, Writer};
+pub(crate) use self::codec::{ValueReader, ValueWriter};
 pub(crate) use self::wire::{Decoded, Wire, wire_enum, wire_struct};
 use crate::features::Feature;
 

@@ -6,26 +6,26 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_types::ids::{Pid, Position, SocketId};
 
-use super::codec::{Reader, SnapshotError, Writer};
+use super::codec::{SnapshotError, ValueReader, ValueWriter};
 
 /// The result of decoding.
 pub(crate) type Decoded<T> = Result<T, SnapshotError>;
 
 /// A value with a wire encoding.
 pub(crate) trait Wire: Sized {
-    fn put(&self, out: &mut Writer);
+    fn put(&self, out: &mut ValueWriter);
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self>;
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self>;
 
     fn to_bytes(&self) -> Bytes {
-        let mut out = Writer::default();
+        let mut out = ValueWriter::default();
         self.put(&mut out);
         out.finish()
     }
 
     /// Decodes a value that takes all of `bytes`.
     fn from_bytes(bytes: &[u8]) -> Decoded<Self> {
-        let mut from = Reader::new(bytes);
+        let mut from = ValueReader::new(bytes);
         let value = Self::get(&mut from)?;
         from.finish().map(|()| value)
     }
@@ -35,12 +35,12 @@ pub(crate) trait Wire: Sized {
 macro_rules! wire {
     ($type:ty, |$value:ident, $out:ident| $put:expr, |$from:ident| $get:expr) => {
         impl Wire for $type {
-            fn put(&self, $out: &mut Writer) {
+            fn put(&self, $out: &mut ValueWriter) {
                 let $value = self;
                 $put
             }
 
-            fn get($from: &mut Reader<'_>) -> Decoded<Self> {
+            fn get($from: &mut ValueReader<'_>) -> Decoded<Self> {
                 $get
             }
         }
@@ -52,11 +52,11 @@ macro_rules! wire {
 macro_rules! wire_struct {
     ($type:ty { $($field:ident),+ $(; skip $skipped:ident)? }) => {
         impl $crate::format::Wire for $type {
-            fn put(&self, out: &mut $crate::format::Writer) {
+            fn put(&self, out: &mut $crate::format::ValueWriter) {
                 $($crate::format::Wire::put(&self.$field, out);)+
             }
 
-            fn get(from: &mut $crate::format::Reader<'_>) -> $crate::format::Decoded<Self> {
+            fn get(from: &mut $crate::format::ValueReader<'_>) -> $crate::format::Decoded<Self> {
                 Ok(Self {
                     $($field: $crate::format::Wire::get(from)?,)+
                     $($skipped: Default::default(),)?
@@ -74,7 +74,7 @@ macro_rules! wire_enum {
             $({ $($field:ident),+ $(; skip $skipped:ident)? })?),+ $(,)?
     }) => {
         impl $crate::format::Wire for $type {
-            fn put(&self, out: &mut $crate::format::Writer) {
+            fn put(&self, out: &mut $crate::format::ValueWriter) {
                 match self {
                     $(Self::$variant $(($($item),+))? $({ $($field,)+ $($skipped: _)? })? => {
                         out.byte($tag);
@@ -84,7 +84,7 @@ macro_rules! wire_enum {
                 }
             }
 
-            fn get(from: &mut $crate::format::Reader<'_>) -> $crate::format::Decoded<Self> {
+            fn get(from: &mut $crate::format::ValueReader<'_>) -> $crate::format::Decoded<Self> {
                 match from.byte()? {
                     $($tag => {
                         $($(let $item = $crate::format::Wire::get(from)?;)+)?
@@ -103,11 +103,11 @@ pub(crate) use wire_enum;
 macro_rules! wire_tuple {
     ($($type:ident $number:tt),+) => {
         impl<$($type: Wire),+> Wire for ($($type,)+) {
-            fn put(&self, out: &mut Writer) {
+            fn put(&self, out: &mut ValueWriter) {
                 $(self.$number.put(out);)+
             }
 
-            fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+            fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
                 Ok(($($type::get(from)?,)+))
             }
         }
@@ -118,32 +118,32 @@ wire_tuple!(A 0, B 1);
 wire_tuple!(A 0, B 1, C 2);
 
 impl<T: Wire> Wire for Option<T> {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         out.option(self.as_ref(), |out, value| value.put(out));
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         from.option(T::get)
     }
 }
 
 impl<T: Wire> Wire for Vec<T> {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         out.count(self.len());
         self.iter().for_each(|value| value.put(out));
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         from.list(T::get)
     }
 }
 
 impl<T: Wire> Wire for Arc<T> {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         T::put(self, out);
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         T::get(from).map(Self::new)
     }
 }

@@ -32,7 +32,7 @@ use roomcast_types::ids::{Position, SocketId};
 use super::sessions::bytes16;
 use super::{ApplyError, GroupState, OpContext};
 use crate::effects::{Effect, OpResult, Refusal};
-use crate::producers::{AppliedBatch, Progress, SequenceCheck};
+use crate::producers::{AppliedBatch, BatchProgress, SequenceCheck};
 use crate::work::{Allowance, LOOKUPS_PER_UNIT};
 
 impl GroupState {
@@ -92,7 +92,7 @@ impl GroupState {
     fn apply_operations(
         &mut self,
         ctx: OpContext,
-        (sequence, start): (u64, Progress),
+        (sequence, start): (u64, BatchProgress),
         ops: Vec<command::Op>,
         effects: &mut Vec<Effect>,
     ) {
@@ -116,7 +116,7 @@ impl GroupState {
             let is_closing = std::mem::take(&mut self.notes.awaits_closures);
             let Some(result) = result.filter(|_| !is_closing) else {
                 self.producers
-                    .suspend_batch(incarnation, Progress { op, is_closing });
+                    .suspend_batch(incarnation, BatchProgress { op, is_closing });
                 return effects.push(Effect::Suspended {
                     incarnation,
                     sequence,

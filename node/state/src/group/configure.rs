@@ -5,7 +5,7 @@ use roomcast_proto::command;
 use super::GroupState;
 use crate::features::Feature;
 use crate::group_settings::GraceStatus;
-use crate::namespaces::Namespace;
+use crate::namespaces::NamespaceState;
 use crate::retention::Removals;
 use crate::settings::{RetentionPolicy, Settings};
 use crate::work::Allowance;
@@ -121,7 +121,7 @@ impl GroupState {
         if self.log.has(Feature::Grace) {
             removals.grace_ms = next.retention_grace_ms;
         }
-        for Namespace {
+        for NamespaceState {
             name,
             rooms,
             events,

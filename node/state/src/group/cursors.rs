@@ -5,7 +5,7 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::{GroupState, OpContext};
 use crate::effects::{OpResult, Refusal};
-use crate::namespaces::Namespace;
+use crate::namespaces::NamespaceState;
 use crate::producers::Release;
 use crate::sessions::{Cursors, Session};
 
@@ -19,7 +19,7 @@ impl GroupState {
     /// acknowledged, whether or not the event is addressed to that session.
     #[must_use]
     pub fn lag_us(&self) -> u64 {
-        let lag = |namespace: &Namespace| {
+        let lag = |namespace: &NamespaceState| {
             let all = [
                 namespace.sessions.cursors(),
                 namespace.sessions.subscriber_cursors(),

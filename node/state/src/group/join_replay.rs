@@ -29,7 +29,7 @@ use super::rooms::distinct;
 use super::{GroupState, OpContext};
 use crate::effects::{JoinOutcome, OpResult, Refusal};
 use crate::features::Feature;
-use crate::namespaces::Namespace;
+use crate::namespaces::NamespaceState;
 use crate::sessions::{CLOSED_INTERVALS_MAX, ReplayPoint, ReplayedInterval};
 
 impl GroupState {
@@ -185,14 +185,14 @@ impl GroupState {
 }
 
 /// Returns the position before a room's last `count` events, or zero if the room has fewer.
-fn before_last(namespace: &Namespace, room: &str, count: usize) -> Position {
+fn before_last(namespace: &NamespaceState, room: &str, count: usize) -> Position {
     let track = namespace.rooms.get(room).map(|room| &room.track);
     let first = track.and_then(|track| track.get(track.len().checked_sub(count)?));
     first.map_or(Position::ZERO, Position::previous)
 }
 
 /// Returns a room's last retained event at or before a position.
-fn last_event(namespace: &Namespace, room: &str, through: Position) -> Option<Position> {
+fn last_event(namespace: &NamespaceState, room: &str, through: Position) -> Option<Position> {
     let track = &namespace.rooms.get(room)?.track;
     track.get(track.index_after(through).checked_sub(1)?)
 }

@@ -83,7 +83,7 @@ use crate::effects::{Effect, WindowCuts};
 use crate::features::{COMMAND_VERSION, FEATURE_LEVEL, Feature};
 use crate::group_settings::GroupSettings;
 use crate::log::LogHead;
-use crate::namespaces::{Namespace, NamespaceTable};
+use crate::namespaces::{NamespaceState, NamespaceTable};
 use crate::producers::ProducerTable;
 use crate::records::Records;
 use crate::sessions::SessionTable;
@@ -333,13 +333,13 @@ impl GroupState {
     /// Returns a namespace, creating it if necessary. The caller must then call
     /// [`Self::reconcile_namespace`], unless the namespace existed and its sessions, events and
     /// keys are unchanged.
-    fn namespace_mut(&mut self, name: &str) -> &mut Namespace {
+    fn namespace_mut(&mut self, name: &str) -> &mut NamespaceState {
         self.namespaces
             .get_or_create(name, &self.settings, self.log.features())
     }
 
     /// Changes a namespace, if it exists, and then calls [`Self::reconcile_namespace`].
-    fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut Namespace)) {
+    fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut NamespaceState)) {
         if let Some(namespace) = self.namespaces.get_mut(name) {
             change(namespace);
             self.reconcile_namespace(name);

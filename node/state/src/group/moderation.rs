@@ -11,7 +11,7 @@ use roomcast_proto::command::lift_revocation::Whose;
 use roomcast_types::ids::Position;
 
 use super::GroupState;
-use crate::access::{Revocation, Revoked, token_id};
+use crate::access::{RevocationExtent, Revoked, token_id};
 use crate::effects::{OpResult, Refusal};
 use crate::features::Feature;
 
@@ -56,7 +56,7 @@ impl GroupState {
 
     /// Returns the revocation of an identity or a token.
     #[must_use]
-    pub fn revocation(&self, revoked: &Revoked) -> Option<Revocation> {
+    pub fn revocation(&self, revoked: &Revoked) -> Option<RevocationExtent> {
         self.access.revocations().get(revoked)
     }
 
@@ -64,7 +64,7 @@ impl GroupState {
     pub fn revocations(
         &self,
         after: Option<Revoked>,
-    ) -> impl Iterator<Item = (&Revoked, &Revocation)> {
+    ) -> impl Iterator<Item = (&Revoked, &RevocationExtent)> {
         self.access.revocations().after(after)
     }
 }

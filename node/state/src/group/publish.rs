@@ -12,7 +12,7 @@ use crate::effects::{AckRequest, Effect, Event, OpResult, Refusal, Source, Windo
 use crate::features::Feature;
 use crate::footprint;
 use crate::memory::Growth;
-use crate::namespaces::{KeyName, KeyRecord, KeyScope, Namespace, body_digest};
+use crate::namespaces::{KeyName, KeyRecord, KeyScope, NamespaceState, body_digest};
 use crate::retention::{EventMeta, Targets};
 use crate::work::Allowance;
 
@@ -219,7 +219,7 @@ impl GroupState {
 }
 
 /// Returns the allowance for a publish's first turn of evictions, and its [`CHARGE_RATE`].
-fn eviction_limits(namespace: &Namespace, is_bounded: bool) -> (Allowance, usize) {
+fn eviction_limits(namespace: &NamespaceState, is_bounded: bool) -> (Allowance, usize) {
     match is_bounded {
         true => (
             Allowance::of_turn(namespace.sessions.subscribers().len()),
@@ -256,7 +256,7 @@ fn charge<'a>(names: impl Iterator<Item = &'a Arc<str>>) -> u64 {
 /// Records a new idempotency key. If the key is already known with the same body, returns the
 /// position of the original publish.
 fn remember_key(
-    namespace: &mut Namespace,
+    namespace: &mut NamespaceState,
     name: KeyName,
     record: KeyRecord,
 ) -> Result<Option<Position>, Refusal> {

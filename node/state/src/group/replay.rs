@@ -10,7 +10,7 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::GroupState;
 use crate::format::{wire_enum, wire_struct};
-use crate::namespaces::Namespace;
+use crate::namespaces::NamespaceState;
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::retention::EventMeta;
 use crate::rooms::Track;
@@ -150,7 +150,7 @@ impl FollowItem {
     }
 }
 
-impl Namespace {
+impl NamespaceState {
     /// Iterates over the events after a position: all of the namespace, or those published to one
     /// of the query's rooms.
     fn events_after(
@@ -485,7 +485,7 @@ impl GroupState {
 
 pub(super) fn merge_tracks(
     session: &Session,
-    namespace: &Namespace,
+    namespace: &NamespaceState,
     after: Position,
     limit: usize,
 ) -> Owed {

@@ -37,7 +37,7 @@ use super::{GroupState, OpContext};
 use crate::access::AllowedRooms;
 use crate::effects::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
 use crate::features::Feature;
-use crate::namespaces::Namespace;
+use crate::namespaces::NamespaceState;
 use crate::records::LifecycleKind;
 use crate::sessions::{Presence, ReplayPoint, Session, SubscriberName};
 
@@ -276,7 +276,7 @@ impl GroupState {
     pub(super) fn has_lost(
         &self,
         session: &Session,
-        namespace: &Namespace,
+        namespace: &NamespaceState,
         start: Position,
     ) -> bool {
         let cursor = session

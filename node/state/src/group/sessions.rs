@@ -9,7 +9,7 @@ use roomcast_proto::command::revoke::Whose;
 use roomcast_types::ids::{Position, SocketId};
 
 use super::{AFFECTED_MAX, GroupState, OpContext};
-use crate::access::{Revocation, Revoked, token_id, truncate};
+use crate::access::{RevocationExtent, Revoked, token_id, truncate};
 use crate::effects::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
 use crate::features::Feature;
 use crate::records::{LifecycleKind, LifecycleRecord};
@@ -139,7 +139,7 @@ impl GroupState {
             return Err(Refusal::Limit);
         }
         let retention_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
-        let revocation = Revocation {
+        let revocation = RevocationExtent {
             issued_s,
             until_us: self.log.time_us().saturating_add(retention_us),
         };

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::GroupState;
 use crate::features::Feature;
-use crate::format::{Decoded, Format, Reader, SnapshotError, Writer};
+use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter};
 use crate::sessions::{read_session, write_session};
 
 const MAGIC: &[u8; 4] = b"RCGS";
@@ -24,8 +24,8 @@ const MAGIC: &[u8; 4] = b"RCGS";
 struct Part {
     /// The first format that has the part.
     since: Format,
-    write: fn(&GroupState, &mut Writer),
-    read: fn(&mut GroupState, &mut Reader<'_>) -> Decoded<()>,
+    write: fn(&GroupState, &mut ValueWriter),
+    read: fn(&mut GroupState, &mut ValueReader<'_>) -> Decoded<()>,
 }
 
 /// Defines a part by its first format or its feature, its component, and that component's methods.
@@ -87,7 +87,7 @@ impl GroupState {
     /// Encodes the whole state. Equal states give equal bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = Writer::default();
+        let mut out = ValueWriter::default();
         self.write(&mut out);
         out.finish()
     }
@@ -101,7 +101,7 @@ impl GroupState {
 
     /// Returns a hasher that has read the output of [`GroupState::encode`].
     pub fn digest(&self, seed: u64) -> Box<Xxh3> {
-        let mut out = Writer::digesting(seed);
+        let mut out = ValueWriter::digesting(seed);
         self.write(&mut out);
         out.digest()
     }
@@ -111,7 +111,7 @@ impl GroupState {
     /// # Errors
     /// If the snapshot is corrupt or was written by a newer build.
     pub fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
-        let mut from = Reader::new(bytes);
+        let mut from = ValueReader::new(bytes);
         if from.array::<4>().ok().as_ref() != Some(MAGIC) {
             return Err(SnapshotError::NotASnapshot);
         }
@@ -129,7 +129,7 @@ impl GroupState {
     }
 
     /// Writes the newest format that every node of the cluster can read.
-    fn write(&self, out: &mut Writer) {
+    fn write(&self, out: &mut ValueWriter) {
         let oldest = if self.log.is_restored() {
             Format::WITH_LINEAGE
         } else {
@@ -144,17 +144,17 @@ impl GroupState {
         }
     }
 
-    fn write_rule_bounds(&self, out: &mut Writer) {
+    fn write_rule_bounds(&self, out: &mut ValueWriter) {
         self.namespaces.write_rule_bounds(out);
     }
 
-    fn read_rule_bounds(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    fn read_rule_bounds(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.namespaces
             .read_rule_bounds(from, &self.settings.room_rules)
     }
 
     /// Writes each namespace, followed by its sessions.
-    fn write_namespaces(&self, out: &mut Writer) {
+    fn write_namespaces(&self, out: &mut ValueWriter) {
         out.count(self.namespaces.len());
         for namespace in self.namespaces.iter() {
             let rooms = namespace.write(out);
@@ -165,7 +165,7 @@ impl GroupState {
         }
     }
 
-    fn read_namespaces(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    fn read_namespaces(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         for _ in 0..from.count()? {
             let (mut namespace, rooms) =
                 self.namespaces

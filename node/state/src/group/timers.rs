@@ -15,7 +15,7 @@ use roomcast_types::ids::Position;
 use super::{GroupState, OpContext};
 use crate::effects::Effect;
 use crate::features::Feature;
-use crate::namespaces::{Namespace, NamespaceTimer};
+use crate::namespaces::{NamespaceState, NamespaceTimer};
 use crate::work::Allowance;
 
 /// The allowance of one entry for early drops. Each check, each dropped event and each of its rooms
@@ -69,7 +69,7 @@ impl GroupState {
     }
 
     /// Lets a namespace use part of the allowance. Its timer stays due if it has more to do.
-    fn take_turn(&mut self, name: &str, change: impl FnOnce(&mut Namespace, &mut Allowance)) {
+    fn take_turn(&mut self, name: &str, change: impl FnOnce(&mut NamespaceState, &mut Allowance)) {
         let is_bounded = self.log.has(Feature::BoundedEntries);
         let tracking = self.namespaces.get(name);
         let tracking = tracking.filter(|it| it.events.tracks_acknowledged());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::GroupId;
 
-use crate::format::{Decoded, Reader, Wire, Writer};
+use crate::format::{Decoded, ValueReader, ValueWriter, Wire};
 
 /// The values that are fixed when a group is bootstrapped.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,18 +18,18 @@ pub(crate) struct GroupIdentity {
 }
 
 impl Wire for GroupIdentity {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         out.int(self.epoch);
         out.int(u64::from(self.group));
         out.count(self.table.len());
         self.table.iter().for_each(|group| group.put(out));
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         Ok(Self {
             epoch: from.int()?,
             group: from.int32()?,
-            table: from.list(Reader::int32)?.into(),
+            table: from.list(ValueReader::int32)?.into(),
         })
     }
 }

@@ -27,7 +27,7 @@
 //! had in the backup.
 
 use crate::features::Feature;
-use crate::format::{Reader, SnapshotError, Wire, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter, Wire};
 
 /// The most ancestors that a log remembers. Offsets of older ones count as discarded. Part of the
 /// format.
@@ -75,7 +75,7 @@ impl Lineage {
     }
 
     /// Like [`Wire::get`], but rejects a lineage that the snapshot's format cannot have.
-    pub(super) fn read_from_snapshot(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(super) fn read_from_snapshot(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let lineage = Self::get(from)?;
         if (lineage.ancestors.is_empty() && !from.format.has(Feature::UntrustedUsers))
             || (lineage.copies > 0 && !from.format.has(Feature::Epochs))
@@ -87,7 +87,7 @@ impl Lineage {
 }
 
 impl Wire for Lineage {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         let Self {
             ancestors,
             restored_at,
@@ -104,7 +104,7 @@ impl Wire for Lineage {
         out.count((copies << 1) | usize::from(*awaits_epoch));
     }
 
-    fn get(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    fn get(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let ancestors = from.list(|from| {
             Ok(Ancestor {
                 epoch: from.int()?,

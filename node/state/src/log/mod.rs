@@ -16,7 +16,7 @@ pub(crate) use self::identity::GroupIdentity;
 use self::lineage::Ancestor;
 pub(crate) use self::lineage::Lineage;
 use crate::features::{FEATURE_LEVEL, Feature, Features};
-use crate::format::{Decoded, Format, Reader, SnapshotError, Wire, Writer, wire_struct};
+use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
@@ -45,11 +45,11 @@ impl PartialEq for WallClock {
 }
 
 impl Wire for WallClock {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         out.int(self.0);
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         from.int().map(Self)
     }
 }
@@ -235,14 +235,14 @@ impl LogHead {
         self.assigned_node = assigned_node;
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         out.int(self.index);
         out.int(self.time_us);
         self.identity.put(out);
     }
 
     /// Also tells the reader the latest position and time that it may accept.
-    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.index = from.counter()?;
         self.time_us = from.int_up_to(LOG_TIME_MAX_US, "log time")?;
         (from.last_index, from.now_us) = (self.index, self.time_us);
@@ -250,11 +250,11 @@ impl LogHead {
         Ok(())
     }
 
-    pub(crate) fn write_level(&self, out: &mut Writer) {
+    pub(crate) fn write_level(&self, out: &mut ValueWriter) {
         self.features.level().put(out);
     }
 
-    pub(crate) fn read_level(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_level(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let level = from.int32()?;
         if level > FEATURE_LEVEL {
             return Err(SnapshotError::UnknownLevel(level));
@@ -266,20 +266,20 @@ impl LogHead {
         Ok(())
     }
 
-    pub(crate) fn write_assigned_node(&self, out: &mut Writer) {
+    pub(crate) fn write_assigned_node(&self, out: &mut ValueWriter) {
         self.assigned_node.put(out);
     }
 
-    pub(crate) fn read_assigned_node(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_assigned_node(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.assigned_node = Wire::get(from)?;
         Ok(())
     }
 
-    pub(crate) fn write_lineage(&self, out: &mut Writer) {
+    pub(crate) fn write_lineage(&self, out: &mut ValueWriter) {
         self.lineage.put(out);
     }
 
-    pub(crate) fn read_lineage(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_lineage(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.lineage = Lineage::read_from_snapshot(from)?;
         Ok(())
     }

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use super::NamespaceTable;
-use super::namespace::Namespace;
+use super::namespace::NamespaceState;
 use crate::features::{Feature, Features};
-use crate::format::{Decoded, Format, Reader, SnapshotError, Wire, Writer};
+use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::group_settings::GroupSettings;
 use crate::rooms::{RoomNumbers, RuleBounds, Tombstones};
 use crate::sessions::Session;
 use crate::settings::{RoomRules, Settings};
 
-impl Namespace {
+impl NamespaceState {
     /// Writes everything except the sessions, and returns the numbers of the rooms.
-    pub(crate) fn write(&self, out: &mut Writer) -> RoomNumbers<'_> {
+    pub(crate) fn write(&self, out: &mut ValueWriter) -> RoomNumbers<'_> {
         out.text(&self.name);
         out.position(self.events.low_water_mark());
         self.events.write_next_check(out);
@@ -38,7 +38,7 @@ impl Namespace {
     }
 
     /// Reads what follows the name and the low-water mark, and returns the rooms by their numbers.
-    fn read(&mut self, from: &mut Reader<'_>) -> Decoded<Vec<Arc<str>>> {
+    fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<Vec<Arc<str>>> {
         self.events.read_next_check(from)?;
         self.rooms.read_drops(from)?;
         self.keys.read(from)?;
@@ -81,10 +81,10 @@ impl NamespaceTable {
     /// Reads a namespace without its sessions, and returns it with its rooms by their numbers.
     pub(crate) fn read_namespace(
         &self,
-        from: &mut Reader<'_>,
+        from: &mut ValueReader<'_>,
         settings: &GroupSettings,
         features: Features,
-    ) -> Decoded<(Namespace, Vec<Arc<str>>)> {
+    ) -> Decoded<(NamespaceState, Vec<Arc<str>>)> {
         let mut namespace = self.new_namespace(from.text()?, from.position()?, settings, features);
         let rooms = namespace.read(from)?;
         Ok((namespace, rooms))
@@ -93,7 +93,7 @@ impl NamespaceTable {
     /// Adds a decoded namespace after its sessions have been restored.
     pub(crate) fn restore(
         &mut self,
-        namespace: Namespace,
+        namespace: NamespaceState,
         format: Format,
         settings: &Settings,
     ) -> Decoded<()> {
@@ -122,33 +122,33 @@ impl NamespaceTable {
         Ok(())
     }
 
-    pub(crate) fn write_tombstones(&self, out: &mut Writer) {
+    pub(crate) fn write_tombstones(&self, out: &mut ValueWriter) {
         self.tombstones.write(out);
     }
 
-    pub(crate) fn read_tombstones(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_tombstones(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.tombstones = Tombstones::read(from)?;
         Ok(())
     }
 
-    pub(crate) fn write_rule_bounds(&self, out: &mut Writer) {
+    pub(crate) fn write_rule_bounds(&self, out: &mut ValueWriter) {
         self.rule_bounds.write(out);
     }
 
     pub(crate) fn read_rule_bounds(
         &mut self,
-        from: &mut Reader<'_>,
+        from: &mut ValueReader<'_>,
         rules: &RoomRules,
     ) -> Decoded<()> {
         self.rule_bounds = RuleBounds::read(from, rules)?;
         Ok(())
     }
 
-    pub(crate) fn write_oversized(&self, out: &mut Writer) {
+    pub(crate) fn write_oversized(&self, out: &mut ValueWriter) {
         Vec::from_iter(self.oversized.clone()).put(out);
     }
 
-    pub(crate) fn read_oversized(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_oversized(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.oversized.extend(Vec::<(Arc<str>, bool)>::get(from)?);
         Ok(())
     }

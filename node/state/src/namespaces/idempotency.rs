@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::collections::SortedMap;
 use crate::eviction::{Capacity, FairQueue, Item, Publisher, in_log_order};
 use crate::footprint;
-use crate::format::{Decoded, Reader, SnapshotError, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter};
 use crate::invariant::{Checked, ensure};
 use crate::work::Allowance;
 
@@ -73,14 +73,14 @@ impl Item for QueuedKey {
 
 /// The keys of a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Keys {
+pub(crate) struct IdempotencyKeys {
     by_name: SortedMap<KeyName, KeyRecord>,
     of_server: FairQueue<QueuedKey>,
     of_clients: FairQueue<QueuedKey>,
     footprint: u64,
 }
 
-impl Keys {
+impl IdempotencyKeys {
     pub(crate) fn get(&self, name: &KeyName) -> Option<&KeyRecord> {
         self.by_name.get(name)
     }
@@ -205,13 +205,13 @@ impl Keys {
         self.of_clients.check()
     }
 
-    pub(super) fn write(&self, out: &mut Writer) {
+    pub(super) fn write(&self, out: &mut ValueWriter) {
         out.count(self.len());
         self.iter()
             .for_each(|(name, record)| write_key(out, name, record));
     }
 
-    pub(super) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(super) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let mut last = None;
         for _ in 0..from.count()? {
             let (name, record) = read_key(from)?;
@@ -226,11 +226,11 @@ impl Keys {
     }
 
     /// Writes how many of the clients' keys are charged.
-    pub(super) fn write_charged(&self, out: &mut Writer) {
+    pub(super) fn write_charged(&self, out: &mut ValueWriter) {
         out.count(self.of_clients.charged_count());
     }
 
-    pub(super) fn read_charged(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(super) fn read_charged(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.of_clients.charge(from.count()?);
         Ok(())
     }
@@ -266,7 +266,7 @@ pub(crate) fn body_digest(publish: &Publish) -> u128 {
     hash.digest128()
 }
 
-fn write_key(out: &mut Writer, name: &KeyName, record: &KeyRecord) {
+fn write_key(out: &mut ValueWriter, name: &KeyName, record: &KeyRecord) {
     match &name.scope {
         KeyScope::Server => out.byte(0),
         KeyScope::Identity(identity) => {
@@ -284,7 +284,7 @@ fn write_key(out: &mut Writer, name: &KeyName, record: &KeyRecord) {
     out.int(record.at_us);
 }
 
-fn read_key(from: &mut Reader<'_>) -> Result<(KeyName, KeyRecord), SnapshotError> {
+fn read_key(from: &mut ValueReader<'_>) -> Result<(KeyName, KeyRecord), SnapshotError> {
     let scope = match from.byte()? {
         0 => KeyScope::Server,
         1 => KeyScope::Identity(from.text()?),

@@ -21,7 +21,7 @@ use roomcast_types::ids::Position;
 
 pub(crate) use self::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use self::namespace::Schedule;
-pub(crate) use self::namespace::{FROZEN, Namespace};
+pub(crate) use self::namespace::{FROZEN, NamespaceState};
 use crate::collections::Timers;
 use crate::features::{Feature, Features};
 use crate::footprint::{Footprint, SessionFootprint};
@@ -53,7 +53,7 @@ pub(crate) enum NamespaceTimer {
 /// by name panics if the namespace is missing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NamespaceTable {
-    by_name: OrdMap<Arc<str>, Arc<Namespace>>,
+    by_name: OrdMap<Arc<str>, Arc<NamespaceState>>,
     /// The dormant namespaces, ordered by low-water mark; at most `DORMANT_MAX`.
     dormant: OrdSet<(Position, Arc<str>)>,
     /// The creator and the name of each namespace that has a creator.
@@ -82,7 +82,7 @@ struct MemorySum {
 
 impl MemorySum {
     /// Brings the sum up to date with a namespace.
-    fn count(&mut self, namespace: &mut Namespace) {
+    fn count(&mut self, namespace: &mut NamespaceState) {
         let after = namespace.footprint();
         let before = std::mem::replace(&mut namespace.counted, after);
         self.replace(&namespace.name, before, after);
@@ -105,9 +105,9 @@ impl MemorySum {
 }
 
 impl Index<&str> for NamespaceTable {
-    type Output = Namespace;
+    type Output = NamespaceState;
 
-    fn index(&self, name: &str) -> &Namespace {
+    fn index(&self, name: &str) -> &NamespaceState {
         &self.by_name[name]
     }
 }
@@ -117,12 +117,12 @@ impl NamespaceTable {
         self.by_name.len()
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&Namespace> {
+    pub(crate) fn get(&self, name: &str) -> Option<&NamespaceState> {
         Some(self.by_name.get(name)?)
     }
 
     /// Iterates over the namespaces in order of name.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Namespace> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &NamespaceState> {
         self.by_name.values().map(AsRef::as_ref)
     }
 
@@ -131,7 +131,7 @@ impl NamespaceTable {
     }
 
     /// [`Self::reconcile`] must follow, unless the sessions, events and keys stay the same.
-    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Namespace> {
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut NamespaceState> {
         self.by_name.get_mut(name).map(Arc::make_mut)
     }
 
@@ -141,7 +141,7 @@ impl NamespaceTable {
         name: &str,
         settings: &GroupSettings,
         features: Features,
-    ) -> &mut Namespace {
+    ) -> &mut NamespaceState {
         if !self.by_name.contains_key(name) {
             let low_water_mark = self.tombstones.take(name);
             let namespace = self.new_namespace(name.into(), low_water_mark, settings, features);
@@ -159,9 +159,9 @@ impl NamespaceTable {
         low_water_mark: Position,
         settings: &GroupSettings,
         features: Features,
-    ) -> Namespace {
+    ) -> NamespaceState {
         let by_rule = self.rule_bounds.of_namespace(&name, low_water_mark);
-        Namespace::new(name, (low_water_mark, by_rule), settings, features)
+        NamespaceState::new(name, (low_water_mark, by_rule), settings, features)
     }
 
     /// Counts a changed namespace's memory, rearms its timers, and deletes it or makes it dormant
@@ -256,7 +256,7 @@ impl NamespaceTable {
         }
     }
 
-    /// Like [`Namespace::complete_after`], but the namespace may have been deleted.
+    /// Like [`NamespaceState::complete_after`], but the namespace may have been deleted.
     pub(crate) fn complete_after(&self, name: &str, room: &str) -> Position {
         if let Some(namespace) = self.get(name) {
             return namespace.complete_after(room);
@@ -383,7 +383,8 @@ impl NamespaceTable {
         }
     }
 
-    /// Discards up to [`TOMBSTONES_PER_STEP`] tombstones of the largest set, or a dormant namespace.
+    /// Discards up to [`TOMBSTONES_PER_STEP`] of the largest set of tombstones, or one dormant
+    /// namespace.
     pub(crate) fn shed_tombstones(&mut self, settings: &Settings) {
         let fold = |set: &mut Tombstones| (0..TOMBSTONES_PER_STEP).for_each(|_| set.fold_oldest());
         let own_rank = self.tombstones.footprint().checked_ilog2();

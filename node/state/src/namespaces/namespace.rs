@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::{Position, SocketId};
 
-use super::idempotency::Keys;
+use super::idempotency::IdempotencyKeys;
 use crate::features::{Feature, Features};
 use crate::footprint;
 use crate::footprint::{Footprint, SessionFootprint, Usage};
@@ -21,13 +21,13 @@ pub(crate) const FROZEN: u64 = u64::MAX;
 
 /// Each of the parts that other modules can reach guards its own fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Namespace {
+pub(crate) struct NamespaceState {
     /// The name, with its leading slash.
     pub(crate) name: Arc<str>,
     pub(crate) sessions: NamespaceSessions,
     pub(crate) rooms: RoomTable,
     pub(crate) events: RetainedEvents,
-    pub(crate) keys: Keys,
+    pub(crate) keys: IdempotencyKeys,
     /// No event, key or session expires before this log time.
     pub(crate) frozen_until_us: u64,
     /// The memory of its events and sessions, and of each user.
@@ -53,7 +53,7 @@ pub(super) struct Schedule {
     pub(super) dormant_at: Option<Position>,
 }
 
-impl Namespace {
+impl NamespaceState {
     /// Creates an empty namespace. A deleted namespace of the same name may have had events up to
     /// `low_water_mark`, or up to `by_rule` in rooms with a rule.
     pub(super) fn new(
@@ -66,7 +66,7 @@ impl Namespace {
             sessions: NamespaceSessions::default(),
             rooms: RoomTable::new(low_water_mark, by_rule),
             events: RetainedEvents::new(&name, low_water_mark, settings, features),
-            keys: Keys::default(),
+            keys: IdempotencyKeys::default(),
             frozen_until_us: 0,
             usage: Usage::default(),
             counted: Footprint::default(),

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::NamespaceTable;
-use super::namespace::Namespace;
+use super::namespace::NamespaceState;
 use crate::effects::Refusal;
 use crate::features::{Feature, Features};
 use crate::group_settings::GroupSettings;
@@ -24,7 +24,7 @@ fn has_full_share(used: usize, limit: usize, held: impl Iterator) -> bool {
     used >= limit.div_ceil(2) && held.take(share).count() == share
 }
 
-impl Namespace {
+impl NamespaceState {
     /// Whether the namespace can take a new durable subscriber.
     pub(crate) fn fits_subscriber(
         &self,

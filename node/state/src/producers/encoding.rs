@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use super::ProducerTable;
-use super::producer::{AppliedBatch, Producer, Progress};
+use super::producer::{AppliedBatch, BatchProgress, Producer};
 use crate::effects::OpResult;
 use crate::features::Feature;
-use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 
 /// The most operations of a batch: an entry has at most 8 MiB, and an operation at least 4 bytes.
 /// A repeated batch produces one effect per operation.
 const BATCH_OPS_MAX: u32 = 1 << 21;
 
 /// Writes a producer.
-fn write_producer(out: &mut Writer, producer: &Producer) {
+fn write_producer(out: &mut ValueWriter, producer: &Producer) {
     // `sessions` and `held` are rebuilt from the sessions.
     let Producer {
         node,
@@ -31,7 +31,7 @@ fn write_producer(out: &mut Writer, producer: &Producer) {
     out.int(*sequence);
     out.position(*cursor);
     if out.format.has(Feature::Gateways) {
-        out.option(gateway.as_deref(), Writer::text);
+        out.option(gateway.as_deref(), ValueWriter::text);
     }
     if out.format.has(Feature::BoundedEntries) {
         out.option(*suspended, |out, progress| {
@@ -59,17 +59,17 @@ fn write_producer(out: &mut Writer, producer: &Producer) {
 }
 
 /// Reads a producer.
-fn read_producer(from: &mut Reader<'_>) -> Result<Producer, SnapshotError> {
+fn read_producer(from: &mut ValueReader<'_>) -> Result<Producer, SnapshotError> {
     let mut producer = Producer::new(from.int()?, from.int()?);
     producer.sequence = from.counter()?;
     producer.cursor = from.position()?;
     if from.format.has(Feature::Gateways) {
-        producer.gateway = from.option(Reader::text)?;
+        producer.gateway = from.option(ValueReader::text)?;
     }
     if from.format.has(Feature::BoundedEntries) {
         producer.suspended = from.option(|from| {
             let (op, is_closing) = (from.int32()?, from.flag()?);
-            Ok(Progress { op, is_closing })
+            Ok(BatchProgress { op, is_closing })
         })?;
     }
     let recent = from.list(|from| {
@@ -89,7 +89,7 @@ fn read_producer(from: &mut Reader<'_>) -> Result<Producer, SnapshotError> {
 
 /// The parts of a snapshot.
 impl ProducerTable {
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         out.count(self.registered.len());
         self.iter()
             .for_each(|producer| write_producer(out, producer));
@@ -99,16 +99,16 @@ impl ProducerTable {
             .for_each(|incarnation| out.int(*incarnation));
     }
 
-    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let producers = from.list(read_producer)?.into_iter();
         self.registered
             .extend(producers.map(|producer| (producer.incarnation, producer)));
         self.gateway_count = self.count_gateways();
-        self.retired.extend(from.list(Reader::int)?);
+        self.retired.extend(from.list(ValueReader::int)?);
         Ok(())
     }
 
-    pub(crate) fn write_backlog(&self, out: &mut Writer) {
+    pub(crate) fn write_backlog(&self, out: &mut ValueWriter) {
         out.count(self.detached.len());
         for (position, producer) in self.detached.values() {
             out.position(*position);
@@ -121,13 +121,13 @@ impl ProducerTable {
             .for_each(|incarnation| out.int(*incarnation));
     }
 
-    pub(crate) fn read_backlog(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_backlog(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.detached.extend(from.list(|from| {
             let (position, producer) = (from.position()?, read_producer(from)?);
             Ok((producer.incarnation, (position, producer)))
         })?);
         self.sweep_sessions_max = from.int32()?;
-        self.releases.extend(from.list(Reader::int)?);
+        self.releases.extend(from.list(ValueReader::int)?);
         Ok(())
     }
 }

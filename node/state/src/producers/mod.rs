@@ -14,7 +14,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use roomcast_proto::command;
 use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
-pub(crate) use self::producer::{AppliedBatch, Producer, Progress, SequenceCheck};
+pub(crate) use self::producer::{AppliedBatch, BatchProgress, Producer, SequenceCheck};
 use self::routes::Routes;
 use crate::features::{Feature, Features};
 use crate::invariant::{Checked, ensure};
@@ -102,7 +102,7 @@ impl ProducerTable {
     }
 
     /// Records where an incarnation's next batch continues.
-    pub(crate) fn suspend_batch(&mut self, incarnation: Incarnation, progress: Progress) {
+    pub(crate) fn suspend_batch(&mut self, incarnation: Incarnation, progress: BatchProgress) {
         if let Some(producer) = self.registered.get_mut(&incarnation) {
             producer.suspended = Some(progress);
         }

@@ -24,7 +24,7 @@ pub(crate) struct Producer {
     /// The sequence number of its last applied batch; 0 before the first.
     pub(crate) sequence: u64,
     /// How far the next batch has come, if an entry has applied a part of it.
-    pub(crate) suspended: Option<Progress>,
+    pub(crate) suspended: Option<BatchProgress>,
     /// Its most recent batches, oldest first.
     pub(crate) recent: Vector<Arc<AppliedBatch>>,
     /// Connected sessions that it owns.
@@ -37,7 +37,7 @@ pub(crate) struct Producer {
 
 /// Where a suspended batch continues.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub(crate) struct BatchProgress {
     /// The first operation without a result.
     pub(crate) op: u32,
     /// Whether that operation has been applied, and only waits for its sessions to be closed.

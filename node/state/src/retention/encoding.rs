@@ -14,12 +14,12 @@ use super::pins::PinnedEvent;
 use super::{RetainedEvents, Transitions};
 use crate::eviction::Publisher;
 use crate::features::Feature;
-use crate::format::{Decoded, Reader, SnapshotError, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter};
 use crate::rooms::{RoomNumbers, RoomTable};
 
 impl RetainedEvents {
     /// Writes the events, and how many of them are charged.
-    pub(crate) fn write(&self, out: &mut Writer, rooms: &RoomNumbers<'_>) {
+    pub(crate) fn write(&self, out: &mut ValueWriter, rooms: &RoomNumbers<'_>) {
         if !out.format.has(Feature::UntrustedUsers) {
             out.count(self.pinned.len());
         }
@@ -41,7 +41,7 @@ impl RetainedEvents {
                 let number = *owners.entry(&event.owner).or_insert(next);
                 out.count(number);
                 if number == next {
-                    out.option(event.owner.as_deref(), Writer::text);
+                    out.option(event.owner.as_deref(), ValueWriter::text);
                 }
             }
             if out.format.has(Feature::MemoryLimits) {
@@ -54,37 +54,41 @@ impl RetainedEvents {
     }
 
     /// Writes the states and eviction ranks of the events in retention.
-    pub(crate) fn write_states(&self, out: &mut Writer) {
+    pub(crate) fn write_states(&self, out: &mut ValueWriter) {
         if out.format.has(Feature::RoomRules) {
             self.write_protected(out);
             self.extended.write(out, &self.queue);
         }
         self.queue.write_rebuild(out);
         if out.format.has(Feature::Grace) {
-            out.option(self.acknowledged, Writer::position);
+            out.option(self.acknowledged, ValueWriter::position);
             self.hidden.write(out);
         }
     }
 
-    pub(crate) fn read_states(&mut self, from: &mut Reader<'_>, rooms: &RoomTable) -> Decoded<()> {
+    pub(crate) fn read_states(
+        &mut self,
+        from: &mut ValueReader<'_>,
+        rooms: &RoomTable,
+    ) -> Decoded<()> {
         if from.format.has(Feature::RoomRules) {
             self.read_protected(from)?;
             self.extended = Extended::read(from, &mut self.queue)?;
         }
         self.queue.read_rebuild(from)?;
         if from.format.has(Feature::Grace) {
-            self.acknowledged = from.option(Reader::position)?;
+            self.acknowledged = from.option(ValueReader::position)?;
             self.hidden = Hidden::read(from, rooms)?;
         }
         Ok(())
     }
 
     /// Writes the earliest log time of the next early-drop check.
-    pub(crate) fn write_next_check(&self, out: &mut Writer) {
+    pub(crate) fn write_next_check(&self, out: &mut ValueWriter) {
         out.int(self.check_after_us);
     }
 
-    pub(crate) fn read_next_check(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_next_check(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.check_after_us = from.int()?;
         Ok(())
     }
@@ -93,7 +97,7 @@ impl RetainedEvents {
 impl Transitions<'_> {
     /// Reads the rooms and then the events, and returns the names of the rooms by their numbers.
     /// [`RetainedEvents::read_states`] must follow.
-    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<Vec<Arc<str>>> {
+    pub(crate) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<Vec<Arc<str>>> {
         let mut rooms = self.rooms.read(from)?;
         let has_flags = from.format.has(Feature::UntrustedUsers);
         let pinned = if has_flags { 0 } else { from.count()? };
@@ -147,12 +151,12 @@ impl Transitions<'_> {
 }
 
 fn read_owner(
-    from: &mut Reader<'_>,
+    from: &mut ValueReader<'_>,
     known: &mut Vec<Publisher>,
 ) -> Result<Publisher, SnapshotError> {
     let number = from.count()?;
     if number == known.len() {
-        known.push(from.option(Reader::text)?);
+        known.push(from.option(ValueReader::text)?);
     }
     let owner = known.get(number).cloned();
     owner.ok_or(SnapshotError::Invalid("event owner"))

@@ -8,7 +8,7 @@ use roomcast_types::ids::Position;
 use super::event::EventMeta;
 use crate::collections::SortedMap;
 use crate::eviction::FairQueue;
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter};
 
 /// The deadline of an event that a rule retains without a time limit.
 pub(super) const NEVER: u64 = u64::MAX;
@@ -87,8 +87,8 @@ impl Extended {
         })
     }
 
-    pub(super) fn write(&self, out: &mut Writer, events: &Events) {
-        out.option(self.reviewed_through, Writer::position);
+    pub(super) fn write(&self, out: &mut ValueWriter, events: &Events) {
+        out.option(self.reviewed_through, ValueWriter::position);
         out.count(self.len);
         for event in events.iter().take(self.len) {
             out.int(event.review_us);
@@ -96,8 +96,11 @@ impl Extended {
     }
 
     /// The events must have been restored.
-    pub(super) fn read(from: &mut Reader<'_>, events: &mut Events) -> Result<Self, SnapshotError> {
-        let reviewed_through = from.option(Reader::position)?;
+    pub(super) fn read(
+        from: &mut ValueReader<'_>,
+        events: &mut Events,
+    ) -> Result<Self, SnapshotError> {
+        let reviewed_through = from.option(ValueReader::position)?;
         let len = from.int_up_to(events.len() as u64, "extended event")? as usize;
         let (mut candidates, mut previous_us) = (SortedMap::default(), NEVER);
         for index in 0..len {

@@ -8,7 +8,7 @@ use roomcast_types::ids::Position;
 
 use super::event::EventMeta;
 use crate::collections::{Positions, SortedMap};
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter};
 use crate::rooms::RoomTable;
 
 /// The name of the list of events for the whole namespace. No room has this name.
@@ -78,7 +78,7 @@ impl Hidden {
         }
     }
 
-    pub(super) fn write(&self, out: &mut Writer) {
+    pub(super) fn write(&self, out: &mut ValueWriter) {
         out.count(self.event_count);
         out.position(self.through);
         out.count(self.by_room.len());
@@ -89,7 +89,10 @@ impl Hidden {
         }
     }
 
-    pub(super) fn read(from: &mut Reader<'_>, rooms: &RoomTable) -> Result<Self, SnapshotError> {
+    pub(super) fn read(
+        from: &mut ValueReader<'_>,
+        rooms: &RoomTable,
+    ) -> Result<Self, SnapshotError> {
         let invalid = Err(SnapshotError::Invalid("hidden event"));
         let mut hidden = Self {
             event_count: from.count()?,

@@ -16,7 +16,7 @@ use super::{RetainedEvents, Transitions};
 use crate::collections::SortedMap;
 use crate::effects::WindowCuts;
 use crate::eviction::Capacity;
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter};
 use crate::rooms::RoomTable;
 use crate::work::Allowance;
 
@@ -92,7 +92,7 @@ impl RetainedEvents {
         limits.max().unwrap_or(0)
     }
 
-    pub(super) fn write_protected(&self, out: &mut Writer) {
+    pub(super) fn write_protected(&self, out: &mut ValueWriter) {
         let count = self.queue.protected_count();
         out.count(count);
         for event in self.queue.iter().filter(|it| it.is_protected).take(count) {
@@ -101,7 +101,10 @@ impl RetainedEvents {
     }
 
     /// The events must have been restored and charged.
-    pub(super) fn read_protected(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
+    pub(super) fn read_protected(
+        &mut self,
+        from: &mut ValueReader<'_>,
+    ) -> Result<(), SnapshotError> {
         for _ in 0..from.count()? {
             let (index, event) = self.queue.items().find(&from.position()?);
             if event.is_none() || index >= self.queue.charged_count() {
@@ -113,7 +116,7 @@ impl RetainedEvents {
         Ok(())
     }
 
-    pub(crate) fn write_rechecks(&self, out: &mut Writer) {
+    pub(crate) fn write_rechecks(&self, out: &mut ValueWriter) {
         out.count(self.rechecks.len());
         for (position, due_us) in self.rechecks.by_event.iter() {
             out.position(*position);
@@ -121,7 +124,10 @@ impl RetainedEvents {
         }
     }
 
-    pub(crate) fn read_rechecks(&mut self, from: &mut Reader<'_>) -> Result<(), SnapshotError> {
+    pub(crate) fn read_rechecks(
+        &mut self,
+        from: &mut ValueReader<'_>,
+    ) -> Result<(), SnapshotError> {
         for _ in 0..from.count()? {
             let position = from.position()?;
             if !self.queue.is_charged(position) {

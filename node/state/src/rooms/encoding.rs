@@ -7,10 +7,10 @@ use std::sync::Arc;
 use roomcast_types::ids::Position;
 
 use super::RoomTable;
-use super::room::{Room, Track};
+use super::room::{RoomState, Track};
 use super::tombstones::Tombstones;
 use crate::footprint::Footprint;
-use crate::format::{Decoded, Reader, SnapshotError, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter};
 
 /// The number of each room in a snapshot.
 pub(crate) type RoomNumbers<'a> = BTreeMap<&'a str, usize>;
@@ -28,7 +28,7 @@ impl DecodedRooms {
     /// Reads the rooms of an event, and adds the event to them.
     pub(crate) fn read_targets(
         &mut self,
-        from: &mut Reader<'_>,
+        from: &mut ValueReader<'_>,
         position: Position,
     ) -> Decoded<Vec<Arc<str>>> {
         let restore = |track: &mut Track| {
@@ -53,18 +53,18 @@ impl DecodedRooms {
 
 impl RoomTable {
     /// Writes what the whole namespace and the deleted rooms have dropped.
-    pub(crate) fn write_drops(&self, out: &mut Writer) {
+    pub(crate) fn write_drops(&self, out: &mut ValueWriter) {
         out.position(self.broadcasts.last_dropped);
         self.tombstones.write(out);
     }
 
-    pub(crate) fn read_drops(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_drops(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.broadcasts.last_dropped = from.position()?;
         self.tombstones = Tombstones::read(from)?;
         Ok(())
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) -> RoomNumbers<'_> {
+    pub(crate) fn write(&self, out: &mut ValueWriter) -> RoomNumbers<'_> {
         out.count(self.by_name.len());
         for (name, room) in self.by_name.iter() {
             out.text(name);
@@ -80,13 +80,13 @@ impl RoomTable {
     }
 
     /// [`Self::restore_tracks`] must follow, after the events have been read.
-    pub(crate) fn read(&mut self, from: &mut Reader<'_>) -> Decoded<DecodedRooms> {
+    pub(crate) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<DecodedRooms> {
         let names = from.list(|from| {
             let name = from.text()?;
-            let room = Room {
+            let room = RoomState {
                 track: Track::starting_at(from.position()?),
                 private: from.flag()?,
-                ..Room::default()
+                ..RoomState::default()
             };
             if self.by_name.last().is_some_and(|(last, _)| *last >= name) {
                 return Err(SnapshotError::Invalid("room"));

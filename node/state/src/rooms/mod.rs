@@ -14,7 +14,7 @@ use std::sync::Arc;
 use roomcast_types::ids::{Position, SocketId};
 
 pub(crate) use self::encoding::RoomNumbers;
-pub(crate) use self::room::{Room, Track};
+pub(crate) use self::room::{RoomState, Track};
 pub(crate) use self::rule_bounds::RuleBounds;
 pub(crate) use self::tombstones::Tombstones;
 use crate::collections::SortedMap;
@@ -24,7 +24,7 @@ use crate::invariant::{Checked, ensure};
 /// The rooms that have a member or a replayable event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RoomTable {
-    by_name: SortedMap<Arc<str>, Room>,
+    by_name: SortedMap<Arc<str>, RoomState>,
     /// Events for the whole namespace, tracked like a room that every session joins on connect.
     broadcasts: Track,
     /// The last dropped positions of deleted rooms.
@@ -49,17 +49,17 @@ impl RoomTable {
         self.by_name.len()
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&Room> {
+    pub(crate) fn get(&self, name: &str) -> Option<&RoomState> {
         self.by_name.get(name)
     }
 
     /// Returns a room with the shared copy of its name.
-    pub(crate) fn find(&self, name: &str) -> Option<&(Arc<str>, Room)> {
+    pub(crate) fn find(&self, name: &str) -> Option<&(Arc<str>, RoomState)> {
         self.by_name.find(name).1
     }
 
     /// Iterates over the rooms after a name, or over all rooms.
-    pub(crate) fn after(&self, name: Option<&str>) -> impl Iterator<Item = &(Arc<str>, Room)> {
+    pub(crate) fn after(&self, name: Option<&str>) -> impl Iterator<Item = &(Arc<str>, RoomState)> {
         self.by_name
             .iter_from(name.map_or(0, |name| self.by_name.count_through(name)))
     }
@@ -105,12 +105,12 @@ impl RoomTable {
     ///
     /// No resume needs an empty room: an open interval implies a member, and a closed interval
     /// consults the room only while its last event is replayable.
-    fn change<T>(&mut self, name: &Arc<str>, change: impl FnOnce(&mut Room) -> T) -> T {
+    fn change<T>(&mut self, name: &Arc<str>, change: impl FnOnce(&mut RoomState) -> T) -> T {
         let mut created = None;
         let (before, room) = match self.by_name.value_mut(name) {
             Some(room) => (room.footprint(name), room),
             None => {
-                let room = created.insert(Room::default());
+                let room = created.insert(RoomState::default());
                 room.track = Track::starting_at(self.tombstones.take(name));
                 (Footprint::default(), room)
             }

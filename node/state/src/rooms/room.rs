@@ -20,7 +20,7 @@ pub(crate) struct Track {
 
 /// One room of a namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Room {
+pub(crate) struct RoomState {
     /// The current members, including away sessions.
     pub(crate) members: Members,
     /// The members that are away, so that connected members can be counted without a scan. Not
@@ -135,7 +135,7 @@ impl Track {
     }
 }
 
-impl Room {
+impl RoomState {
     /// Adds a member.
     pub(super) fn enter(&mut self, id: SocketId, is_subscriber: bool) {
         self.members.insert(id);
@@ -159,7 +159,7 @@ impl Room {
     }
 }
 
-impl Room {
+impl RoomState {
     pub(super) fn footprint(&self, name: &str) -> Footprint {
         let own = footprint::ROOM + footprint::text(name.len());
         let track = footprint::TRACK * u64::from(self.track.has_events());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::Position;
 
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter};
 use crate::settings::{RoomRules, shadows};
 
 /// Empty below `Feature::ExactRules`.
@@ -69,11 +69,14 @@ impl RuleBounds {
         }
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         self.bounds.iter().for_each(|bound| out.position(*bound));
     }
 
-    pub(crate) fn read(from: &mut Reader<'_>, rules: &RoomRules) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(
+        from: &mut ValueReader<'_>,
+        rules: &RoomRules,
+    ) -> Result<Self, SnapshotError> {
         let bounds = rules.all().iter().map(|_| from.position());
         Ok(Self {
             bounds: bounds.collect::<Result<_, _>>()?,

@@ -12,7 +12,7 @@ use roomcast_types::ids::Position;
 use super::rule_bounds::RuleBounds;
 use crate::collections::AgeMap;
 use crate::footprint;
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter};
 use crate::settings::RoomRules;
 
 /// The most names that are remembered individually. Part of the format: every replica must evict
@@ -106,33 +106,37 @@ impl Tombstones {
     }
 
     /// Writes the part that every snapshot format has.
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         out.position(self.fallback);
         write_list(out, &self.plain);
     }
 
-    pub(crate) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let mut tombstones = Self::starting_at(from.position()?, RuleBounds::default());
         tombstones.read_list(from, false)?;
         Ok(tombstones)
     }
 
     /// Writes the part for rooms with a rule.
-    pub(crate) fn write_ruled(&self, out: &mut Writer) {
+    pub(crate) fn write_ruled(&self, out: &mut ValueWriter) {
         self.by_rule.write(out);
         write_list(out, &self.ruled);
     }
 
     pub(crate) fn read_ruled(
         &mut self,
-        from: &mut Reader<'_>,
+        from: &mut ValueReader<'_>,
         rules: &RoomRules,
     ) -> Result<(), SnapshotError> {
         self.by_rule = RuleBounds::read(from, rules)?;
         self.read_list(from, true)
     }
 
-    fn read_list(&mut self, from: &mut Reader<'_>, has_rule: bool) -> Result<(), SnapshotError> {
+    fn read_list(
+        &mut self,
+        from: &mut ValueReader<'_>,
+        has_rule: bool,
+    ) -> Result<(), SnapshotError> {
         for _ in 0..from.count()? {
             let position = from.position()?;
             self.insert(from.text()?, position, has_rule);
@@ -158,7 +162,7 @@ impl Tombstones {
     }
 }
 
-fn write_list(out: &mut Writer, list: &AgeMap<Arc<str>>) {
+fn write_list(out: &mut ValueWriter, list: &AgeMap<Arc<str>>) {
     out.count(list.len());
     for (position, name) in list.iter() {
         out.position(*position);

@@ -12,11 +12,11 @@ use super::{Closure, SessionTable};
 use crate::access::{RoomGrant, Token};
 use crate::effects::ResumeRefusal;
 use crate::features::Feature;
-use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::rooms::RoomNumbers;
 
 /// Writes a session.
-pub(crate) fn write_session(out: &mut Writer, session: &Session, numbers: &RoomNumbers<'_>) {
+pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &RoomNumbers<'_>) {
     let Session {
         id,
         pid,
@@ -47,7 +47,7 @@ pub(crate) fn write_session(out: &mut Writer, session: &Session, numbers: &RoomN
     out.option(identity.as_ref(), |out, identity| out.text(identity));
     out.bytes(data);
     if out.format.has(Feature::UntrustedUsers) {
-        out.option(status.as_deref(), Writer::bytes);
+        out.option(status.as_deref(), ValueWriter::bytes);
     }
     out.flag(*recoverable);
     out.position(*connected_at);
@@ -58,11 +58,11 @@ pub(crate) fn write_session(out: &mut Writer, session: &Session, numbers: &RoomN
             Presence::Connected => None,
             Presence::Away { expires_us } => Some(*expires_us),
         },
-        Writer::int,
+        ValueWriter::int,
     );
     out.int(*since_ms);
     out.position(*cursor);
-    out.option(*held, Writer::position);
+    out.option(*held, ValueWriter::position);
     out.flag(*manual);
     out.option(subscription.as_deref(), write_subscription);
     if out.format.has(Feature::Permissions) {
@@ -81,7 +81,7 @@ pub(crate) fn write_session(out: &mut Writer, session: &Session, numbers: &RoomN
 }
 
 fn write_memberships(
-    out: &mut Writer,
+    out: &mut ValueWriter,
     (open, closed): (&[OpenInterval], &[ClosedInterval]),
     numbers: &RoomNumbers<'_>,
 ) {
@@ -99,14 +99,14 @@ fn write_memberships(
         out.text(&interval.room);
         out.position(interval.from);
         out.position(interval.to);
-        out.option(interval.last_inside, Writer::position);
+        out.option(interval.last_inside, ValueWriter::position);
         if out.format.has(Feature::Permissions) {
             out.flag(interval.by_server);
         }
     }
 }
 
-fn write_subscription(out: &mut Writer, subscription: &Subscription) {
+fn write_subscription(out: &mut ValueWriter, subscription: &Subscription) {
     // `pinned_bytes` is recomputed from the events.
     let Subscription {
         name,
@@ -130,9 +130,9 @@ fn write_subscription(out: &mut Writer, subscription: &Subscription) {
     }
 }
 
-fn read_subscription(from: &mut Reader<'_>) -> Result<Subscription, SnapshotError> {
+fn read_subscription(from: &mut ValueReader<'_>) -> Result<Subscription, SnapshotError> {
     let mut subscription = Subscription::new(from.text()?, from.position()?, None);
-    subscription.pinned = from.list(Reader::position)?.into_iter().collect();
+    subscription.pinned = from.list(ValueReader::position)?.into_iter().collect();
     if from.format.has(Feature::JoinReplays) {
         subscription.resumed_at = from.position()?;
         subscription.loss = match from.byte()? {
@@ -145,7 +145,7 @@ fn read_subscription(from: &mut Reader<'_>) -> Result<Subscription, SnapshotErro
     Ok(subscription)
 }
 
-fn read_room(from: &mut Reader<'_>, names: &[Arc<str>]) -> Result<Arc<str>, SnapshotError> {
+fn read_room(from: &mut ValueReader<'_>, names: &[Arc<str>]) -> Result<Arc<str>, SnapshotError> {
     names
         .get(from.count()?)
         .cloned()
@@ -154,7 +154,7 @@ fn read_room(from: &mut Reader<'_>, names: &[Arc<str>]) -> Result<Arc<str>, Snap
 
 /// Reads a session.
 pub(crate) fn read_session(
-    from: &mut Reader<'_>,
+    from: &mut ValueReader<'_>,
     namespace: &Arc<str>,
     names: &[Arc<str>],
 ) -> Result<Session, SnapshotError> {
@@ -162,7 +162,7 @@ pub(crate) fn read_session(
         id: SocketId(from.array()?),
         pid: from.option(|from| Ok(Pid(from.array()?)))?,
         namespace: Arc::clone(namespace),
-        identity: from.option(Reader::text)?,
+        identity: from.option(ValueReader::text)?,
         data: Bytes::copy_from_slice(from.bytes()?),
         status: if from.format.has(Feature::UntrustedUsers) {
             from.option(|from| from.bytes().map(Arc::from))?
@@ -173,13 +173,13 @@ pub(crate) fn read_session(
         connected_at: from.position()?,
         generation: from.counter()?,
         owner: from.int()?,
-        presence: match from.option(Reader::int)? {
+        presence: match from.option(ValueReader::int)? {
             None => Presence::Connected,
             Some(expires_us) => Presence::Away { expires_us },
         },
         since_ms: from.int()?,
         cursor: from.position()?,
-        held: from.option(Reader::position)?,
+        held: from.option(ValueReader::position)?,
         manual: from.flag()?,
         subscription: from.option(read_subscription)?.map(Box::new),
         token: if from.format.has(Feature::Permissions) {
@@ -209,7 +209,7 @@ pub(crate) fn read_session(
                 room: from.text()?,
                 from: from.position()?,
                 to: from.position()?,
-                last_inside: from.option(Reader::position)?,
+                last_inside: from.option(ValueReader::position)?,
                 by_server: from.format.has(Feature::Permissions) && from.flag()?,
             })
         })?,
@@ -233,7 +233,7 @@ fn check_memberships(session: Session) -> Result<Session, SnapshotError> {
 
 /// A subscriber's pinned events are omitted: there can be very many, and only apply reads them.
 impl Wire for Session {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         if self.spared_count() > 0 {
             let mut session = self.clone();
             if let Some(subscription) = &mut session.subscription {
@@ -248,66 +248,66 @@ impl Wire for Session {
         write_session(out, self, &numbers);
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
-        let (namespace, rooms) = (from.text()?, from.list(Reader::text)?);
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
+        let (namespace, rooms) = (from.text()?, from.list(ValueReader::text)?);
         read_session(from, &namespace, &rooms)
     }
 }
 
 /// The parts of a snapshot. The sessions themselves follow their namespaces.
 impl SessionTable {
-    pub(crate) fn write_expired(&self, out: &mut Writer) {
+    pub(crate) fn write_expired(&self, out: &mut ValueWriter) {
         out.count(self.expired.len());
         self.expired.iter().for_each(|pid| pid.put(out));
     }
 
-    pub(crate) fn read_expired(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_expired(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.expired = from.list(Pid::get)?.into_iter().collect();
         self.expired_set = self.expired.iter().copied().collect();
         Ok(())
     }
 
-    pub(crate) fn write_ended_by_limit(&self, out: &mut Writer) {
+    pub(crate) fn write_ended_by_limit(&self, out: &mut ValueWriter) {
         self.ended_by_limit.write(out);
     }
 
-    pub(crate) fn read_ended_by_limit(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_ended_by_limit(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.ended_by_limit = EndedByLimit::read(from)?;
         Ok(())
     }
 
-    pub(crate) fn write_subscriber_backlog(&self, out: &mut Writer) {
+    pub(crate) fn write_subscriber_backlog(&self, out: &mut ValueWriter) {
         for sockets in [&self.to_unpin, &self.over_limit] {
             out.count(sockets.len());
             sockets.iter().for_each(|id| id.put(out));
         }
     }
 
-    pub(crate) fn read_subscriber_backlog(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_subscriber_backlog(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.to_unpin.extend(from.list(SocketId::get)?);
         self.over_limit.extend(from.list(SocketId::get)?);
         Ok(())
     }
 
-    pub(crate) fn write_closures(&self, out: &mut Writer) {
+    pub(crate) fn write_closures(&self, out: &mut ValueWriter) {
         out.count(self.closing.len());
         for (id, closure) in &self.closing {
             (*id, *closure).put(out);
         }
     }
 
-    pub(crate) fn read_closures(&mut self, from: &mut Reader<'_>) -> Decoded<()> {
+    pub(crate) fn read_closures(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.closing.extend(Vec::<(SocketId, Closure)>::get(from)?);
         Ok(())
     }
 }
 
 impl Wire for Closure {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         out.byte(*self as u8);
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         match from.byte()? {
             0 => Ok(Self::Kicked),
             1 => Ok(Self::Revoked),

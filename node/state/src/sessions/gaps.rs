@@ -7,8 +7,8 @@ use crate::retention::RetainedEvents;
 use crate::rooms::RoomTable;
 
 impl Session {
-    /// Whether an event addressed to the session after `start` was dropped, judged by each room's last
-    /// dropped position within the membership intervals.
+    /// Whether an event addressed to the session after `start` was dropped, judged by each room's
+    /// last dropped position within the membership intervals.
     ///
     /// The state does not store exclusions, so a dropped event that excluded the session counts as
     /// lost. That can turn a recovery into a new session, but it never hides a gap.

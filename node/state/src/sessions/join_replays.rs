@@ -8,7 +8,7 @@ use roomcast_types::ids::Position;
 
 use super::session::Session;
 use crate::effects::Event;
-use crate::format::{Reader, SnapshotError, Writer, wire_struct};
+use crate::format::{SnapshotError, ValueReader, ValueWriter, wire_struct};
 use crate::retention::EventMeta;
 use crate::rooms::RoomTable;
 
@@ -122,7 +122,7 @@ impl JoinReplays {
         Some(discarded)
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         let Self {
             intervals,
             acknowledged,
@@ -148,13 +148,13 @@ impl JoinReplays {
             [join, after, last, last_due]
                 .into_iter()
                 .for_each(|at| out.position(*at));
-            out.option(*left, Writer::position);
+            out.option(*left, ValueWriter::position);
             out.flag(*is_complete);
             out.flag(*by_server);
         }
     }
 
-    pub(crate) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let mut point = || {
             Ok(ReplayPoint {
                 join: from.position()?,
@@ -169,7 +169,7 @@ impl JoinReplays {
                 after: from.position()?,
                 last: from.position()?,
                 last_due: from.position()?,
-                left: from.option(Reader::position)?,
+                left: from.option(ValueReader::position)?,
                 is_complete: from.flag()?,
                 by_server: from.flag()?,
             })

@@ -168,7 +168,7 @@ impl Session {
             token,
             data_from_token: connect.data_from_token,
             grants: Vec::new(),
-            // Space for its private room and at least one more, which nearly every client joins next.
+            // Space for its private room and one more, which nearly every client joins next.
             open: Vec::with_capacity(1 + connect.rooms.len().max(1)),
             closed: Vec::new(),
             replays: None,

@@ -28,7 +28,7 @@ use roomcast_types::ids::Position;
 
 use crate::collections::AgeMap;
 use crate::effects::ResumeRefusal;
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter};
 
 /// Identifies a durable subscriber within its namespace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,7 +104,7 @@ impl EndedByLimit {
     }
 
     /// Writes the names to a snapshot, oldest first.
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         out.count(self.0.len());
         for (at, (namespace, SubscriberName { identity, name })) in self.0.iter() {
             out.position(*at);
@@ -115,12 +115,12 @@ impl EndedByLimit {
     }
 
     /// Reads what [`Self::write`] wrote.
-    pub(crate) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let mut ended_by_limit = Self::default();
         for _ in 0..from.count()? {
             let (at, namespace) = (from.position()?, from.text()?);
             let name = SubscriberName {
-                identity: from.option(Reader::text)?,
+                identity: from.option(ValueReader::text)?,
                 name: from.text()?,
             };
             ended_by_limit.remember(namespace, name, at);

@@ -4,10 +4,10 @@ use super::overrides::{RETENTION_MS, RetentionOverride, RetentionOverrides};
 use super::room_rules::RoomRules;
 use super::{CrowdPolicy, Settings};
 use crate::features::Feature;
-use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 
 /// Writes the settings.
-pub(crate) fn write_settings(out: &mut Writer, settings: &Settings) {
+pub(crate) fn write_settings(out: &mut ValueWriter, settings: &Settings) {
     let Settings {
         retention_ms,
         retention_min_ms,
@@ -71,7 +71,7 @@ pub(crate) fn write_settings(out: &mut Writer, settings: &Settings) {
 }
 
 /// Reads the settings.
-pub(crate) fn read_settings(from: &mut Reader<'_>) -> Result<Settings, SnapshotError> {
+pub(crate) fn read_settings(from: &mut ValueReader<'_>) -> Result<Settings, SnapshotError> {
     let settings = Settings {
         retention_ms: from.int()?,
         retention_bytes: from.int()?,
@@ -117,11 +117,11 @@ pub(crate) fn read_settings(from: &mut Reader<'_>) -> Result<Settings, SnapshotE
     })
 }
 
-pub(crate) fn read_grace_ms(from: &mut Reader<'_>) -> Result<u64, SnapshotError> {
+pub(crate) fn read_grace_ms(from: &mut ValueReader<'_>) -> Result<u64, SnapshotError> {
     from.int_up_to(*RETENTION_MS.end(), "setting")
 }
 
-fn read_overrides(from: &mut Reader<'_>) -> Result<RetentionOverrides, SnapshotError> {
+fn read_overrides(from: &mut ValueReader<'_>) -> Result<RetentionOverrides, SnapshotError> {
     let overrides = from.list(|from| {
         Ok(RetentionOverride {
             namespaces: from.text()?,
@@ -133,12 +133,12 @@ fn read_overrides(from: &mut Reader<'_>) -> Result<RetentionOverrides, SnapshotE
 }
 
 impl Wire for Settings {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         write_settings(out, self);
         self.room_rules.write(out);
     }
 
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         let mut settings = read_settings(from)?;
         settings.room_rules = RoomRules::read(from)?;
         Ok(settings)

@@ -7,7 +7,7 @@ use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 
 use super::overrides::{RETENTION_MS, is_namespace_pattern, specificity};
-use crate::format::{Reader, SnapshotError, Writer};
+use crate::format::{SnapshotError, ValueReader, ValueWriter};
 
 /// A list of valid rules, sorted by their patterns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl RoomRules {
             .position(|it| patterns(it) == patterns(rule))
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) {
+    pub(crate) fn write(&self, out: &mut ValueWriter) {
         out.count(self.all().len());
         for rule in self.all() {
             out.text(&rule.namespaces);
@@ -71,7 +71,7 @@ impl RoomRules {
         }
     }
 
-    pub(crate) fn read(from: &mut Reader<'_>) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let rules = from.list(|from| {
             Ok(command::RoomRetention {
                 namespaces: from.text()?.to_string(),

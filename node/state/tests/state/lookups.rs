@@ -169,7 +169,7 @@ fn pages_of_rooms_list_the_shared_rooms_that_have_members() {
         assert_eq!(world.state.rooms("/", None, 9), all);
         for (search, after, names) in [("", "", "abcd"), ("", "b", "cd"), ("C", "a", "c")] {
             let (namespace, search, after) = ("/".into(), search.into(), Some(after.into()));
-            let page = queries::Rooms {
+            let page = queries::RoomNames {
                 namespace,
                 search,
                 after,

@@ -191,7 +191,7 @@ fn only_a_list_that_visits_many_items_is_a_long_scan() {
         "connect s2 pid=p2 /small",
     ]);
     for (namespace, is_long) in [("/large", true), ("/small", false), ("/none", false)] {
-        let query = queries::Rooms {
+        let query = queries::RoomNames {
             namespace: namespace.into(),
             search: String::new(),
             after: None,

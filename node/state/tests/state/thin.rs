@@ -301,7 +301,7 @@ macro_rules! each_query {
             let (from, before) = (HistoryFrom::After(after), after);
             $check(
                 state,
-                &History {
+                &RoomHistory {
                     namespace: namespace(),
                     room: room(),
                     from,
@@ -369,7 +369,7 @@ macro_rules! each_query {
             );
             $check(
                 state,
-                &Rooms {
+                &RoomNames {
                     namespace: namespace(),
                     search: search(),
                     after: None,

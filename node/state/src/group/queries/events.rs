@@ -10,7 +10,7 @@ use crate::group::GroupState;
 use crate::group::replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed, merge_tracks,
 };
-use crate::namespaces::Namespace;
+use crate::namespaces::NamespaceState;
 use crate::sessions::{ReplayPoint, Session};
 
 /// Whether an event is addressed to a session of its namespace, and if not, why.
@@ -37,7 +37,7 @@ impl GroupState {
     /// Returns the position of the latest event, dropped or not, in any existing namespace.
     #[must_use]
     pub fn last_event(&self) -> Position {
-        let last = |namespace: &Namespace| {
+        let last = |namespace: &NamespaceState| {
             namespace
                 .events
                 .newest()
@@ -176,16 +176,16 @@ impl Replay {
 
 /// Finds a page of [`GroupState::room_events`].
 #[derive(Debug, Clone)]
-pub struct History {
+pub struct RoomHistory {
     pub namespace: Arc<str>,
     pub room: String,
     pub from: HistoryFrom,
     pub limit: usize,
 }
 
-wire_struct! { History { namespace, room, from, limit } }
+wire_struct! { RoomHistory { namespace, room, from, limit } }
 
-impl History {
+impl RoomHistory {
     pub(super) fn read(&self, state: &GroupState) -> HistoryPage {
         state.room_events(&self.namespace, &self.room, self.from, self.limit)
     }

@@ -8,7 +8,7 @@ use crate::collections::Members;
 use crate::effects::Recipients;
 use crate::format::wire_struct;
 use crate::group::GroupState;
-use crate::rooms::Room;
+use crate::rooms::RoomState;
 use crate::sessions::{Member, Session};
 
 /// Which members to list.
@@ -227,7 +227,7 @@ impl GroupState {
         found.into_values().take(limit).collect()
     }
 
-    pub(super) fn room(&self, namespace: &str, room: &str) -> Option<&Room> {
+    pub(super) fn room(&self, namespace: &str, room: &str) -> Option<&RoomState> {
         self.namespaces.get(namespace)?.rooms.get(room)
     }
 }

@@ -27,20 +27,20 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::GroupState;
 use super::replay::HistoryPage;
-use crate::access::{Revocation, Revoked};
+use crate::access::{RevocationExtent, Revoked};
 use crate::fences::Fences;
-use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::records::LifecycleRecord;
 use crate::sessions::Session;
 pub use counts::{Counts, NamespaceCounts, NamespaceUsage};
 pub use events::{
-    Fate, History, HistoryBefore, Replay, ReplayPage, Stream, StreamFrom, StreamPage,
+    Fate, HistoryBefore, Replay, ReplayPage, RoomHistory, Stream, StreamFrom, StreamPage,
 };
 pub use members::{MembersPage, MembersQuery};
 pub use payloads::Payload;
 pub use rooms::{
     ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
-    RoomMembers, RoomUpdate, Rooms, RosterMember, room_bucket,
+    RoomMembers, RoomNames, RoomUpdate, RosterMember, room_bucket,
 };
 pub use scans::{is_long_scan, may_scan};
 pub use sessions::{
@@ -96,9 +96,9 @@ impl FenceStatus {
 macro_rules! without_parameters {
     ($($type:ty),+) => {$(
         impl Wire for $type {
-            fn put(&self, _: &mut Writer) {}
+            fn put(&self, _: &mut ValueWriter) {}
 
-            fn get(_: &mut Reader<'_>) -> Decoded<Self> {
+            fn get(_: &mut ValueReader<'_>) -> Decoded<Self> {
                 Ok(Self)
             }
         }
@@ -127,7 +127,7 @@ macro_rules! queries {
             }
 
             fn encode(&self) -> Bytes {
-                let mut out = Writer::default();
+                let mut out = ValueWriter::default();
                 out.byte($tag);
                 self.put(&mut out);
                 out.finish()
@@ -175,14 +175,14 @@ queries! {
     2 => ConnectedSessions: Vec<Arc<Session>>,
     3 => RecentRecords: Vec<(LifecycleRecord, Option<Arc<Session>>)>,
     4 => IsRevoked: bool,
-    5 => RevocationOf: Option<Revocation>,
+    5 => RevocationOf: Option<RevocationExtent>,
     6 => Revocations: Vec<(Revoked, u64, u64)>,
     7 => RoomMembers: (MembersPage, Vec<Option<Arc<[u8]>>>),
-    8 => Rooms: Vec<(Arc<str>, usize)>,
+    8 => RoomNames: Vec<(Arc<str>, usize)>,
     9 => ExistingRooms: (usize, Vec<bool>),
     10 => Inhabited: Vec<Arc<str>>,
     11 => Replay: Option<ReplayPage>,
-    12 => History: HistoryPage,
+    12 => RoomHistory: HistoryPage,
     13 => HistoryBefore: HistoryPage,
     14 => Stream: StreamPage,
     64 => RoomChanges: RoomUpdate,

@@ -258,16 +258,16 @@ impl GroupState {
 
 /// Lists a page of [`GroupState::search_rooms`].
 #[derive(Debug, Clone)]
-pub struct Rooms {
+pub struct RoomNames {
     pub namespace: Arc<str>,
     pub search: String,
     pub after: Option<String>,
     pub limit: usize,
 }
 
-wire_struct! { Rooms { namespace, search, after, limit } }
+wire_struct! { RoomNames { namespace, search, after, limit } }
 
-impl Rooms {
+impl RoomNames {
     pub(super) fn read(&self, state: &GroupState) -> Vec<(Arc<str>, usize)> {
         let after = self.after.as_deref();
         state.search_rooms(&self.namespace, &self.search, after, self.limit)

@@ -6,7 +6,7 @@ use roomcast_proto::command::Token;
 use roomcast_types::ids::{Incarnation, NodeId, Pid, Position, SocketId};
 use roomcast_types::limits::PAGE_BYTES_MAX;
 
-use crate::access::{Revocation, Revoked};
+use crate::access::{RevocationExtent, Revoked};
 use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
 use crate::records::{CompactRecord, LifecycleKind, LifecycleRecord};
@@ -224,7 +224,7 @@ pub struct RevocationOf {
 wire_struct! { RevocationOf { revoked } }
 
 impl RevocationOf {
-    pub(super) fn read(&self, state: &GroupState) -> Option<Revocation> {
+    pub(super) fn read(&self, state: &GroupState) -> Option<RevocationExtent> {
         state.revocation(&self.revoked)
     }
 }

@@ -343,7 +343,7 @@ impl Thin {
                 Change::Remove => self.remove(state, &id),
                 Change::Replace(session) => self.insert(state, session),
                 Change::Patch(patch) => {
-                    // After a start, the gateway has no copies of its earlier incarnation's sessions.
+                    // After a start, the gateway has no copies of an earlier incarnation.
                     let Some(copy) = state.sessions.copy_mut(&id) else {
                         continue;
                     };

@@ -9,7 +9,7 @@ use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
 use crate::fences::Fences;
-use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer, wire_struct};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
 use crate::group::GroupState;
 use crate::log::{GivenNode, GroupIdentity, Lineage};
 use crate::settings::{Settings, read_grace_ms};
@@ -61,14 +61,14 @@ impl Header {
 }
 
 impl Wire for Header {
-    fn put(&self, out: &mut Writer) {
+    fn put(&self, out: &mut ValueWriter) {
         let fences = self.fences.as_ref().map(Wire::to_bytes).unwrap_or_default();
         out.int(self.index);
         out.bytes(&[&self.contents[..], &fences[..]].concat());
     }
 
     /// Leaves the fences in the contents.
-    fn get(from: &mut Reader<'_>) -> Decoded<Self> {
+    fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         let (index, contents) = Wire::get(from)?;
         Ok(Self {
             index,
@@ -123,7 +123,7 @@ wire_struct! { Start { identity, private_rooms } }
 impl Contents {
     /// Appends `retention_grace_ms` if it differs from that of older versions, or if fences follow.
     fn encode(&self) -> Bytes {
-        let mut out = Writer::default();
+        let mut out = ValueWriter::default();
         self.put(&mut out);
         if self.settings.retention_grace_ms != Settings::DEFAULT.retention_grace_ms
             || self.fences.changed_at > 0
@@ -134,7 +134,7 @@ impl Contents {
     }
 
     fn decode(bytes: &[u8]) -> Decoded<Self> {
-        let mut from = Reader::new(bytes);
+        let mut from = ValueReader::new(bytes);
         let mut contents = Self::get(&mut from)?;
         if !from.is_empty() {
             contents.settings.retention_grace_ms = read_grace_ms(&mut from)?;
@@ -246,7 +246,7 @@ impl Page {
         updates: &[Arc<Update>],
         mut entry: impl FnMut(u64) -> Option<Bytes>,
     ) -> Option<Bytes> {
-        let mut out = Writer::default();
+        let mut out = ValueWriter::default();
         (None::<Start>, mark, header).put(&mut out);
         for update in updates {
             out.int(update.index);
@@ -268,7 +268,7 @@ impl Page {
     /// # Errors
     /// If the page is corrupt.
     pub fn decode(bytes: &Bytes) -> Result<Self, SnapshotError> {
-        let mut from = Reader::new(bytes);
+        let mut from = ValueReader::new(bytes);
         let (start, mark, header): (_, Mark, Option<Header>) = Wire::get(&mut from)?;
         let header = header.map(|it| Contents::decode(&it.contents).map(|of| (it.index, of)));
         let mut entries: Vec<EntryEffects> = Vec::new();

@@ -16,7 +16,7 @@ use super::journal::{Journal, Touch};
 use crate::effects::{
     AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests, Recipients, Verdict,
 };
-use crate::format::{Decoded, Reader, SnapshotError, Wire, Writer, wire_enum};
+use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_enum};
 use crate::group::{AppliedEntry, GroupState};
 
 /// The approximate memory of an update, without its contents.
@@ -88,7 +88,7 @@ type OpId = (Incarnation, u64, Position);
 /// An update that is being written.
 #[derive(Default)]
 struct Draft {
-    items: Writer,
+    items: ValueWriter,
     events: Vec<u32>,
     recipients: Vec<(Position, Recipients)>,
     last_op: Option<OpId>,
@@ -343,7 +343,7 @@ impl EntryEffects {
     ) -> Decoded<()> {
         let command = Command::decode(command).map_err(|_| SnapshotError::Invalid("entry"))?;
         let mut ops = command.body.and_then(Ops::of_command);
-        let (mut from, mut last_op) = (Reader::new(items), None);
+        let (mut from, mut last_op) = (ValueReader::new(items), None);
         while !from.is_empty() {
             match Item::get(&mut from)? {
                 Item::Effect(effect) => self.push(effect, &mut last_op),
