@@ -52,6 +52,9 @@ pub enum Feature {
     Grace,
     /// Namespaces can be closed, purged and moved to another cell.
     Fences,
+    /// The timers of a restored log wait for its epoch. Otherwise their lifecycle records are
+    /// stored one entry late, and a snapshot of the entry in between lacks them.
+    TimersAfterEpoch,
 }
 
 impl Feature {
@@ -74,6 +77,7 @@ impl Feature {
             | Self::ExactRules
             | Self::Grace
             | Self::Fences => 9,
+            Self::TimersAfterEpoch => 10,
         }
     }
 }

@@ -231,12 +231,13 @@ impl Records {
         found.unwrap_or_else(|index| index)
     }
 
+    /// Whether the current entry has written records that [`Self::commit`] has yet to store.
+    pub(crate) fn has_staged(&self) -> bool {
+        !self.staged.is_empty() || self.skipped.is_some()
+    }
+
     /// Checks the order and the size of the records.
     pub(crate) fn check(&self) -> Checked {
-        ensure!(
-            self.staged.is_empty() && self.skipped.is_none(),
-            "an entry has left lifecycle records unstored"
-        );
         ensure!(
             self.retained
                 .iter()

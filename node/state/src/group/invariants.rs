@@ -1,6 +1,7 @@
 //! The checks of all components, for tests and for the simulation. They visit the whole state.
 
 use super::{EntryNotes, GroupState};
+use crate::features::Feature;
 use crate::invariant::ensure;
 use crate::work::WorkMeter;
 
@@ -14,6 +15,11 @@ impl GroupState {
         ensure!(
             self.work == WorkMeter::default() && self.notes == EntryNotes::default(),
             "an entry has left its work or its notes behind"
+        );
+        let may_lag = self.log.is_restored() && !self.log.has(Feature::TimersAfterEpoch);
+        ensure!(
+            may_lag || !self.records.has_staged(),
+            "an entry has left lifecycle records unstored"
         );
         self.settings.check()?;
         self.access.check()?;

@@ -262,7 +262,9 @@ impl GroupState {
             command.body,
             None | Some(Body::Batch(_) | Body::MemoryLimit(_))
         );
-        self.run_timers(ctx, &mut effects);
+        if self.epoch().is_some() || !self.log.has(Feature::TimersAfterEpoch) {
+            self.run_timers(ctx, &mut effects);
+        }
         match (self.epoch(), &command.body) {
             (Some(_), body) => {
                 self.run_body(ctx, body.as_ref(), batch, &mut effects);

@@ -340,3 +340,27 @@ fn only_the_formats_from_the_first_release_to_the_latest_are_read() {
         );
     }
 }
+
+#[test]
+fn a_session_that_expires_before_the_new_epoch_loses_no_record_in_a_snapshot() {
+    let mut log = Log::new();
+    log.connect(1, None);
+    log.state.begin_restored_log(log.state.position().index, 5);
+    let founding = Command {
+        version: COMMAND_VERSION,
+        elapsed_us: Settings::DEFAULT.resume_window_us(),
+        body: Some(Body::Founding(Founding {
+            epoch: NEW_EPOCH,
+            ..Founding::default()
+        })),
+        ..Command::default()
+    };
+    log.state
+        .apply_command(log.state.position().index + 1, &founding)
+        .unwrap();
+    log.survives_a_snapshot();
+    log.incarnation += 1;
+    log.register();
+    let last = log.state.records().next_back().unwrap();
+    assert_eq!(last.kind, crate::LifecycleKind::Expired);
+}
