@@ -163,12 +163,13 @@ impl NodeConfig {
         }
         all.extend(Warning::of_policy(policy));
         all.extend(self.size_warnings());
-        all.extend(self.key_source_warnings());
-        all.extend(self.admin_ui_warning());
-        all.extend(self.data_dir_warning());
         // Reports show only the first warnings, and a policy can have any number.
         all.sort_by_key(|warning| !warning.is_strict_error);
-        [self.port_warnings(), all].concat()
+        let mut first = self.port_warnings();
+        first.extend(self.key_source_warnings());
+        first.extend(self.admin_ui_warning());
+        first.extend(self.data_dir_warning());
+        [first, all].concat()
     }
 
     /// Finds the ports that strangers can reach and use.
@@ -237,8 +238,8 @@ impl NodeConfig {
 
     fn data_dir_warning(&self) -> Option<Warning> {
         let problem = format!(
-            "is relative, which means creating an empty data directory in the working directory, \
-             not beside the configuration file: `{}`",
+            "is relative, which means creating an empty data directory in the working directory \
+             at startup, not beside the configuration file: `{}`",
             self.new_data_dir.as_ref()?.display()
         );
         Some(Warning::advice("data-dir", problem, "an absolute path"))

@@ -113,8 +113,11 @@ fn a_locked_admin_ui_and_a_key_set_without_tls_stop_no_node() {
         ("jwt-issuers", "https://a.example"),
         ("jwt-jwks-urls", "http://a.example/keys"),
         ("jwt-audience", "a"),
+        ("retention-bytes", "1KiB"),
     ];
-    assert_eq!(warned_keys(&flags), ["jwt_jwks_urls", "admin_ui"]);
+    // They come first, because reports omit the end of a long list.
+    let expected = ["jwt_jwks_urls", "admin_ui", "cluster.retention_bytes"];
+    assert_eq!(warned_keys(&flags), expected);
 }
 
 /// What a node with `strict` does with a setting.
