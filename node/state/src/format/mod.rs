@@ -29,7 +29,8 @@ impl Format {
     /// The layout of sessions and settings in the messages to thin gateways.
     pub(crate) const OF_MESSAGES: Self = Self::with(Feature::ThinGateways);
 
-    /// Returns the newest format that the nodes of a level can read.
+    /// Returns the format that has the state of a level. From level 10 on, each level has a number
+    /// reserved, which is used only if the level adds a part; see `group::snapshot`.
     pub(crate) const fn of_level(level: u32) -> Self {
         Self(match level {
             0 | 1 => 5,
@@ -39,7 +40,7 @@ impl Format {
             7 => 10,
             8 => 11,
             9 => 12,
-            10.. => 13,
+            10.. => level as u8 + 3,
         })
     }
 

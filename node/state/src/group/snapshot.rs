@@ -14,7 +14,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::GroupState;
-use crate::features::Feature;
+use crate::features::{FEATURE_LEVEL, Feature};
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter};
 use crate::sessions::{read_session, write_session};
 
@@ -76,11 +76,16 @@ const PARTS: &[Part] = &[
     part!(Format::FIRST, state: write_namespaces, read_namespaces),
 ];
 
-/// Returns the latest format that has a part of its own.
-fn latest_format() -> Format {
-    PARTS
-        .iter()
-        .fold(Format::FIRST, |latest, part| latest.max(part.since))
+/// Returns the format that a feature level writes. A level without a part of its own keeps the
+/// previous format, even after later levels have added parts.
+fn format_of(level: u32, parts: &[Part]) -> Format {
+    let reserved = Format::of_level(level);
+    // Up to level 9, some formats differ only within their parts.
+    let released = reserved.min(Format::of_level(9));
+    let formats = parts.iter().map(|part| part.since);
+    formats
+        .filter(|since| *since <= reserved)
+        .fold(released, Format::max)
 }
 
 impl GroupState {
@@ -116,7 +121,7 @@ impl GroupState {
             return Err(SnapshotError::NotASnapshot);
         }
         let format = Format(from.byte()?);
-        if !(Format::FIRST..=latest_format()).contains(&format) {
+        if !(Format::FIRST..=format_of(FEATURE_LEVEL, PARTS)).contains(&format) {
             return Err(SnapshotError::UnknownVersion(format.0));
         }
         from.format = format;
@@ -135,7 +140,7 @@ impl GroupState {
         } else {
             Format::FIRST
         };
-        let format = Format::of_level(self.features().level()).clamp(oldest, latest_format());
+        let format = format_of(self.features().level(), PARTS).max(oldest);
         out.format = format;
         out.raw(MAGIC);
         out.byte(format.0);

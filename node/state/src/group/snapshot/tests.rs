@@ -331,8 +331,9 @@ fn a_dropped_event_must_not_return() {
 #[test]
 fn only_the_formats_from_the_first_release_to_the_latest_are_read() {
     let mut bytes = Log::new().state.encode().to_vec();
-    assert_eq!(Format(bytes[4]), latest_format());
-    for format in [Format::FIRST.0 - 1, latest_format().0 + 1] {
+    let latest = format_of(FEATURE_LEVEL, PARTS);
+    assert_eq!(Format(bytes[4]), latest);
+    for format in [Format::FIRST.0 - 1, latest.0 + 1] {
         bytes[4] = format;
         assert_eq!(
             GroupState::decode(&bytes),
@@ -363,4 +364,17 @@ fn a_session_that_expires_before_the_new_epoch_loses_no_record_in_a_snapshot() {
     log.register();
     let last = log.state.records().next_back().unwrap();
     assert_eq!(last.kind, crate::LifecycleKind::Expired);
+}
+
+#[test]
+fn a_part_of_a_later_level_does_not_change_the_format_of_an_earlier_one() {
+    let formats = |level_of_part| {
+        let parts = [Part {
+            since: Format::of_level(level_of_part),
+            ..PARTS[0]
+        }];
+        [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11].map(|level| format_of(level, &parts).0)
+    };
+    assert_eq!(formats(10), [5, 6, 7, 7, 7, 9, 10, 11, 12, 13, 13]);
+    assert_eq!(formats(11), [5, 6, 7, 7, 7, 9, 10, 11, 12, 12, 14]);
 }
