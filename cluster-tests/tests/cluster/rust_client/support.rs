@@ -48,7 +48,7 @@ pub(super) async fn socket_io() -> (Child, SocketAddr) {
     let mut command = Command::new("node");
     command.arg(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/peers/socketio/recovery.mjs"
+        "/bench/peers/socketio/recovery.mjs"
     ));
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.kill_on_drop(true).spawn().unwrap();
