@@ -35,9 +35,10 @@ pub(crate) fn check(process: &Process, line: &str) {
         fail("equal replicas", format!("{name} logs: {line}"));
     }
     if line.contains("raising the feature level") {
+        let cell = |of: &Process| of.disk.as_ref().map(|disk| disk.is_in_new_cell.get());
         let is_older = |other: &Process| {
             let is_member = other.disk.as_ref().is_some_and(|it| !it.is_leaving.get());
-            is_member && other.feature_level < process.feature_level
+            is_member && cell(other) == cell(process) && other.feature_level < process.feature_level
         };
         if let Some(older) = process::all().iter().find(|other| is_older(other)) {
             fail(

@@ -206,6 +206,7 @@ impl Procedure {
         let backup = api::post(&node, "/v1/backup", json!({})).await;
         std::fs::write(FILE, backup.map_err(|it| it.to_string())?).expect("a writable file");
         let disk = Disk::new();
+        disk.is_in_new_cell.set(true);
         let new = old.split_off(host, Rc::clone(&disk));
         let flags = new.identity_flags(&new.members()[0]);
         let restored = restore_with(FILE, flags, &["--split"]).await;

@@ -96,6 +96,8 @@ pub(crate) struct Disk {
     pub(crate) has_crashed: Cell<bool>,
     /// Whether the operator removes its node, which may then run without being a member.
     pub(crate) is_leaving: Cell<bool>,
+    /// Whether the disk belongs to the new cell of a split, which is another cluster.
+    pub(crate) is_in_new_cell: Cell<bool>,
     /// The additional time that a sync takes.
     pub(crate) slowness: Cell<Duration>,
     /// The number of faults that keep every sync from returning.
