@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::token::Token;
-use crate::format::{SnapshotError, ValueReader, ValueWriter, Wire};
+use crate::format::wire_struct;
 
 /// What a room token allows. A session has at most one grant for each room that it is in.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,24 +17,4 @@ pub struct RoomGrant {
     pub(crate) token: Token,
 }
 
-impl Wire for RoomGrant {
-    fn put(&self, out: &mut ValueWriter) {
-        out.text(&self.room);
-        out.text(&self.permissions);
-        out.int(self.expires_s);
-        out.int(self.token.issued_s);
-        out.text(&self.token.id);
-    }
-
-    fn get(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
-        Ok(Self {
-            room: from.text()?,
-            permissions: from.text()?,
-            expires_s: from.int()?,
-            token: Token {
-                issued_s: from.int()?,
-                id: from.text()?,
-            },
-        })
-    }
-}
+wire_struct! { RoomGrant { room, permissions, expires_s, token } }

@@ -83,8 +83,8 @@ impl GroupState {
 
     /// Brings the existing namespaces into line with their changed fences.
     fn enforce_fences(&mut self, patterns: &Patterns<'_>) {
-        let mut names = self.namespaces.names();
-        names.retain(|name| patterns.cover(name));
+        let names = self.namespaces.iter().map(|namespace| &namespace.name);
+        let names = Vec::from_iter(names.filter(|name| patterns.cover(name)).cloned());
         let thawed_us = self.log.time_us() + self.settings.resume_window_us();
         for name in names {
             self.work.count(1);
