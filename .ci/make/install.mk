@@ -22,11 +22,14 @@ npm:
 	@command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' \
 		|| { echo "missing: Node.js 20 or later, with npm" >&2; exit 1; }
 
-# Installs the npm packages of a folder.
-%/node_modules: %/package.json %/package-lock.json | npm
+# Installs the npm packages of a folder. An interrupted installation also leaves a new directory, so a file marks success.
+# Without that file, the phony target `npm` is a normal prerequisite, which forces an installation.
+.SECONDEXPANSION:
+%/node_modules: %/package.json %/package-lock.json $$(if $$(wildcard $$@/.installed),,npm) | npm
 	@echo "npm: installing what $*/package-lock.json names into $@"
+	@rm -f $@/.installed
 	@cd $* && $(NPM_CI)
-	@touch $@
+	@touch $@/.installed
 
 # Each target installs what it needs into this one environment.
 $(VENV)/created:
