@@ -21,8 +21,11 @@ CHANGES = [
     ("node/raft/src/storage/snapshot.rs", 'b"RCSNAP', 'b"RCSNAQ'),
     ("node/state/src/group/snapshot.rs", 'b"RCGS', 'b"RCGT'),
     ("node/state/src/format/mod.rs", "9 => 12", "9 => 13"),
+    ("node/state/src/log/lineage.rs", "ValueWriter", "OtherWriter"),
+    ("node/state/src/access/revocations.rs", "ValueReader", "OtherReader"),
     ("node/src/backup/file.rs", "const VERSION: u32 = ", "const VERSION: u32 = 1"),
     ("node/state/src/features.rs", "const FEATURE_LEVEL: u32 = ", "const FEATURE_LEVEL: u32 = 1"),
+    ("node/state/src/features.rs", "self.level >= ", "self.level > "),
     ("proto/proto/command.proto", " = 1;", " = 999;"),
     ("helm/values.yaml", "IfNotPresent", "Always"),
 ]
@@ -91,7 +94,8 @@ class Guard(unittest.TestCase):
         self.replace(SEGMENT, "const VERSION", "// A comment.\nconst VERSION")
         self.replace("node/wal/src/segment_id.rs", "mod tests {", "mod tests {\n    fn new() {}")
         self.replace("proto/proto/command.proto", ";\n", "; // A comment.\n")
-        self.replace("node/state/src/features.rs", "pub const FEATURE", "fn new() {}\npub const FEATURE")
+        self.replace("node/src/backup/restore.rs", "\nuse ", "\npub use ")
+        self.replace("node/state/src/group/snapshot/tests.rs", "#[test]", "#[test]\n#[ignore]")
         self.replace("helm/README.md", "Roomcast", "roomcast")
         self.expect(0, "unchanged")
 
@@ -102,6 +106,11 @@ class Guard(unittest.TestCase):
     def test_a_moved_format_is_not_forgotten(self) -> None:
         self.set_version("99.0.0")
         (self.root / SEGMENT).unlink()
+        self.expect(1, "update the lists")
+
+    def test_a_moved_folder_is_not_forgotten(self) -> None:
+        self.set_version("99.0.0")
+        (self.root / "node/state").rename(self.root / "node/moved")
         self.expect(1, "update the lists")
 
     def test_the_tag_and_all_files_state_one_version(self) -> None:

@@ -35,24 +35,19 @@ ENCODINGS = {
     "node/wal/src/frame.rs": "the log segment",
     "node/wal/src/sync_marker.rs": "the log's sync marker",
     "node/raft/src/storage/snapshot.rs": "the snapshot",
-    "node/state/src/group/snapshot.rs": "the snapshot",
-    "node/state/src/effects/encoding.rs": "the snapshot",
-    "node/state/src/namespaces/encoding.rs": "the snapshot",
-    "node/state/src/producers/encoding.rs": "the snapshot",
-    "node/state/src/retention/encoding.rs": "the snapshot",
-    "node/state/src/rooms/encoding.rs": "the snapshot",
-    "node/state/src/sessions/encoding.rs": "the snapshot",
-    "node/state/src/settings/encoding.rs": "the snapshot",
-    "node/state/src/format/mod.rs": "the snapshot",
     "node/src/backup/file.rs": "the backup",
 }
 # Of these files, only the constants that CONSTANT matches count.
-NUMBERS = {
-    "node/state/src/features.rs": "the feature level",
-    "node/src/backup/restore.rs": "the backup",
-}
+NUMBERS = {"node/src/backup/restore.rs": "the backup"}
 CONSTANT = re.compile(r"\bconst (\w*(?:VERSION|LEVEL|FORMAT)\w*): \w+ = ([^;]+);")
-FOLDERS = {"proto/proto/": "the protobuf messages", "helm/": "the chart"}
+FOLDERS = {
+    "proto/proto/": "the protobuf messages",
+    "helm/": "the chart",
+    # Each component encodes its part of a snapshot, and its other code decides what a log entry means.
+    "node/state/src/": "the state machine",
+}
+# These Rust files contain only tests.
+TEST_FILES = ("/tests.rs", "/costs.rs")
 # These paths have no effect on what the chart installs.
 NOT_THE_CHART = ("helm/README.md", "helm/check", "helm/e2e", "helm/ci/", "helm/tests/")
 # A string, which is kept, or a comment.
@@ -88,7 +83,7 @@ def stated_version(root: Path) -> str:
 
 def subject(path: str) -> str | None:
     """Returns the format that a file defines."""
-    if path.startswith(NOT_THE_CHART):
+    if path.startswith(NOT_THE_CHART) or path.endswith(TEST_FILES):
         return None
     in_folder = next((name for folder, name in FOLDERS.items() if path.startswith(folder)), None)
     return ENCODINGS.get(path) or NUMBERS.get(path) or in_folder
@@ -130,6 +125,9 @@ def check(root: Path, tag: str | None = None) -> str:
     for path in (*ENCODINGS, *NUMBERS):
         if not (root / path).is_file() or essence(path, (root / path).read_text()) in ("", "[]"):
             raise Problem(f"{path} no longer defines a format; update the lists in {Path(__file__).name}")
+    for folder in FOLDERS:
+        if not (root / folder).is_dir():
+            raise Problem(f"{folder} no longer exists; update the lists in {Path(__file__).name}")
     tags = git(root, "tag", "--list", f"v{version}")
     if tags is None:
         raise Unknown("Git cannot read this directory, so the releases are unknown; use a clone")
