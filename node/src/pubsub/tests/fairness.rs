@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use roomcast_platform::denials;
 use roomcast_platform::rates::Rate;
 
 use super::authorizer::{Guarded, auth};
@@ -132,6 +133,12 @@ async fn a_nearly_full_node_closes_only_new_connections_of_the_customer_above_it
     let mut second = guarded.node.client().await;
     second.send(&format!("40/app-a,{}", of("a"))).await;
     second.closed().await;
+    let listed = denials::recent(1, |denial| {
+        denial.caller.namespace.as_deref() == Some("/app-a")
+            && denial.caller.identity.as_deref() == Some("ada")
+            && denial.message.contains("connections_per_customer")
+    });
+    assert_eq!(listed.len(), 1, "`explain --refused` lists the client");
     let mut others = Vec::new();
     for namespace in ["/o-b", "/", "/"] {
         others.push(

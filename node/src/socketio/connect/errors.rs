@@ -34,6 +34,11 @@ pub(crate) fn full(what: &str, limit_name: &str, limit: u32, has_identity: bool)
     }
 }
 
+/// The client must retry later.
+pub(super) fn overloaded(why: &str) -> Rejection {
+    Rejection::new(why).with_data(json!({ "code": "overloaded" }))
+}
+
 /// The identity must end another session first.
 pub(crate) fn too_many_sessions(limit: u32) -> Rejection {
     Rejection {

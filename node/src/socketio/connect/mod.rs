@@ -25,7 +25,8 @@ use std::time::Duration;
 use admission::{data_claim, too_many_rooms};
 use bytes::Bytes;
 use errors::{
-    fenced, full, invalid_subscriber, subscriber_error, token_revoked, too_many_sessions,
+    fenced, full, invalid_subscriber, overloaded, subscriber_error, token_revoked,
+    too_many_sessions,
 };
 use payload::{ConnectPayload, PreviousSession, Subscriber};
 use queue::ConnectQueue;
@@ -198,6 +199,8 @@ enum AttachError {
     /// long.
     TooManyRooms(u32),
     TokenRevoked,
+    /// The customer has its whole share of this node's connections.
+    CustomerFull,
     /// The namespace accepts no operations.
     Fenced(Fence),
 }
@@ -231,7 +234,9 @@ fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
         Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
         Err(AttachError::TokenRevoked) => "token_revoked",
         Err(AttachError::Fenced(fence)) => fence.code(),
-        Err(AttachError::Failed(OperationError::Overloaded)) => "overloaded",
+        Err(AttachError::CustomerFull | AttachError::Failed(OperationError::Overloaded)) => {
+            "overloaded"
+        }
         Err(AttachError::Failed(_)) => "unavailable",
     }
 }
@@ -323,7 +328,7 @@ impl Connecting {
         let customer = self.customer.as_ref();
         let pending = customer.map(|(customer, counted)| counted.reserve(*customer));
         if matches!(pending, Some(None)) {
-            return (Err(OperationError::Overloaded.into()), Vec::new());
+            return (Err(AttachError::CustomerFull), Vec::new());
         }
         let _share = self.connect_permit(params.identity.as_deref()).await;
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
@@ -789,11 +794,22 @@ impl Connecting {
                 self.session.close(CloseReason::Draining);
             }
             AttachError::TokenRevoked => self.reject(&token_revoked(), identity),
+            AttachError::CustomerFull => {
+                let why = "the customer has reached the limit connections_per_customer";
+                self.close_overloaded(why, identity);
+            }
             AttachError::Failed(OperationError::Overloaded) => {
-                self.session.close(CloseReason::Overloaded)
+                let why = "the Raft log or the state has no capacity for this connect";
+                self.close_overloaded(why, identity);
             }
             AttachError::Failed(_) => self.session.close(CloseReason::NoQuorum),
         }
+    }
+
+    /// Closes the connection, so that the client retries. Only `explain` shows the reason.
+    fn close_overloaded(&self, why: &str, identity: Option<String>) {
+        overloaded(why).note(&self.namespace, identity);
+        self.session.close(CloseReason::Overloaded);
     }
 
     fn reject_unadmitted(&self, rejection: &Rejection, identity: Option<String>) {
