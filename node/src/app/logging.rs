@@ -1,8 +1,9 @@
-//! Starts the server log, and warns about `ROOMCAST_` variables that have no effect.
+//! Starts the server log of an application that embeds a node. It also warns about unknown
+//! `ROOMCAST_` variables, because a configuration that the application builds cannot list them.
 
 use roomcast_platform::logging::{self, LogError};
 
-use crate::config::{UnknownVariable, unknown_variables};
+use crate::config::{Warning, variable_warnings};
 
 /// Writes the server log to stderr as text.
 ///
@@ -25,13 +26,5 @@ pub(super) fn start_log_if_none() {
 }
 
 fn warn_about_unknown_variables() {
-    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for UnknownVariable { name, near } in unknown_variables(names) {
-        let meant = near.as_deref().unwrap_or("no similar variable exists");
-        tracing::warn!(
-            variable = name,
-            meant,
-            "ignoring an unknown environment variable"
-        );
-    }
+    variable_warnings().iter().for_each(Warning::log);
 }

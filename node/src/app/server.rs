@@ -220,6 +220,7 @@ impl ServerBuilder {
         let node = Node::new(&config, metrics, tls, &clients, self.has_application);
         let state_bytes = stored_state::check(&config, &node.memory)?;
         let auth = serve_api(&config, &node, api, &tasks)?;
+        node.config_report.watch_key_files(&tasks);
         exposure::log(&config, &clients.permissions());
         tracing::info!(node = config.identity.node_id, client = %config.listen.client,
             api = %api_addr, peer = %config.listen.peer, "node starting");

@@ -1,12 +1,12 @@
 //! `roomcast serve`: runs one node.
 
 use clap::Arg;
+use roomcast_platform::logging::start_log;
 use roomcast_platform::process;
 
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
 use crate::app::Server;
-use crate::app::logging::start_log;
 use crate::config::keys::{FILE_KEY, KEYS, Section};
 use crate::config::{ConfigErrors, NodeConfig};
 

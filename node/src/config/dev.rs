@@ -87,7 +87,7 @@ impl DevSettings {
         EngineSection::read(reader, cluster.event_bytes_max);
         ApiOpen::read(reader);
         ObservingSection::read(reader);
-        let warnings = [ignored(reader), reader.ambiguous_paths()].concat();
+        let warnings = [ignored(reader), reader.source_warnings()].concat();
         if reader.value("strict", switch) {
             for warning in &warnings {
                 warning.reject(reader);

@@ -8,7 +8,7 @@
 //! - `reader`: parses texts into typed values and collects the errors.
 //! - `error`: the error types.
 //! - `warnings`: probable mistakes, most of which `strict` rejects.
-//! - `token_mistakes`: probable mistakes in the API token file.
+//! - `token_mistakes`, `key_files`: probable mistakes in the files with tokens and keys.
 //! - `access`: the digests by which nodes compare their access settings.
 //! - `pairs`, [`parse`]: parsers for lists, durations and sizes.
 //! - `node`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
@@ -39,6 +39,7 @@ mod identity;
 mod issuers;
 mod jwt;
 mod key;
+mod key_files;
 #[doc(hidden)]
 pub mod keys;
 mod listen;
@@ -85,6 +86,7 @@ pub use http::{CLIENT_BUNDLE_FILES, CorsOrigins};
 pub use identity::Member;
 pub(crate) use identity::NodeIdentity;
 pub(crate) use jwt::identity_claim;
+pub(crate) use key_files::KeyFiles;
 pub(crate) use listen::is_public;
 pub use mode::Mode;
 pub(crate) use node::NodeConfig;
@@ -101,7 +103,7 @@ pub use sources::{Lookup, Sources};
 pub use tls::{CertificateFiles, MemberFiles};
 pub use tokens::ApiTokens;
 pub(crate) use tokens::Principal;
-pub(crate) use variables::{UnknownVariable, unknown_variables};
+pub(crate) use variables::variable_warnings;
 pub(crate) use warnings::Warning;
 pub use webhooks::{Webhook, WebhookSecret};
 pub(crate) use webhooks::{WebhooksSection, secrets as webhook_secrets};

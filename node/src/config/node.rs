@@ -58,8 +58,8 @@ pub(crate) struct NodeConfig {
     pub(crate) backends: BackendsSection,
     pub(crate) webhooks: WebhooksSection,
     pub(crate) observing: ObservingSection,
-    /// The warnings that only the sources show, because the paths above are already resolved.
-    pub(crate) ambiguous_paths: Vec<Warning>,
+    /// The warnings that only the sources show: unknown variables and ambiguous paths.
+    pub(crate) source_warnings: Vec<Warning>,
     /// The data directory, if it was missing and the configuration file is in another directory.
     pub(crate) new_data_dir: Option<PathBuf>,
 }
@@ -85,7 +85,7 @@ impl NodeConfig {
         let mut present = Self {
             cluster: new.cluster.clone(),
             cluster_given: new.cluster_given.clone(),
-            ambiguous_paths: new.ambiguous_paths.clone(),
+            source_warnings: new.source_warnings.clone(),
             new_data_dir: new.new_data_dir.clone(),
             ..self.clone()
         };
@@ -141,7 +141,7 @@ impl NodeConfig {
             backends: BackendsSection::read(reader),
             webhooks: WebhooksSection::read(reader, mode),
             observing: ObservingSection::read(reader),
-            ambiguous_paths: reader.ambiguous_paths(),
+            source_warnings: reader.source_warnings(),
             new_data_dir: reader.new_data_dir_in_working_directory(),
         };
         config.extend_default_lease();

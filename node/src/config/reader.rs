@@ -44,9 +44,9 @@ impl Reader {
         Err(ConfigErrors(errors))
     }
 
-    /// A warning for each relative path in the file that could mean two files.
-    pub(super) fn ambiguous_paths(&self) -> Vec<Warning> {
-        self.sources.ambiguous_paths.clone()
+    /// The warnings about unknown variables, and about relative paths that could mean two files.
+    pub(super) fn source_warnings(&self) -> Vec<Warning> {
+        self.sources.source_warnings.clone()
     }
 
     /// See [`Sources::new_data_dir_in_working_directory`].

@@ -32,8 +32,8 @@ pub struct Sources {
     given: BTreeMap<&'static str, RawValue>,
     /// Errors found while collecting.
     pub(crate) errors: Vec<ConfigError>,
-    /// A warning for each relative path in the file that could mean two files.
-    pub(super) ambiguous_paths: Vec<Warning>,
+    /// The warnings about unknown variables, and about relative paths that could mean two files.
+    pub(crate) source_warnings: Vec<Warning>,
     /// The file could not be read or parsed, so its keys are unknown.
     pub(crate) is_file_unread: bool,
 }
@@ -84,7 +84,7 @@ impl Sources {
             Found::AsWritten => {}
             Found::Shadowing(path) => {
                 let warning = Warning::of_shadowed_file(key.flag, &value.text, &path);
-                self.ambiguous_paths.push(warning);
+                self.source_warnings.push(warning);
             }
             Found::BesideFile(path) => value.text = path.to_string_lossy().into_owned(),
             Found::Nowhere(path) => value.also_missing = Some(path),

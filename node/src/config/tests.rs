@@ -434,5 +434,5 @@ fn bind_is_an_ip_address_that_only_dev_reads() {
     // The container image sets the variable for every command.
     let with_variable = check(&NODE, &[("ROOMCAST_BIND", "0.0.0.0")], "");
     assert_eq!(with_variable.unwrap(), check(&NODE, &[], "").unwrap());
-    assert!(unknown_variables(["ROOMCAST_BIND".to_owned()].into_iter()).is_empty());
+    assert!(variables::unknown_variables(["ROOMCAST_BIND".to_owned()].into_iter()).is_empty());
 }

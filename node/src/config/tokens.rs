@@ -29,7 +29,7 @@ const FORM: &str = "a file with one token per line, each of 16 to 1024 visible A
     such as /chat,/org-*";
 
 /// The tokens of the API port. Several can be valid at once, for rotation without downtime.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
 pub struct ApiTokens {
     /// The tokens in file order. The list can be empty only after [`ApiTokens::reload`].
     known: Arc<[ApiToken]>,
@@ -37,6 +37,15 @@ pub struct ApiTokens {
     by_digest: Arc<BTreeMap<[u8; 32], usize>>,
     /// The source file, which is reloaded when it changes.
     file: Option<Arc<str>>,
+    /// Describes the lines with quotes or other text that is probably not part of the token.
+    stray_text: Arc<[String]>,
+}
+
+/// Ignores `stray_text`, which depends on line numbers.
+impl PartialEq for ApiTokens {
+    fn eq(&self, other: &Self) -> bool {
+        self.known == other.known && self.file == other.file
+    }
 }
 
 /// One line of the file.
@@ -106,13 +115,7 @@ impl ApiTokens {
     /// Reads the file of a running node. It may have only comments, so that commenting out the last
     /// token withdraws it.
     pub(crate) fn reload(path: &str) -> Result<Self, Invalid> {
-        Self::read_with(path, |text| {
-            let tokens = Self::parse_lines(text)?;
-            for warning in credential_warnings(&credential_lines(text)?) {
-                tracing::warn!(warning, "api-token-file may contain a mistake");
-            }
-            Ok(tokens)
-        })
+        Self::read_with(path, Self::parse_lines)
     }
 
     fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Invalid> {
@@ -166,6 +169,7 @@ impl ApiTokens {
             known: known.into(),
             by_digest: Arc::new(by_digest),
             file: None,
+            stray_text: credential_warnings(&lines).into(),
         })
     }
 
@@ -203,7 +207,15 @@ impl ApiTokens {
 
     /// Returns the probable mistakes. They name lines only by number.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
-        self.known.iter().filter_map(token_mistakes::of_line)
+        let stray_text = self.stray_text.iter().cloned().map(|problem| {
+            Warning::advice(
+                "api-token-file",
+                problem,
+                "a whole token with no text around it",
+            )
+        });
+        let mistakes = self.known.iter().filter_map(token_mistakes::of_line);
+        mistakes.chain(stray_text)
     }
 
     /// Removes the lines that `strict` rejects.

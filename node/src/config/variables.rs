@@ -2,6 +2,7 @@
 
 use super::keys::{FILE_KEY, KEYS, Key};
 use super::sources::edit_distance;
+use super::warnings::Warning;
 
 const PREFIX: &str = "ROOMCAST_";
 /// Variables that are read elsewhere: by logging, by the children of `roomcast dev`, by a node in a
@@ -20,14 +21,21 @@ const LINKS: [&str; 7] = [
 
 /// A `ROOMCAST_*` variable that nothing reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UnknownVariable {
-    pub(crate) name: String,
+pub(super) struct UnknownVariable {
+    pub(super) name: String,
     /// The known variable that was probably meant.
-    pub(crate) near: Option<String>,
+    pub(super) near: Option<String>,
+}
+
+/// Returns a warning for each unknown `ROOMCAST_*` variable of this process.
+pub(crate) fn variable_warnings() -> Vec<Warning> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let unknown = unknown_variables(names).into_iter();
+    unknown.map(Warning::of_variable).collect()
 }
 
 /// Returns the unknown `ROOMCAST_*` variables among `names`, sorted by name.
-pub(crate) fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<UnknownVariable> {
+pub(super) fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<UnknownVariable> {
     let known: Vec<String> = KEYS.iter().chain([&FILE_KEY]).map(Key::variable).collect();
     let mut unknown: Vec<_> = names
         .filter(|name| is_unknown(name, &known))

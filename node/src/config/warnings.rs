@@ -1,6 +1,7 @@
 //! Finds settings that are valid but almost certainly wrong. With `strict`, most are errors.
 //!
-//! [`NodeConfig::warnings`] is the one list that the server log, `config check` and `status` show.
+//! The server log, `config check` and `status` all show [`NodeConfig::warnings`], followed by
+//! [`KeyFiles::warnings`](super::KeyFiles::warnings). Only the second list needs to read files.
 //!
 //! A new warning may be an error only if the mistake opens access to strangers. Otherwise, an
 //! upgrade would stop nodes that work. An unprotected port is never an error, because the node
@@ -18,6 +19,7 @@ use roomcast_types::units::{show_bytes, show_mebibytes};
 use super::error::{ConfigError, ConfigErrors};
 use super::listen::Port;
 use super::reader::{Reader, known};
+use super::variables::UnknownVariable;
 use super::{ApiOpen, ApiTokens, Mode, NodeConfig, Permissions};
 use crate::auth::policy::has_placeholder;
 use crate::auth::tokens::is_safe_source;
@@ -27,7 +29,8 @@ const AUDIENCE: &str = "jwt-audience";
 /// A probable mistake in one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Warning {
-    flag: &'static str,
+    /// The setting's flag. An unknown variable has none, and its `problem` is a whole sentence.
+    flag: Option<&'static str>,
     problem: String,
     expected: &'static str,
     /// Whether `strict` makes an error of the warning.
@@ -37,7 +40,7 @@ pub(crate) struct Warning {
 impl Warning {
     pub(super) fn new(flag: &'static str, problem: String, expected: &'static str) -> Self {
         Self {
-            flag,
+            flag: Some(flag),
             problem,
             expected,
             is_strict_error: true,
@@ -90,6 +93,18 @@ impl Warning {
         Self::new(flag, problem, "an absolute path, or only one of the two")
     }
 
+    /// Warns about a variable that nothing reads. Another program may need it, so it stops no node.
+    pub(super) fn of_variable(UnknownVariable { name, near }: UnknownVariable) -> Self {
+        let hint = near.map(|near| format!("; did you mean {near}?"));
+        let hint = hint.unwrap_or_default();
+        Self {
+            flag: None,
+            problem: format!("{name} is an unknown variable, and is ignored{hint}"),
+            expected: "",
+            is_strict_error: false,
+        }
+    }
+
     /// Writes the warning to the server log.
     pub(crate) fn log(&self) {
         let warning = self.to_string();
@@ -99,7 +114,7 @@ impl Warning {
     /// The error that `strict` makes of the warning.
     pub(crate) fn to_error(&self) -> ConfigError {
         ConfigError {
-            key: known(self.flag).path(),
+            key: self.flag.map(|flag| known(flag).path()).unwrap_or_default(),
             origin: None,
             wrong: self.problem.clone(),
             right: format!("{} (strict is on)", self.expected),
@@ -108,11 +123,11 @@ impl Warning {
 
     /// Records that error, if there is one.
     pub(super) fn reject(&self, reader: &mut Reader) {
-        if !self.is_strict_error {
+        let Some(flag) = self.flag.filter(|_| self.is_strict_error) else {
             return;
-        }
+        };
         let ConfigError { wrong, right, .. } = self.to_error();
-        match self.flag {
+        match flag {
             // An invalid audience, or issuers without one, already have an error.
             AUDIENCE => reader.reject_conflict(AUDIENCE, &["jwt-issuers"], (wrong, right)),
             flag => reader.reject(flag, (wrong, right)),
@@ -122,7 +137,9 @@ impl Warning {
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = known(self.flag).path();
+        let Some(key) = self.flag.map(|flag| known(flag).path()) else {
+            return f.write_str(&self.problem);
+        };
         write!(f, "{key} {}; expected: {}", self.problem, self.expected)
     }
 }
@@ -130,7 +147,7 @@ impl fmt::Display for Warning {
 impl NodeConfig {
     /// Returns the warnings about this configuration and its policy.
     pub(crate) fn warnings(&self, policy: &Permissions) -> Vec<Warning> {
-        let mut all = self.ambiguous_paths.clone();
+        let mut all = self.source_warnings.clone();
         if self.jwt.is_given() && self.jwt.audience.is_empty() {
             let problem = "is not set, so tokens that the same key has signed for another \
                 application or purpose are accepted";

@@ -109,7 +109,6 @@ impl Diagnostics {
 
     /// Replaces the warnings about this node's configuration.
     pub(crate) fn set_config_warnings(&self, warnings: Vec<String>) {
-        metrics::config_warnings().set(warnings.len() as f64);
         self.profile.lock().warnings = warnings;
     }
 

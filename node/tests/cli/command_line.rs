@@ -5,16 +5,18 @@
 use std::process::{Command, Output};
 
 pub(super) fn roomcast(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
+    command(variables).args(arguments).output().unwrap()
+}
+
+/// The binary, with no other `ROOMCAST_` variables than these.
+pub(super) fn command(variables: &[(&str, &str)]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_roomcast"));
     let own = std::env::vars().filter(|(name, _)| name.starts_with("ROOMCAST_"));
     for (name, _) in own {
         command.env_remove(name);
     }
+    command.envs(variables.iter().copied());
     command
-        .args(arguments)
-        .envs(variables.iter().copied())
-        .output()
-        .unwrap()
 }
 
 pub(super) fn stderr(output: &Output) -> String {

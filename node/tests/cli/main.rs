@@ -6,3 +6,4 @@ mod check;
 mod command_line;
 mod dev;
 mod serve;
+mod warnings;

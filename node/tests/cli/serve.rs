@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Child;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use roomcast_testkit::wait::until_blocking;
 
-use super::command_line::{roomcast, stderr};
+use super::command_line::{command, roomcast, stderr};
 use super::dev::free_base;
 
 /// A running node, killed when dropped.
@@ -25,11 +25,16 @@ impl Node {
     /// Runs a command line in `dir`, and waits until the node is ready. The default ports may be in
     /// use, so free ports replace them.
     pub(super) fn start(dir: &Path, line: &str) -> Self {
+        Self::start_with(dir, line, &[])
+    }
+
+    /// Like [`Self::start`], with further environment variables.
+    pub(super) fn start_with(dir: &Path, line: &str, variables: &[(&str, &str)]) -> Self {
         let port = free_base();
         let address = |offset: u16| format!("127.0.0.1:{}", port + offset);
         let line = line.replace("127.0.0.1:5000", &address(2));
         let log = dir.join("node.log");
-        let process = Command::new(env!("CARGO_BIN_EXE_roomcast"))
+        let process = command(variables)
             .args(line.split_whitespace().skip(1))
             .current_dir(dir)
             .env("ROOMCAST_CLIENT_ADDR", address(0))
@@ -56,7 +61,7 @@ impl Node {
         get().is_ok_and(|status| status.ends_with(b" 200"))
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap()
     }
 }

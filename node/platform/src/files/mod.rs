@@ -17,7 +17,7 @@ mod watched;
 mod writes;
 
 pub use credentials::{credential_lines, credential_warnings, wrapped_credential};
-pub(crate) use read::read_limited;
+pub use read::read_limited;
 pub use small::{SmallFiles, is_damage, read_json};
 pub use watched::Watched;
 pub use writes::DirectoryWrites;

@@ -11,7 +11,7 @@ use roomcast_types::limits::CONFIG_FILE_BYTES_MAX;
 /// # Errors
 /// The file is unreadable or too large. The message continues a sentence that begins with the
 /// file's name.
-pub(crate) fn read_limited(path: &Path) -> Result<Vec<u8>, String> {
+pub fn read_limited(path: &Path) -> Result<Vec<u8>, String> {
     read_up_to(path, CONFIG_FILE_BYTES_MAX)
 }
 

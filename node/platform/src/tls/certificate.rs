@@ -2,7 +2,6 @@
 //!
 //! Error messages continue a sentence that begins with the file's name, and never contain secrets.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -56,18 +55,12 @@ impl CertificateFiles {
         })
     }
 
-    /// Logs a warning if the certificate has expired or the key is world-readable.
+    /// Logs a warning if the certificate has expired.
     fn warn(&self, port: &'static str, expires: SystemTime) {
         let certificate = self.certificate.display();
         if remaining(expires) <= 0.0 {
             tracing::warn!(port, %certificate,
                 "the certificate has expired; clients will reject it");
-        }
-        let key = std::fs::metadata(&self.key);
-        if key.is_ok_and(|key| key.permissions().mode() & 0o004 != 0) {
-            let key = self.key.display();
-            tracing::warn!(port, %key,
-                "the private key is readable by all users; run chmod 600 on it");
         }
     }
 }
@@ -111,15 +104,6 @@ pub fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let chain: Vec<_> = certificates.map(|block| block.der.clone().into()).collect();
     if chain.is_empty() {
         return Err(missing("certificate", &blocks));
-    }
-    for block in &blocks {
-        if ["TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"].contains(&&*block.label) {
-            tracing::warn!(
-                ?path,
-                ?block,
-                "ignoring a PEM block; convert it to a CERTIFICATE block with openssl"
-            );
-        }
     }
     Ok(chain)
 }

@@ -90,7 +90,7 @@ impl Keys {
         let (mut all, mut warnings) = (Vec::new(), Vec::new());
         for (entry, number) in jwks::entries(text)?.iter().zip(1..) {
             if entry["d"].is_string() {
-                let warning = format!("key {number} is a private key; expected: its public key");
+                let warning = format!("key {number} is a private key");
                 warnings.insert(0, warning);
             }
             match jwks::key(entry) {

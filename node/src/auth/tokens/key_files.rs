@@ -29,7 +29,7 @@ pub(crate) fn jwt_signing_secret(path: &Path) -> Result<String, Invalid> {
 }
 
 /// The keys of `jwt-key-file`. A running node accepts a file that withdraws its last key.
-pub(super) fn jwt_public_keys(path: &Path) -> Result<Keys, Invalid> {
+pub(crate) fn jwt_public_keys(path: &Path) -> Result<Keys, Invalid> {
     keys(path, KEY_FORM, Keys::public_or_withdrawn)
 }
 

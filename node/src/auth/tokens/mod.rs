@@ -26,8 +26,7 @@ pub(crate) use copies::{FoundCopies, KeyCopy, KeyStore};
 use fetch::Client;
 use http::Uri;
 use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
-use key_files::jwt_public_keys;
-pub(crate) use key_files::{check_key_file, jwt_secrets, jwt_signing_secret};
+pub(crate) use key_files::{check_key_file, jwt_public_keys, jwt_secrets, jwt_signing_secret};
 use parking_lot::Mutex;
 use provider::Provider;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
@@ -271,14 +270,8 @@ fn watch_keys(
         return Ok(None);
     };
     let paths = vec![path.clone()];
-    let read = move || {
-        let keys =
-            read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; expected: {right}"))?;
-        for warning in &keys.warnings {
-            tracing::warn!(warning, "{key} may contain a mistake");
-        }
-        Ok(keys)
-    };
+    let read =
+        move || read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; expected: {right}"));
     Watched::open(key, paths, read).map(Some)
 }
 

@@ -6,6 +6,7 @@
 mod changes;
 mod conflicts;
 
+use roomcast_platform::logging::start_log;
 use roomcast_platform::logging::with_causes;
 use serde_json::json;
 
@@ -15,9 +16,8 @@ use super::settings::{SOURCES_HELP, SettingFlags};
 use super::{Failure, print, serve};
 use crate::api::http::NodeReport;
 use crate::api::http::settings::{CONFIRM_SETTINGS_PATH, SettingsConfirmed};
-use crate::app::logging::start_log;
 use crate::app::preflight::Preflight;
-use crate::config::{ApiTokens, NodeConfig};
+use crate::config::{ApiTokens, KeyFiles, NodeConfig};
 
 /// The reasons why a node would not work although each setting is valid.
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +73,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 }
 
 async fn check(args: &CheckArgs) -> Result<(), Failure> {
-    // This validates ROOMCAST_LOG, and shows what a node would log about variables and key files.
+    // This validates ROOMCAST_LOG.
     start_log()?;
     let config = NodeConfig::check(args.settings.sources())?;
     let loaded = Preflight::check(&config).map_err(|errors| {
@@ -81,7 +81,7 @@ async fn check(args: &CheckArgs) -> Result<(), Failure> {
         Unusable(texts.join("\n  "))
     })?;
     let policy = loaded.policy();
-    for warning in config.warnings(&policy) {
+    for warning in [config.warnings(&policy), KeyFiles::of(&config).warnings()].concat() {
         print(&format!("WARNING  {warning}"))?;
     }
     print("the configuration is valid")?;

@@ -24,11 +24,11 @@ pub use balancer::{Backend, Balancer};
 use clap::{Arg, ArgAction};
 pub use cluster::DevError;
 pub(crate) use cluster::run_cluster;
+use roomcast_platform::logging::start_log;
 use roomcast_platform::process;
 
 use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
-use crate::app::logging::start_log;
 use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
 use crate::config::{DevSettings, Warning, is_passed};
 

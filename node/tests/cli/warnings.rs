@@ -1,0 +1,91 @@
+//! Tests that the server log, `config check` and `status` show the same warnings.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use roomcast_platform::tls::testing::{Authority, member};
+use roomcast_testkit::wait::until_blocking;
+
+use super::command_line::{roomcast, stderr};
+use super::serve::Node;
+
+const SINGLE_NODE: &str = "--node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000";
+const SECRET: &str = "0123456789abcdef0123456789abcdef";
+/// The public key of RFC 8037, and a key that cannot verify tokens.
+const KEY_SET: &str = r#"{"keys": [
+    {"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"},
+    {"kty": "unknown"}]}"#;
+
+fn printed(line: &str, variables: &[(&str, &str)]) -> String {
+    let output = roomcast(&Vec::from_iter(line.split_whitespace()), variables);
+    assert!(output.status.success(), "{}", stderr(&output));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn status(node: &Node) -> String {
+    printed(&format!("status --api 127.0.0.1:{}", node.port + 1), &[])
+}
+
+#[test]
+fn mistakes_in_variables_and_files_are_shown_everywhere_and_stop_no_strict_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name)
+    };
+    let peer = member(dir.path(), &Authority::new());
+    fs::set_permissions(&peer.own.key, Permissions::from_mode(0o644)).unwrap();
+    let ca = fs::read_to_string(&peer.ca).unwrap();
+    fs::write(&peer.ca, ca.replace("CERTIFICATE", "PKCS7") + &ca).unwrap();
+    let mut flags = format!("{SINGLE_NODE} --strict on --jwt-audience app");
+    for (flag, path) in [
+        ("jwt-secret-file", write("secret", &format!("KEY={SECRET}"))),
+        ("jwt-key-file", write("keys", KEY_SET)),
+        ("api-token-file", write("tokens", &format!("'{SECRET}'"))),
+        ("peer-tls-cert-file", peer.own.certificate),
+        ("peer-tls-key-file", peer.own.key.clone()),
+        ("peer-tls-ca-file", peer.ca),
+    ] {
+        flags += &format!(" --{flag} {}", path.display());
+    }
+    let variables = [("ROOMCAST_RETENSION", "1h")];
+    let checked = printed(&format!("config check {flags}"), &variables);
+    let node = Node::start_with(dir.path(), &format!("roomcast serve {flags}"), &variables);
+    for text in [checked, node.log(), status(&node)] {
+        for warning in [
+            "ROOMCAST_RETENSION is an unknown variable, and is ignored; did you mean \
+             ROOMCAST_RETENTION?",
+            "jwt_secret_file line 1 has a variable name",
+            "jwt_key_file key 2 is skipped",
+            "api_token_file line 1 has a pair of quotes",
+            "peer_tls_key_file is readable by all users",
+            "peer_tls_ca_file has the block PKCS7 in line 1",
+        ] {
+            assert_eq!(text.matches(warning).count(), 1, "{warning}:\n{text}");
+        }
+        assert!(!text.contains(SECRET), "{text}");
+    }
+
+    fs::set_permissions(&peer.own.key, Permissions::from_mode(0o600)).unwrap();
+    write("tokens", SECRET);
+    write("secret", &format!("'{SECRET}'"));
+    until_blocking("the warnings follow the changed files", || {
+        let text = status(&node);
+        text.contains("jwt_secret_file line 1 has a pair of quotes")
+            && !text.contains("peer_tls_key_file")
+            && !text.contains("api_token_file")
+    });
+}
+
+#[test]
+fn a_shortened_list_of_warnings_says_how_many_it_omits() {
+    let dir = tempfile::tempdir().unwrap();
+    let tokens = Vec::from_iter((0..30).map(|number| format!("'{SECRET}{number}'")));
+    fs::write(dir.path().join("tokens"), tokens.join("\n")).unwrap();
+    let line = format!("roomcast serve {SINGLE_NODE} --api-token-file tokens");
+    let node = Node::start(dir.path(), &line);
+    for text in [node.log(), status(&node)] {
+        assert_eq!(text.matches("a pair of quotes").count(), 20, "{text}");
+        assert!(text.contains("only 20 of 30 warnings are shown"), "{text}");
+    }
+}
