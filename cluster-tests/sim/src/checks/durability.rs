@@ -69,6 +69,13 @@ pub(crate) fn check(process: &Process, group: u32, promise: Promise) {
     }
 }
 
+/// The term and the index of the last durable entry of each group.
+pub(crate) fn log_ends(process: &Process) -> Vec<Option<(u64, u64)>> {
+    let log = &mut *process.durable_log.borrow_mut();
+    log.read_on(process.disk.as_ref().expect("only members have a log"));
+    log.groups.values().map(|marks| marks.last).collect()
+}
+
 fn has_snapshot(disk: &Disk, group: u32, index: u64) -> bool {
     let mut newest = None;
     disk.read_durable(&format!("data/groups/{group}/snapshots"), "", |name, _| {

@@ -100,7 +100,8 @@ async fn put_back(run: &Run, copies: Copies, keeps_inodes: bool) {
     }
 }
 
-async fn mark(disk: &Disk) -> Result<(), String> {
+/// Creates the file `rolled-back`.
+pub(super) async fn mark(disk: &Disk) -> Result<(), String> {
     let dir = disk.root.join("data");
     let marked = edge::spawn_blocking(move || {
         File::create(dir.join("rolled-back"))?.sync_all()?;

@@ -9,8 +9,9 @@ use tokio::sync::RwLockWriteGuard;
 use tokio::time::sleep;
 
 use super::members::{start_new, try_remove};
-use super::{Claim, PATIENCE, members, stop};
+use super::{Claim, PATIENCE, copies, members, stop};
 use crate::api;
+use crate::checks::durability;
 use crate::cluster::{DiskCopy, Node};
 use crate::plan::Step;
 use crate::run::Run;
@@ -234,13 +235,28 @@ pub(super) async fn put_back(run: &Run, step: &Step, keeps_inodes: bool) -> Opti
         },
         node.name
     ));
-    if keeps_inodes && is_of_running_node {
-        reached("snapshot of a running node rolled back");
-    }
     disk.write_image(if keeps_inodes { image } else { image.copied() });
+    // The peers may not detect this rollback, so the manual requires the marker. An omitted marker
+    // must be harmless if every other member has all committed entries.
+    if keeps_inodes && is_of_running_node {
+        if others_have_equal_logs(run, &node) {
+            reached("snapshot of a running node rolled back");
+        } else {
+            note("the operator marks the disk as rolled back");
+            run.until("recovery", async || copies::mark(&disk).await)
+                .await;
+        }
+    }
     drop(hold);
     run.until_ready(&node).await;
     Some(())
+}
+
+fn others_have_equal_logs(run: &Run, node: &Node) -> bool {
+    let mut others = run.cluster.members();
+    others.retain(|member| member.name != node.name);
+    let log_ends = |member: &Rc<Node>| Some(durability::log_ends(&*member.process()?));
+    BTreeSet::from_iter(others.iter().map(log_ends)).len() == 1
 }
 
 /// Whether a seed is the address of no member.

@@ -13,7 +13,8 @@
 //!
 //! Peers learn the generation about once a minute, so they can miss a rollback to a volume snapshot
 //! that was taken in the last minute before the node was killed. The leader then sends the lost
-//! entries again, as it does to a slow node.
+//! entries again, as it does to a slow node. Until then, the node can help to elect a leader that
+//! lacks committed entries. The manual therefore requires the marker file `rolled-back`.
 //!
 //! One case is detected too late: a volume was rolled back, and no running node has been up since
 //! then. If the node with that disk votes twice in one term, a node that followed the first leader
