@@ -57,10 +57,7 @@ impl ConfigReport {
                 }
             }
         };
-        let stop = tasks.token();
-        tasks.spawn(async move {
-            stop.run_until_cancelled(search).await;
-        });
+        tasks.spawn(tasks.token().run_until_cancelled_owned(search));
     }
 
     fn key_files_searched(&self, found: Vec<Warning>) {
