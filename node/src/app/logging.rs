@@ -25,6 +25,7 @@ pub(super) fn start_log_if_none() {
     }
 }
 
-fn warn_about_unknown_variables() {
+/// A command calls this if it fails, because it may not have reported its warnings yet.
+pub(crate) fn warn_about_unknown_variables() {
     variable_warnings().iter().for_each(Warning::log);
 }

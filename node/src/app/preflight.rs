@@ -9,7 +9,7 @@ use roomcast_platform::https::{self, Proxies};
 
 use super::{ClientAccess, PortTls, ServeError, cors};
 use crate::client_port::HttpSettings;
-use crate::config::{NodeConfig, Permissions};
+use crate::config::{KeyFiles, NodeConfig, Permissions, Warning};
 
 /// The contents of the files that a configuration names.
 pub(crate) struct Preflight {
@@ -53,7 +53,7 @@ impl Preflight {
             (Some(clients), Some(tls), Some(http)) if errors.is_empty() => {
                 Ok(Self { clients, tls, http })
             }
-            _ => Err(errors),
+            _ => Self::fail(config, errors),
         }
     }
 
@@ -64,8 +64,17 @@ impl Preflight {
         let errors = PortTls::verify(config);
         match errors.is_empty() {
             true => Ok(loaded),
-            false => Err(errors.into_iter().map(ServeError::Io).collect()),
+            false => Self::fail(config, errors.into_iter().map(ServeError::Io).collect()),
         }
+    }
+
+    /// Logs the warnings about the key files, because an ignored certificate can be the cause.
+    fn fail(config: &NodeConfig, errors: Vec<ServeError>) -> Result<Self, Vec<ServeError>> {
+        KeyFiles::of(config)
+            .warnings()
+            .iter()
+            .for_each(Warning::log);
+        Err(errors)
     }
 
     /// Returns the permission policy, which is empty without a policy file.

@@ -7,6 +7,7 @@ use roomcast_platform::process;
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
 use crate::app::Server;
+use crate::app::logging::warn_about_unknown_variables;
 use crate::config::keys::{FILE_KEY, KEYS, Section};
 use crate::config::{ConfigErrors, NodeConfig};
 
@@ -47,6 +48,7 @@ pub(super) fn run(args: Args) -> Result<(), Failure> {
     process::end_with_parent()?;
     let load = move || NodeConfig::check(args.settings.sources());
     run_service(Server::from_config(config).on_sighup(load).run())
+        .inspect_err(|_| warn_about_unknown_variables())
 }
 
 /// Adds advice for a new user if the only errors are that all required settings are missing.

@@ -89,3 +89,17 @@ fn a_shortened_list_of_warnings_says_how_many_it_omits() {
         assert!(text.contains("only 20 of 30 warnings are shown"), "{text}");
     }
 }
+
+#[test]
+fn a_failed_command_names_the_unknown_variable_that_may_be_its_cause() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = taken.local_addr().unwrap();
+    let serve = format!("serve {SINGLE_NODE} --client-addr {address}");
+    for line in ["config check", &serve] {
+        let arguments = Vec::from_iter(line.split_whitespace());
+        let output = roomcast(&arguments, &[("ROOMCAST_NODEID", "1")]);
+        let text = stderr(&output);
+        assert!(!output.status.success(), "{text}");
+        assert!(text.contains("did you mean ROOMCAST_NODE_ID?"), "{text}");
+    }
+}

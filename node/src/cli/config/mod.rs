@@ -6,8 +6,7 @@
 mod changes;
 mod conflicts;
 
-use roomcast_platform::logging::start_log;
-use roomcast_platform::logging::with_causes;
+use roomcast_platform::logging::{start_log, with_causes};
 use serde_json::json;
 
 use super::api_client::ApiClient;
@@ -16,6 +15,7 @@ use super::settings::{SOURCES_HELP, SettingFlags};
 use super::{Failure, print, serve};
 use crate::api::http::NodeReport;
 use crate::api::http::settings::{CONFIRM_SETTINGS_PATH, SettingsConfirmed};
+use crate::app::logging::warn_about_unknown_variables;
 use crate::app::preflight::Preflight;
 use crate::config::{ApiTokens, KeyFiles, NodeConfig};
 
@@ -67,13 +67,15 @@ struct ConfirmArgs {
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     match &args.command {
-        Command::Check(args) => check(args).await,
+        Command::Check(args) => check(args)
+            .await
+            .inspect_err(|_| warn_about_unknown_variables()),
         Command::Confirm(args) => Ok(print(&confirm(&args.client).await?)?),
     }
 }
 
 async fn check(args: &CheckArgs) -> Result<(), Failure> {
-    // This validates ROOMCAST_LOG.
+    // This validates ROOMCAST_LOG, and shows the warnings that may explain an error.
     start_log()?;
     let config = NodeConfig::check(args.settings.sources())?;
     let loaded = Preflight::check(&config).map_err(|errors| {
