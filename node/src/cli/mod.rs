@@ -62,7 +62,7 @@ use std::process::ExitCode;
 
 use clap::{FromArgMatches, Subcommand};
 pub use compat::serve_config;
-use roomcast_platform::logging::{LogError, with_causes};
+use roomcast_platform::logging::{LogError, flush_log, with_causes};
 use roomcast_platform::printable;
 pub use settings::sources;
 use tokio::runtime::Runtime;
@@ -163,7 +163,9 @@ pub fn command() -> clap::Command {
 pub fn main() -> ExitCode {
     let parsed = Command::from_arg_matches(&command().get_matches());
     let command = parsed.unwrap_or_else(|error| error.exit());
-    command.run().unwrap_or_else(|error| {
+    let outcome = command.run();
+    flush_log();
+    outcome.unwrap_or_else(|error| {
         let message = with_causes(error.as_ref());
         eprintln!("roomcast: {}", printable::lines(&message));
         let is_config = error.is::<ConfigErrors>() || error.is::<serve::Unconfigured>();

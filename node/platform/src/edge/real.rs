@@ -93,8 +93,9 @@ pub fn lock_for_io<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
 }
 
-/// Ends the process immediately.
+/// Ends the process without a shutdown.
 pub fn exit(code: i32) -> ! {
+    crate::logging::flush_log();
     std::process::exit(code)
 }
 

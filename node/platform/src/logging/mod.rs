@@ -3,11 +3,13 @@
 //! - `fields`: escapes the contents of log lines.
 //! - `filter`: parses the log filter.
 //! - `moved`: translates filters that name modules of earlier releases.
+//! - `output`: writes lines without waiting for their reader.
 //! - `throttle`: throttles repeated log lines.
 
 mod fields;
 mod filter;
 mod moved;
+mod output;
 mod throttle;
 
 use std::error::Error;
@@ -15,6 +17,7 @@ use std::io::IsTerminal;
 use std::sync::OnceLock;
 
 pub use filter::LogError;
+pub use output::flush_log;
 pub use throttle::LogThrottle;
 use tracing_subscriber::EnvFilter;
 
@@ -80,9 +83,9 @@ fn install(filter: EnvFilter) -> Result<(), Box<dyn Error + Send + Sync>> {
     let log = tracing_subscriber::fmt()
         .fmt_fields(fields::EscapedFields)
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| output::LogWriter)
         .with_ansi(std::io::stderr().is_terminal())
-        // A failed write, for example to a full disk, must not panic the logging thread.
+        // The subscriber would report its errors with a blocking write.
         .log_internal_errors(false)
         .with_filter_reloading();
     let present = log.reload_handle();

@@ -258,6 +258,8 @@ metrics_table! {
         "Requests that waited or were rejected because a resource was scarce, by resource";
     Counter cpu_milliseconds() "roomcast_cpu_milliseconds_total"
         "CPU time used by this process, in milliseconds";
+    Counter log_lines_dropped() "roomcast_server_log_lines_dropped_total"
+        "Lines of the server log that were dropped because their reader was too slow";
     Counter spans(outcome) "roomcast_spans_total"
         "Trace spans, by outcome: sent, failed (not accepted by the collector), dropped";
     Gauge voters() "roomcast_voters"
