@@ -102,6 +102,36 @@ impl Bucket {
     }
 }
 
+/// Which requests get the tokens of a scarce rate.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Priority {
+    /// Gets the whole rate, however many requests with a low priority there are.
+    High,
+    /// Gets what the requests with a high priority leave.
+    Low,
+}
+
+/// The buckets of one key.
+#[derive(Debug, Clone, Copy, Default)]
+struct Prioritized {
+    /// Counts the requests with a high priority, and decides about them.
+    high: Bucket,
+    /// Counts all requests, and decides about those with a low priority.
+    all: Bucket,
+}
+
+impl Prioritized {
+    fn try_take(&mut self, rate: Rate, priority: Priority, now: Instant) -> Result<(), Duration> {
+        if priority == Priority::Low {
+            return self.all.try_take(rate, 1, now);
+        }
+        self.high.try_take(rate, 1, now)?;
+        self.all.take(rate, 1, now);
+        Ok(())
+    }
+}
+
 /// A token bucket per key.
 #[derive(Debug)]
 pub struct Buckets {
@@ -115,7 +145,7 @@ pub struct Buckets {
 #[derive(Debug, Default)]
 struct Shard {
     /// The buckets by key hash.
-    buckets: HashMap<u64, Bucket>,
+    buckets: HashMap<u64, Prioritized>,
     /// When full buckets were last evicted.
     evicted_at: Option<Instant>,
 }
@@ -127,7 +157,7 @@ impl Shard {
         const ROOM: usize = limits::RATED_KEYS_MAX / SHARDS;
         let is_due = |evicted_at| now >= evicted_at + Duration::from_secs(1);
         if self.buckets.len() >= ROOM && self.evicted_at.is_none_or(is_due) {
-            self.buckets.retain(|_, bucket| !bucket.is_full(now));
+            self.buckets.retain(|_, buckets| !buckets.all.is_full(now));
             self.evicted_at = Some(now);
         }
         self.buckets.len() < ROOM
@@ -153,23 +183,46 @@ impl Buckets {
     /// # Errors
     /// The time until a token will be available.
     pub fn try_take(&self, key: impl Hash, now: Instant) -> Result<(), Duration> {
+        self.try_take_as(Priority::High, key, now)
+    }
+
+    /// Like [`Self::try_take`], for a request with a priority.
+    ///
+    /// # Errors
+    /// The time until a token will be available.
+    #[doc(hidden)]
+    pub fn try_take_as(
+        &self,
+        priority: Priority,
+        key: impl Hash,
+        now: Instant,
+    ) -> Result<(), Duration> {
         let key = self.hasher.hash_one(key);
         let mut shard = self.shards[key as usize % SHARDS].lock();
         if !shard.buckets.contains_key(&key) && !shard.has_room(now) {
             return Ok(());
         }
-        let bucket = shard.buckets.entry(key).or_default();
-        bucket.try_take(self.rate, 1, now)
+        let buckets = shard.buckets.entry(key).or_default();
+        buckets.try_take(self.rate, priority, now)
     }
 
     /// Whether the bucket of `key` is at least half full.
     pub fn is_calm(&self, key: impl Hash, now: Instant) -> bool {
+        self.is_calm_for(Priority::High, key, now)
+    }
+
+    /// Like [`Self::is_calm`], for requests with a priority.
+    #[doc(hidden)]
+    pub fn is_calm_for(&self, priority: Priority, key: impl Hash, now: Instant) -> bool {
         let key = self.hasher.hash_one(key);
         let shard = self.shards[key as usize % SHARDS].lock();
         shard
             .buckets
             .get(&key)
-            .is_none_or(|bucket| bucket.is_calm(self.rate, now))
+            .is_none_or(|buckets| match priority {
+                Priority::High => buckets.high.is_calm(self.rate, now),
+                Priority::Low => buckets.all.is_calm(self.rate, now),
+            })
     }
 
     /// Returns the rate per second of each key.
@@ -207,6 +260,29 @@ mod tests {
         assert_eq!(bucket.take(TWO, 60, start), 20 * SECOND);
         assert_eq!(bucket.take(TWO, 0, start + 20 * SECOND), Duration::ZERO);
         bucket.take(Rate::per_second(1), u64::MAX, start);
+    }
+
+    #[test]
+    fn requests_with_a_low_priority_get_only_what_the_others_leave() {
+        for high_per_second in [0, 30, 100] {
+            let (buckets, start) = (Buckets::new(Rate::per_second(100)), Instant::now());
+            let mut passed_low = 0;
+            for step in 0..100 * 100 {
+                let now = start + step * SECOND / 100;
+                let passes = |_: &u32| buckets.try_take_as(Priority::Low, "a", now).is_ok();
+                let passed = (0..20).filter(passes).count() as u32;
+                // The second half has no burst.
+                passed_low += if step >= 50 * 100 { passed } else { 0 };
+                if step % 100 < high_per_second {
+                    assert!(buckets.is_calm("a", now));
+                    assert_eq!(buckets.try_take("a", now), Ok(()));
+                }
+            }
+            assert!(
+                passed_low.abs_diff(50 * (100 - high_per_second)) <= 2,
+                "{passed_low}"
+            );
+        }
     }
 
     #[test]

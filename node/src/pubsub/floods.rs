@@ -1,13 +1,14 @@
 //! Limits how fast clients publish and how many rooms they create.
 //!
-//! A client that exceeds a rate gets an error that says when to retry.
+//! A client that exceeds a rate gets an error that says when to retry. Volatile events get
+//! only the part of a rate that stored events and statuses leave.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
-use roomcast_platform::rates::Buckets;
+use roomcast_platform::rates::{Buckets, Priority};
 use roomcast_types::limits;
 use serde_json::json;
 use tokio::time::Instant;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use super::reply::Refusal;
 use super::room_limit::{PendingRooms, RoomLimit};
 use crate::config::RatesSection;
-use crate::socketio::{Code, Socket};
+use crate::socketio::{Code, EventClass, Socket};
 
 /// The rate and room limits of the built-in handler. Clones share their counters. The default has
 /// no limits.
@@ -86,14 +87,18 @@ impl Floods {
     }
 
     /// Charges a permitted publish or status. Above a rate, returns the error acknowledgement.
-    pub(super) fn rate(&self, socket: &Socket) -> Option<String> {
+    pub(super) fn rate(&self, socket: &Socket, class: EventClass) -> Option<String> {
         let now = Instant::now();
+        let priority = match class {
+            EventClass::Logged => Priority::High,
+            EventClass::Unlogged(_) => Priority::Low,
+        };
         if let Some([buckets, in_total]) = self.by_identity.as_deref() {
             let taken = match socket.identity() {
                 Some(identity) => buckets
-                    .try_take((true, socket.namespace(), identity), now)
-                    .and_then(|()| in_total.try_take(identity, now)),
-                None => buckets.try_take((false, socket.id()), now),
+                    .try_take_as(priority, (true, socket.namespace(), identity), now)
+                    .and_then(|()| in_total.try_take_as(priority, identity, now)),
+                None => buckets.try_take_as(priority, (false, socket.id()), now),
             };
             if let Err(wait) = taken {
                 metrics::limits_reached("publishes_per_identity").increment(1);
@@ -112,12 +117,12 @@ impl Floods {
         let share = self
             .by_share
             .as_ref()
-            .filter(|_| !buckets.is_calm(socket.namespace(), now));
+            .filter(|_| !buckets.is_calm_for(priority, socket.namespace(), now));
         let taken = share.map_or(Ok(()), |share| {
-            share.try_take((socket.namespace(), socket.user()), now)
+            share.try_take_as(priority, (socket.namespace(), socket.user()), now)
         });
         let wait = taken
-            .and_then(|()| buckets.try_take(socket.namespace(), now))
+            .and_then(|()| buckets.try_take_as(priority, socket.namespace(), now))
             .err()?;
         metrics::limits_reached("publishes_per_namespace").increment(1);
         Some(rate_limited("this namespace publishes", buckets, wait))
@@ -151,9 +156,8 @@ mod tests {
     use crate::socketio::Namespaces;
     use crate::socketio::testing::Node;
 
-    #[tokio::test]
-    async fn one_user_cannot_exhaust_the_room_and_publish_limits_of_a_namespace() {
-        let floods = Floods::from(&RatesSection {
+    fn rates() -> RatesSection {
+        RatesSection {
             rooms_per_namespace: Some(64),
             publishes_per_namespace: Some(Rate::per_second(8)),
             counted_addresses: CountedAddresses::Public,
@@ -163,7 +167,39 @@ mod tests {
             events_per_connection: None,
             bytes_per_connection: None,
             publishes_per_identity: None,
-        });
+        }
+    }
+
+    #[tokio::test]
+    async fn a_flood_of_volatile_events_causes_no_rejection_of_a_stored_one() {
+        let by_identity = RatesSection {
+            publishes_per_identity: Some(Rate::per_second(8)),
+            publishes_per_namespace: None,
+            ..rates()
+        };
+        for rates in [rates(), by_identity] {
+            let handler = Pubsub::default().limited(Floods::from(&rates));
+            let node = Node::start(Namespaces::closed().open("/", handler)).await;
+            let mut ada = node.joined().await;
+            let cursor = r#"["publish",{"rooms":["a"],"volatile":true},"cursor"]"#;
+            for _ in 0..20 {
+                let mut is_limited = false;
+                for _ in 0..1000 {
+                    is_limited = ada.ask(cursor).await["error"]["code"] == "rate_limited";
+                    if is_limited {
+                        break;
+                    }
+                }
+                assert!(is_limited);
+                assert_eq!(ada.ask(r#"["publish","a","chat"]"#).await["ok"], true);
+            }
+            node.end().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn one_user_cannot_exhaust_the_room_and_publish_limits_of_a_namespace() {
+        let floods = Floods::from(&rates());
         let node =
             Node::start(Namespaces::closed().open("/", Pubsub::default().limited(floods))).await;
         let (mut eve, mut ada) = (node.joined().await, node.joined().await);

@@ -56,8 +56,8 @@ use roomcast_types::limits;
 
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::{
-    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, NamedRooms, Rejection, Socket,
-    TokenPolicy, Unadmitted,
+    Ack, Admission, ConnectRequest, Decision, Event, EventClass, Handler, Known, NamedRooms,
+    Rejection, Socket, TokenPolicy, Unadmitted,
 };
 use crate::spelling;
 
@@ -208,7 +208,7 @@ impl Handler for Pubsub {
             "status" => with(
                 status::operation(socket, &event),
                 ack,
-                |operation, ack| match self.floods.rate(socket) {
+                |operation, ack| match self.floods.rate(socket, EventClass::Logged) {
                     Some(refusal) => reply(ack, Ok(refusal)),
                     None => drop(join::in_order(operation, socket, ack, false, None)),
                 },

@@ -24,14 +24,14 @@ impl Pubsub {
             checks::check_publish(grants, socket, &publish)?;
             Ok(publish)
         });
-        match permitted.map(|publish| (publish, self.floods.rate(socket))) {
+        match permitted.map(|publish| (self.floods.rate(socket, publish.class), publish)) {
             Err(refusal) => reply(ack, Err(refusal)),
-            Ok((_, Some(rate_limited))) => reply(ack, Ok(rate_limited)),
+            Ok((Some(rate_limited), _)) => reply(ack, Ok(rate_limited)),
             // An unlogged event creates no room.
-            Ok((publish, None)) if publish.class != EventClass::Logged => {
+            Ok((None, publish)) if publish.class != EventClass::Logged => {
                 send(socket, publish, ack, None)
             }
-            Ok((publish, None)) => {
+            Ok((None, publish)) => {
                 let rooms = &publish.target.rooms;
                 match self.floods.admit_rooms_at_once(socket, rooms) {
                     Some(pending) => send(socket, publish, ack, pending),
