@@ -68,6 +68,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("slower node outpaced by a load", Call),
     ("load rejected as overloaded", Call),
     ("over half of the memory used", Call),
+    ("backstop reserved memory", Call),
     ("traffic of resumes checked", Call),
     ("snapshot received", Log("receiving a snapshot")),
     ("snapshot transfer resumed", Log("resuming a snapshot transfer")),

@@ -36,6 +36,7 @@ mod load_test;
 mod members;
 mod membership;
 mod memory;
+mod memory_limit;
 mod msgpack;
 mod no_leader;
 mod node_backend;

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use roomcast_platform::admission::RunningWork;
-use roomcast_platform::memory::{Memory, Pace, Reservation};
+use roomcast_platform::limiter::User;
+use roomcast_platform::memory::{Memory, Pace, UploadGrant};
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 
@@ -40,6 +41,7 @@ pub struct Account {
 #[derive(Debug, Default)]
 struct State {
     namespace: Option<Arc<str>>,
+    user: Option<User>,
     upload: Option<Box<Upload>>,
     is_waiting: bool,
     /// Whether an upload has waited for memory since the heartbeat last asked.
@@ -52,7 +54,7 @@ struct State {
 struct Upload {
     /// Indexed by [`UploadPart`].
     parts: [Option<Progress>; 2],
-    granted: Option<(Reservation, Pace)>,
+    granted: Option<UploadGrant>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -88,6 +90,11 @@ impl Account {
     /// Makes a namespace the owner of the session's further reservations.
     pub fn set_owner(&self, namespace: &Arc<str>) {
         self.state.lock().namespace = Some(Arc::clone(namespace));
+    }
+
+    /// Makes the session's further uploads count for a user.
+    pub fn set_user(&self, user: User) {
+        self.state.lock().user = Some(user);
     }
 
     /// The owner of the session's reservations.
@@ -133,9 +140,9 @@ impl Account {
                 Need::Reservation { received, expected } => break (received, expected),
             }
         };
-        let owner = self.owner();
-        let mut reserving = Box::pin(self.memory.requests.reserve(&owner, bytes));
-        let reservation = std::future::poll_fn(|cx| {
+        let (owner, user) = (self.owner(), self.state.lock().user);
+        let mut reserving = Box::pin(self.memory.reserve_upload(&owner, user, received, bytes));
+        let grant = std::future::poll_fn(|cx| {
             let polled = reserving.as_mut().poll(cx);
             let state = &mut *self.state.lock();
             state.is_waiting = polled.is_pending();
@@ -144,7 +151,7 @@ impl Account {
         })
         .await;
         if let Some(upload) = &mut self.state.lock().upload {
-            upload.granted = Some((reservation, Pace::starting_at(received)));
+            upload.granted = Some(grant);
         }
     }
 
@@ -161,7 +168,10 @@ impl Account {
         };
         let received = packet.received.max(earlier + message.received);
         let expected = packet.expected.max(earlier + message.expected);
-        let Some((reservation, pace)) = &mut upload.granted else {
+        let Some(UploadGrant {
+            reservation, pace, ..
+        }) = &mut upload.granted
+        else {
             return match received < limits::UPLOAD_ALLOWANCE_BYTES {
                 true => Need::Nothing,
                 false => Need::Reservation { received, expected },
@@ -197,8 +207,8 @@ impl Account {
         match (upload.parts, &mut upload.granted) {
             ([None, None], _) => state.upload = None,
             // The time that the node took for the part does not count against the client.
-            ([Some(rest), _] | [_, Some(rest)], Some((_, pace))) => {
-                *pace = Pace::starting_at(rest.received);
+            ([Some(rest), _] | [_, Some(rest)], Some(grant)) => {
+                grant.pace = Pace::starting_at(rest.received);
             }
             _ => {}
         }
@@ -210,14 +220,13 @@ impl Account {
         std::mem::replace(&mut state.has_waited, state.is_waiting)
     }
 
-    /// Whether the client holds memory for an upload that it does not continue.
+    /// Whether other work needs the memory of an upload that the client does not continue.
     pub(crate) fn is_stalled(&self) -> bool {
         self.state.lock().upload.as_ref().is_some_and(|upload| {
             upload.parts.iter().flatten().all(|part| !part.is_complete)
-                && upload
-                    .granted
-                    .as_ref()
-                    .is_some_and(|(_, pace)| pace.is_stalled())
+                && upload.granted.as_ref().is_some_and(|grant| {
+                    grant.pace.is_stalled() && self.memory.is_upload_in_the_way(grant)
+                })
         })
     }
 }

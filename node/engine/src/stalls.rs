@@ -21,8 +21,8 @@ impl Engine {
         loop {
             sleep(limits::STALL_DEADLINE / STALL_CHECKS as u32).await;
             let memory = self.memory();
-            let are_uploads_due = memory.requests.is_scarce();
-            let is_loan_due = are_uploads_due && memory.requests.held_by(REPLAYS) > 0;
+            let are_uploads_due = memory.are_uploads_contended();
+            let is_loan_due = memory.requests.is_scarce() && memory.requests.held_by(REPLAYS) > 0;
             let readers_max = match is_loan_due || memory.deliveries.is_scarce() {
                 true => 0,
                 false => memory.connections.free() / KERNEL_BYTES,

@@ -8,6 +8,7 @@
 //! - `provider_keys`: copies of the identity providers' keys, on disk and on other nodes.
 //! - `dispatch`: chooses between the built-in handler and a backend.
 //! - `secrets`: reloadable API tokens and webhook secrets.
+//! - `memory_watch`: measures the memory, and follows the container's limit.
 //! - `stored_state`: how much memory the replicated state needs.
 //! - `tls`: the ports' certificates.
 //! - `logging`: the server log.
@@ -23,6 +24,7 @@ mod config_report;
 pub(crate) mod demo;
 mod dispatch;
 pub(crate) mod logging;
+mod memory_watch;
 mod observing;
 mod page;
 pub(crate) mod preflight;
@@ -277,12 +279,9 @@ impl Node {
         metrics: Metrics,
         tls: PortTls,
         clients: &ClientAccess,
+        limit: u64,
         has_application: bool,
     ) -> Self {
-        let limit = config
-            .memory_limit
-            .unwrap_or_else(process::memory_max_bytes);
-        let limit = edge::tuned("memory_limit", limit);
         if let Some(tokens) = &clients.tokens {
             tokens.fit_cache_to(limit);
         }

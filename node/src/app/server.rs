@@ -16,6 +16,7 @@ use roomcast_platform::shutdown::Tasks;
 use roomcast_types::ids::Entropy;
 use roomcast_types::limits;
 
+use super::memory_watch::{self, MemoryLimits};
 use super::preflight::Preflight;
 use super::provider_keys::DiskAndPeers;
 use super::{
@@ -57,6 +58,8 @@ pub struct ServerBuilder {
     without_log: bool,
     /// Whether code outside this crate can get a handle to the node, and so read its state.
     has_application: bool,
+    /// Whether other code of this process can use memory beyond `memory_limit`.
+    shares_process: bool,
     /// The peer port, if the caller has already bound it.
     peer: Option<TcpListener>,
     /// Reloads the configuration.
@@ -173,6 +176,12 @@ impl ServerBuilder {
         self
     }
 
+    /// Declares that the process runs only this node, so that `memory_limit` bounds all its memory.
+    pub(crate) fn alone_in_process(mut self) -> Self {
+        self.shares_process = false;
+        self
+    }
+
     /// See [`Self::reload`].
     pub(crate) fn on_sighup(
         mut self,
@@ -217,7 +226,9 @@ impl ServerBuilder {
         let api_addr = api.local_addr()?;
         let tasks = Tasks::new();
         tls.watch(&tasks);
-        let node = Node::new(&config, metrics, tls, &clients, self.has_application);
+        let memory_limits = MemoryLimits::new(config.memory_limit, self.shares_process);
+        let limit = memory_limits.of_node();
+        let node = Node::new(&config, metrics, tls, &clients, limit, self.has_application);
         let state_bytes = stored_state::check(&config, &node.memory)?;
         let auth = serve_api(&config, &node, api, &tasks)?;
         node.config_report.watch_key_files(&tasks);
@@ -247,6 +258,7 @@ impl ServerBuilder {
         observing::trace(&config, &tasks)?;
         cluster.keep_settings(own_settings(&config), remembered);
         stored_state::watch(&cluster, state_bytes, &tasks);
+        memory_watch::start(memory_limits, &cluster, clients.tokens.clone(), &tasks);
         node.joined_cluster(&cluster, &clients);
         clients.start(DiskAndPeers::new(&cluster), &node.config_report, &tasks);
         let backends = backends(&config, &cluster, &clients);
@@ -433,6 +445,7 @@ impl Server {
             gate: None,
             without_log: false,
             has_application: true,
+            shares_process: true,
             peer: None,
             reload: None,
             error: None,

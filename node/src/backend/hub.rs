@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roomcast_cluster::Cluster;
-use roomcast_platform::limiter::table;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_proto::api::Route;
@@ -77,8 +76,7 @@ impl Hub {
         settings: HubSettings,
         is_listed: Listed,
     ) -> Arc<Self> {
-        let requests = cluster.memory().requests.capacity();
-        let event_copies = Copies::new(table::BACKEND_EVENTS.limiter_from(requests));
+        let event_copies = Copies::new(Arc::clone(&cluster.memory().backend_events));
         Arc::new(Self {
             route: Route {
                 id: cluster.entropy().bits64() as u32,

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use roomcast_engine::Refused;
-use roomcast_platform::limiter::{Limiter, Permit, table};
+use roomcast_platform::limiter::{Limiter, Permit, User, table};
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
 use roomcast_platform::rates::Buckets;
@@ -98,11 +98,17 @@ impl Addresses {
 }
 
 /// Reduces an IPv6 address to its /64 prefix, because one household or server controls all of it.
-pub(crate) fn network_of(address: IpAddr) -> IpAddr {
+fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
         address @ IpAddr::V4(_) => address,
     }
+}
+
+/// The user that an unidentified client counts as. A private address may be a load balancer's, so
+/// it is no user.
+pub(crate) fn user_at(address: IpAddr) -> Option<User> {
+    is_public(address).then(|| User::new(("address", network_of(address))))
 }
 
 /// The address is at its connection limit.

@@ -171,7 +171,7 @@ async fn dispatch(
                 },
                 (Transport::Polling, RequestKind::Get | RequestKind::Other) => {
                     let stamp = stamp(&query);
-                    Box::pin(polling::handle(shared, owner, stamp, request)).await
+                    Box::pin(polling::handle(shared, owner, remote.ip(), stamp, request)).await
                 }
                 _ => Err(HandshakeError::BadRequest.into()),
             }

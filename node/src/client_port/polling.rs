@@ -1,6 +1,7 @@
 //! Translates between HTTP (bodies, statuses, headers) and the engine's polling transport.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,13 +17,14 @@ use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use roomcast_engine::account::{Account, UploadPart};
 use roomcast_engine::{Forwarded, Newcomer, Owners, Polling, Refused, RequestError, Sid};
-use roomcast_platform::memory::{Pace, Pool, Reservation, download};
+use roomcast_platform::memory::{Memory, UploadGrant, download};
 use roomcast_platform::metrics;
 use roomcast_proto::engineio::{HandshakeError, v3};
 use roomcast_types::limits;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::addresses::user_at;
 use super::compression::{Coding, compress};
 use super::respond::RequestRejection;
 use super::shared::{SessionPermit, Shared};
@@ -62,12 +64,13 @@ pub(super) enum Owner {
 pub(super) async fn handle(
     shared: &Arc<Shared>,
     owner: Owner,
+    address: IpAddr,
     stamp: String,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
     match *request.method() {
         Method::GET => get(shared, &owner, stamp, Coding::accepted(request.headers())).await,
-        Method::POST => post_in_time(Arc::clone(shared), owner, request).await,
+        Method::POST => post_in_time(Arc::clone(shared), owner, address, request).await,
         _ => Ok(empty(StatusCode::BAD_REQUEST)),
     }
 }
@@ -77,9 +80,10 @@ pub(super) async fn handle(
 async fn post_in_time(
     shared: Arc<Shared>,
     owner: Owner,
+    address: IpAddr,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
-    let mut posting = Box::pin(async move { post(&shared, &owner, request).await });
+    let mut posting = Box::pin(async move { post(&shared, &owner, address, request).await });
     if let Ok(outcome) = timeout(POST_HEAD_DEADLINE, &mut posting).await {
         return outcome;
     }
@@ -141,11 +145,14 @@ fn payload_response(shared: &Shared, payload: Bytes, kind: &'static str) -> Resp
 async fn post(
     shared: &Shared,
     owner: &Owner,
+    address: IpAddr,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
     let polling = match owner {
         Owner::Here(polling) => polling,
-        Owner::Other(owners, sid) => return forward(shared, &**owners, *sid, request).await,
+        Owner::Other(owners, sid) => {
+            return forward(shared, &**owners, *sid, address, request).await;
+        }
     };
     let upload = match polling.post() {
         Ok(upload) => upload,
@@ -179,9 +186,10 @@ async fn forward(
     shared: &Shared,
     owners: &dyn Owners,
     sid: Sid,
+    address: IpAddr,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RequestRejection> {
-    let mut payer = Payer::Forwarder(&shared.engine.memory().requests, None);
+    let mut payer = Payer::Forwarder(shared.engine.memory(), address, None);
     let received = if is_binary(&request) && !sid.is_eio3() {
         metrics::protocol_errors("content_type").increment(1);
         Err(ReceiveError::Aborted)
@@ -230,8 +238,9 @@ enum ReceiveError {
 enum Payer<'a> {
     /// A session of this node. It is closed if the body stalls.
     Session(&'a Account),
-    /// This request, until the session's node has handled it.
-    Forwarder(&'a Arc<Pool>, Option<(Reservation, Pace)>),
+    /// This request, until the session's node has handled it. Only that node knows the session's
+    /// user, so the request counts for its client's address.
+    Forwarder(&'a Memory, IpAddr, Option<UploadGrant>),
 }
 
 impl Payer<'_> {
@@ -250,20 +259,19 @@ impl Payer<'_> {
                     .await
             }
             Self::Forwarder(..) if received == expected => {}
-            Self::Forwarder(pool, granted) => {
-                let (_, pace) = match granted {
-                    Some(granted) => granted,
+            Self::Forwarder(memory, address, granted) => {
+                let grant = match granted {
+                    Some(grant) => grant,
                     None => {
-                        let owner = match expected {
-                            ..=limits::BURST_BYTES => "medium forwarded requests",
-                            _ => "large forwarded requests",
-                        };
-                        let memory = pool.reserve(owner, expected).await;
-                        granted.insert((memory, Pace::starting_at(received)))
+                        let (owner, user) = ("forwarded requests", user_at(*address));
+                        granted.insert(memory.reserve_upload(owner, user, received, expected).await)
                     }
                 };
-                pace.advance_to(received);
-                return pace.step(pool, read).await.ok_or(ReceiveError::Aborted);
+                grant.pace.advance_to(received);
+                let step = grant
+                    .pace
+                    .step_unless(|| memory.is_upload_in_the_way(grant), read);
+                return step.await.ok_or(ReceiveError::Aborted);
             }
         }
         Ok(read.await)

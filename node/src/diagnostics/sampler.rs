@@ -28,7 +28,6 @@ pub(crate) async fn run(
         false => round_trip_max.as_secs_f64(),
     });
     metrics::build_info(env!("CARGO_PKG_VERSION")).set(1.0);
-    metrics::memory_max_bytes().set(cluster.memory().limit() as f64);
     let mut leaders = vec![None; cluster.groups().len()];
     let mut measured = BTreeSet::new();
     for tick in (0..STATE_TICKS).cycle() {

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -41,6 +41,8 @@ pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) options: Options,
+    /// The current size of each group's entry cache.
+    cache_bytes: AtomicUsize,
     /// The index of each group.
     pub(super) groups: Vec<Mutex<Index>>,
     pub(super) tail: Mutex<Tail>,
@@ -283,6 +285,7 @@ impl Wal {
         );
         let shared = Arc::new(Shared {
             disk,
+            cache_bytes: AtomicUsize::new(options.cache_bytes),
             options,
             groups: recovered.groups.into_iter().map(Mutex::new).collect(),
             tail: Mutex::new(tail),
@@ -371,6 +374,12 @@ impl Wal {
     /// Flushes queued frames and stops the writer. Later changes fail. Blocks.
     pub fn close(&self) {
         self.writer_thread.close();
+    }
+
+    /// Divides `bytes` among the entry caches of all groups.
+    pub fn set_cache_bytes(&self, bytes: usize) {
+        let per_group = bytes / self.shared.groups.len().max(1);
+        self.shared.cache_bytes.store(per_group, Ordering::Relaxed);
     }
 
     /// Returns the memory used by the indexes and caches of all groups.
@@ -504,7 +513,7 @@ impl GroupLog {
         tail.on_durable(done);
         drop(tail);
         index.evict(
-            self.shared.options.cache_bytes,
+            self.shared.cache_bytes.load(Ordering::Relaxed),
             self.shared.written_position(),
         );
         drop(index);

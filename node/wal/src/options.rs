@@ -11,6 +11,6 @@ pub struct Options {
     pub segment_bytes: u32,
     /// Disk space to keep free; see [`super::Space`].
     pub reserve_bytes: u64,
-    /// Size of each group's entry cache. Unwritten entries can exceed it.
+    /// Initial size of each group's entry cache. Unwritten entries can exceed it.
     pub cache_bytes: usize,
 }

@@ -68,6 +68,7 @@ impl Simulator for Edge {
             "erasure_interval_s" => only_if(setup.snapshots_eagerly, 10),
             "erasure_delay_s" => only_if(setup.snapshots_eagerly, 2),
             "memory_limit" => return caller().machine.memory_bytes as u64,
+            "resident_bytes" => return caller().heap_bytes() as u64,
             "sweep_sessions_max" => scale,
             "transfer_rate" => only_if(setup.snapshots_eagerly, 64 << 10),
             "log_segment_bytes" => setup.log_segment_bytes,

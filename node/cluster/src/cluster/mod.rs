@@ -203,6 +203,28 @@ impl Cluster {
             .sum()
     }
 
+    /// The memory that the pools, the state and the caches of entries count for.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accounted_bytes(&self) -> usize {
+        let groups = self.groups().iter();
+        let updates: usize = groups.map(|group| group.gateway_update_bytes()).sum();
+        let (_, log) = self.consensus().log_size();
+        self.memory().pooled_bytes() + self.state_bytes() as usize + log + updates
+    }
+
+    /// Divides a new memory limit. The leaders learn the state's part with the next lease renewal.
+    #[doc(hidden)]
+    pub fn set_memory_limit(&self, limit: u64) {
+        let memory = self.memory();
+        memory.set_limit(limit);
+        self.consensus()
+            .set_log_cache_bytes(memory.log_cache_bytes());
+        for group in self.groups() {
+            group.replica.fit_to(memory);
+        }
+    }
+
     /// The handle to the Raft layer.
     #[must_use]
     pub fn consensus(&self) -> &Consensus {

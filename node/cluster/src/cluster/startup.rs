@@ -126,7 +126,7 @@ impl Cluster {
             address: address.unwrap_or_default(),
             replicas: replicas.into(),
             window,
-            writes: WriteMemory::new(&memory.writes),
+            writes: WriteMemory::of(&memory),
             consensus: consensus.clone(),
             settings: start.settings,
             parser: start.parser,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use roomcast_platform::limiter::{Limiter, Permit, User, table};
-use roomcast_platform::memory::{Pool, Reservation};
+use roomcast_platform::memory::{Memory, Pool, Reservation};
 use roomcast_proto::command::op::Kind;
 use roomcast_raft::ENTRY_BYTES_MAX;
 use roomcast_types::limits;
@@ -95,7 +95,15 @@ pub(crate) struct WriteMemory {
 }
 
 impl WriteMemory {
-    pub(crate) fn new(writes: &Arc<Pool>) -> Self {
+    pub(crate) fn of(memory: &Memory) -> Self {
+        Self {
+            writes: Arc::clone(&memory.writes),
+            spare: Arc::clone(&memory.spare_writes),
+        }
+    }
+
+    #[cfg(test)]
+    fn new(writes: &Arc<Pool>) -> Self {
         Self {
             writes: Arc::clone(writes),
             spare: table::SPARE_WRITES.limiter_from(writes.capacity()),

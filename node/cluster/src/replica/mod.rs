@@ -31,6 +31,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::{edge, probe};
 use roomcast_proto::offset::Offset;
@@ -114,7 +115,7 @@ pub struct Replica {
     effects: Opaque<mpsc::Sender<Applied>>,
     /// The bytes that were reported since `effects` was last empty, and their limit.
     queued_bytes: AtomicUsize,
-    queued_bytes_max: usize,
+    queued_bytes_max: AtomicUsize,
     /// Whether the fan-out is listening. Entries replayed at startup concern no socket of this
     /// process.
     listening: AtomicBool,
@@ -158,7 +159,7 @@ impl Replica {
             epoch: AtomicU64::new(0),
             effects: Opaque::new(effects),
             queued_bytes: AtomicUsize::new(0),
-            queued_bytes_max: usize::MAX,
+            queued_bytes_max: AtomicUsize::new(usize::MAX),
             listening: AtomicBool::new(false),
             entries_applied: roomcast_platform::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
@@ -193,9 +194,16 @@ impl Replica {
     /// Limits the bytes of the effects that wait for the fan-out.
     pub(crate) fn queuing(self, queued_bytes_max: usize) -> Self {
         Self {
-            queued_bytes_max,
+            queued_bytes_max: AtomicUsize::new(queued_bytes_max),
             ..self
         }
+    }
+
+    /// Follows a changed memory limit.
+    pub(crate) fn fit_to(&self, memory: &Memory) {
+        self.queued_bytes_max
+            .store(memory.effects_bytes(), Ordering::Relaxed);
+        self.updates.set_budget(memory.gateway_update_bytes());
     }
 
     /// Makes the replicas that share `turn` restore their snapshots one at a time.
@@ -265,7 +273,8 @@ impl Replica {
     /// Counts effects that are about to be reported. At the limit, it waits for an empty queue.
     async fn make_room(&self, bytes: usize) {
         let slots = self.effects.max_capacity();
-        if self.queued_bytes.fetch_add(bytes, Ordering::Relaxed) >= self.queued_bytes_max {
+        let bytes_max = self.queued_bytes_max.load(Ordering::Relaxed);
+        if self.queued_bytes.fetch_add(bytes, Ordering::Relaxed) >= bytes_max {
             drop(self.effects.reserve_many(slots).await);
         }
         if self.effects.capacity() == slots {

@@ -20,7 +20,7 @@ const HEADER_REUSED_FOR: Duration = Duration::from_millis(500);
 /// The memory for the updates of all groups.
 #[derive(Debug, Default)]
 pub(crate) struct UpdateBudget {
-    capacity: usize,
+    capacity: AtomicUsize,
     groups: AtomicUsize,
     used: AtomicUsize,
 }
@@ -28,15 +28,16 @@ pub(crate) struct UpdateBudget {
 impl UpdateBudget {
     pub(crate) fn new(capacity: usize) -> Arc<Self> {
         Arc::new(Self {
-            capacity,
+            capacity: AtomicUsize::new(capacity),
             ..Self::default()
         })
     }
 
     /// The limit of a group that holds `own` bytes: an equal part, or all that the others leave.
     fn limit(&self, own: usize) -> usize {
-        let left = self.capacity.saturating_sub(self.used.load(Relaxed) - own);
-        left.max(self.capacity / self.groups.load(Relaxed).max(1))
+        let capacity = self.capacity.load(Relaxed);
+        let left = capacity.saturating_sub(self.used.load(Relaxed) - own);
+        left.max(capacity / self.groups.load(Relaxed).max(1))
     }
 
     fn record(&self, before: usize, after: usize) {
@@ -70,6 +71,11 @@ impl Updates {
             budget: Arc::clone(budget),
             ..Inner::default()
         }))
+    }
+
+    /// Changes the memory for the updates of all groups.
+    pub(crate) fn set_budget(&self, bytes: usize) {
+        self.0.lock().budget.capacity.store(bytes, Relaxed);
     }
 
     /// Stores the updates of the entry that `state` has just applied, and wakes their feeds.

@@ -1,5 +1,6 @@
 //! Tests that the buffers of all sessions stay within the node's pools.
 
+use roomcast_platform::limiter::User;
 use roomcast_platform::memory::{Pool, Reservation};
 use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
@@ -92,6 +93,24 @@ async fn a_stalled_client_is_closed_only_when_its_memory_is_needed() {
         drop(others);
         assert_eq!(pools.map(|pool| pool.used()), [0; 5]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_upload_ends_when_its_user_needs_the_share_for_another_connection() {
+    let mut rig = rig().await;
+    let ada = User::new("ada");
+    rig.engine.memory().set_limit(128 << 20);
+    rig.session.account().set_user(ada);
+    tokio::spawn(Arc::clone(&rig.engine).close_stalled());
+    rig.send(&masked(0x82, &[7; 90_000])[..20_000]).await;
+    sleep(seconds(10)).await;
+    assert!(!rig.session.is_closed());
+    let upload = rig
+        .engine
+        .memory()
+        .reserve_upload("/", Some(ada), 9_000, 1_000_000);
+    assert!(timeout(seconds(5), upload).await.is_ok());
+    assert_eq!(rig.session.closed().await, CloseReason::Overloaded);
 }
 
 #[tokio::test(start_paused = true)]

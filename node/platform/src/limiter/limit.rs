@@ -82,12 +82,15 @@ impl<O: Owner + ?Sized> Limit<O> {
     /// of one part of the memory, or the size that the row names.
     #[must_use]
     pub fn limiter_from(&'static self, base: usize) -> Arc<Limiter<O>> {
-        let capacity = match self.row.capacity {
+        Limiter::new(self, self.capacity_from(base))
+    }
+
+    pub(super) fn capacity_from(&self, base: usize) -> usize {
+        match self.row.capacity {
             Size::Fixed(capacity) => capacity,
             Size::Setting(_) => base,
             Size::MemoryParts(parts) => parts * base,
             Size::Derived(derive, _) => derive(base),
-        };
-        Limiter::new(self, capacity)
+        }
     }
 }

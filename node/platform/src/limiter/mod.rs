@@ -40,7 +40,8 @@ const PEAK_LASTS: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub struct Limiter<O: Owner + ?Sized> {
     limit: &'static Limit<O>,
-    capacity: usize,
+    /// It changes only under the lock of `holdings`.
+    capacity: AtomicUsize,
     /// The sum of `held`. It changes only under the lock of `holdings`.
     used: AtomicUsize,
     holdings: Mutex<Holdings<O>>,
@@ -78,7 +79,7 @@ impl<O: Owner + ?Sized> Limiter<O> {
     pub fn new(limit: &'static Limit<O>, capacity: usize) -> Arc<Self> {
         Arc::new(Self {
             limit,
-            capacity,
+            capacity: AtomicUsize::new(capacity),
             used: AtomicUsize::new(0),
             holdings: Mutex::new(Holdings {
                 held: BTreeMap::new(),
@@ -96,7 +97,16 @@ impl<O: Owner + ?Sized> Limiter<O> {
 
     /// The units that the fairness rule divides.
     pub fn capacity(&self) -> usize {
-        self.capacity
+        self.capacity.load(Relaxed)
+    }
+
+    /// Changes a common capacity, as if [`Limit::limiter_from`] had got `base`. Owners keep what
+    /// they hold, even above the new capacity.
+    pub(crate) fn resize_from(self: &Arc<Self>, base: usize) {
+        assert!(self.limit.row.fairness.has_common_capacity());
+        let holdings = &mut *self.holdings.lock();
+        self.capacity.store(self.limit.capacity_from(base), Relaxed);
+        self.serve_turns(holdings);
     }
 
     /// The units that all owners hold. Takes no lock.
@@ -106,19 +116,19 @@ impl<O: Owner + ?Sized> Limiter<O> {
 
     /// The part of the capacity that no owner holds. Takes no lock.
     pub fn free(&self) -> usize {
-        self.capacity.saturating_sub(self.used())
+        self.capacity().saturating_sub(self.used())
     }
 
     /// Whether the owners hold more than half of the capacity. Takes no lock.
     pub fn is_half_full(&self) -> bool {
-        self.used() > self.capacity / 2
+        self.used() > self.capacity() / 2
     }
 
     /// Whether a common capacity is nearly used up, or work is waiting for it or being rejected.
     pub fn is_scarce(&self) -> bool {
         let holdings = self.holdings.lock();
         let is_recent = |at: Instant| at.elapsed() < limits::STALL_DEADLINE;
-        self.free() < self.capacity / 8
+        self.free() < self.capacity() / 8
             || holdings.rejected_at.is_some_and(is_recent)
             || holdings.waiting.has_live_request()
     }
@@ -176,7 +186,7 @@ impl<O: Owner + ?Sized> Limiter<O> {
     ) -> Option<Permit<O>> {
         let fairness = self.limit.row.fairness;
         self.reserve_if(owner, amount, |held| {
-            fairness.admits(self.capacity, free, held, amount)
+            fairness.admits(self.capacity(), free, held, amount)
         })
     }
 
@@ -209,7 +219,7 @@ impl<O: Owner + ?Sized> Limiter<O> {
 
     fn admits(&self, held: usize, amount: usize) -> bool {
         let fairness = self.limit.row.fairness;
-        fairness.admits(self.capacity, self.free(), held, amount)
+        fairness.admits(self.capacity(), self.free(), held, amount)
     }
 
     fn grant(self: &Arc<Self>, holdings: &mut Holdings<O>, owner: &O, amount: usize) -> Permit<O> {

@@ -48,6 +48,13 @@ limits! {
             capacity: Setting("sessions_per_address"), fairness: Each,
             action: "The handshake gets 429", file: "src/client_port/addresses.rs",
         }
+        UPLOADS_PER_USER: User {
+            name: "uploads_per_user", metric: LimitsReached,
+            counts: "Arriving messages above 8 KiB. Each 1/2,048 of `requests` counts as one.",
+            capacity: Fixed(UPLOAD_UNITS_PER_USER), fairness: Each,
+            action: "Waits. A larger message arrives alone.",
+            file: "platform/src/memory/upload.rs",
+        }
         ADMISSIONS_PER_USER: User {
             name: "admissions_per_user", metric: LimitsReached,
             counts: "Connects with a token that wait for a handler's decision",

@@ -72,6 +72,16 @@ impl<O: Owner + ?Sized> Waiting<O> {
 }
 
 impl<O: Owner + ?Sized> Limiter<O> {
+    /// Whether an owner has waited for a share of its own since it last held nothing.
+    pub(crate) fn has_waited(&self, owner: &O) -> bool {
+        self.holdings.lock().waiting.releases.contains_key(owner)
+    }
+
+    /// Whether [`Self::has_waited`] holds for any owner.
+    pub(crate) fn has_waiting_owner(&self) -> bool {
+        !self.holdings.lock().waiting.releases.is_empty()
+    }
+
     pub(super) async fn reserve_in_turn(self: &Arc<Self>, owner: &O, amount: usize) -> Permit<O> {
         let granted = {
             let holdings = &mut *self.holdings.lock();
@@ -131,7 +141,7 @@ impl<O: Owner + ?Sized> Limiter<O> {
     }
 
     /// Grants the waiting requests that fit, one per owner and turn.
-    fn serve_turns(self: &Arc<Self>, holdings: &mut Holdings<O>) {
+    pub(super) fn serve_turns(self: &Arc<Self>, holdings: &mut Holdings<O>) {
         let mut passed = 0;
         // If an owner that holds nothing gets no unit, no other owner does.
         while passed < holdings.waiting.turns.len() && self.admits(0, 1) {

@@ -1,6 +1,8 @@
 //! Divides a node's memory limit (docs/internals/design.md, "P13: overload").
 //!
+//! - `backstop`: stops new work if the measured memory is near the limit.
 //! - `transfer`: ends transfers that hold scarce memory and make no progress.
+//! - `upload`: reserves memory for a client's large message, within the share of its user.
 //!
 //! # The buffers of connections
 //!
@@ -20,6 +22,7 @@
 //!
 //! - **An upload reserves its whole size at once**, on behalf of the namespace that last admitted
 //!   its client. Half-received uploads therefore cannot deadlock.
+//! - **A user's uploads hold at most an eighth of `requests`**, or one larger message.
 //! - **A frame counts once**, however many outboxes share it.
 //! - **A backlog grows only while half of `deliveries` is free.** The other half is for clients
 //!   that keep up. If the pool is full, a replay borrows from `requests`, one event at a time.
@@ -38,17 +41,27 @@
 //!   address can use the whole pool.
 //!
 //! The pools omit the allowances and the kernel's other buffers.
+//!
+//! # A changing limit
+//!
+//! A container can be resized while its node runs. Ask [`Memory`] for a size whenever it is needed,
+//! or update the copy in `Cluster::set_memory_limit`.
 
+mod backstop;
 mod transfer;
+mod upload;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+pub use backstop::Backstop;
 use bytes::Bytes;
 use roomcast_types::limits;
 pub use transfer::{Pace, download};
+pub use upload::UploadGrant;
 
 use crate::admission::AdmissionControl;
-use crate::limiter::{Limiter, Permit, table};
+use crate::limiter::{Limiter, Permit, User, table};
 
 /// A part of a node's memory: a limiter whose unit is one byte.
 pub type Pool = Limiter<str>;
@@ -79,7 +92,7 @@ impl Reservation {
 /// The memory of one node.
 #[derive(Debug)]
 pub struct Memory {
-    limit: usize,
+    limit: AtomicUsize,
     state_parts: usize,
     /// Requests and messages that are arriving, or that wait for their handler.
     pub requests: Arc<Pool>,
@@ -91,6 +104,14 @@ pub struct Memory {
     pub deliveries: Arc<Pool>,
     /// The fixed costs of client connections.
     pub connections: Arc<Pool>,
+    /// Operations that wait for the log while `writes` is full.
+    pub spare_writes: Arc<Pool>,
+    /// Events on their way from one backend to others.
+    pub backend_events: Arc<Pool>,
+    /// Large responses of webhooks.
+    pub webhook_responses: Arc<Pool>,
+    /// Each user's part of `requests` for uploads.
+    uploads: Arc<Limiter<User>>,
     /// Decides when new work may begin to use the pools.
     pub admission: AdmissionControl,
 }
@@ -118,16 +139,33 @@ impl Memory {
         } else {
             table::THIN_GATEWAY_CONNECTIONS.limiter_from(part)
         };
+        let writes = table::WRITES.limiter_from(part);
         Arc::new(Self {
-            limit,
+            limit: AtomicUsize::new(limit),
             state_parts,
             admission: AdmissionControl::new(&requests, &connections),
+            spare_writes: table::SPARE_WRITES.limiter_from(writes.capacity()),
+            backend_events: table::BACKEND_EVENTS.limiter_from(requests.capacity()),
+            webhook_responses: table::WEBHOOK_RESPONSES.limiter_from(requests.capacity()),
+            uploads: table::UPLOADS_PER_USER.limiter(),
             requests,
-            writes: table::WRITES.limiter_from(part),
+            writes,
             reads: table::READS.limiter_from(part),
             deliveries: table::DELIVERIES.limiter_from(part),
             connections,
         })
+    }
+
+    /// Divides a new limit. A pool that now holds too much admits nothing until it has shrunk.
+    pub fn set_limit(&self, limit: u64) {
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        self.limit.store(limit, Relaxed);
+        for pool in self.pools() {
+            pool.resize_from(part_of(limit));
+        }
+        self.spare_writes.resize_from(self.writes.capacity());
+        self.backend_events.resize_from(self.requests.capacity());
+        self.webhook_responses.resize_from(self.requests.capacity());
     }
 
     /// The memory of a member whose limit is that of its container or machine.
@@ -145,19 +183,19 @@ impl Memory {
     /// The limit in bytes.
     #[must_use]
     pub fn limit(&self) -> usize {
-        self.limit
+        self.limit.load(Relaxed)
     }
 
     /// The limit, without what the program itself needs.
     #[must_use]
     pub fn divided_bytes(&self) -> usize {
-        part_of(self.limit) * 32
+        part_of(self.limit()) * 32
     }
 
     /// The bytes for the replicated state of all groups.
     #[must_use]
     pub fn state_bytes(&self) -> usize {
-        part_of(self.limit) * self.state_parts
+        part_of(self.limit()) * self.state_parts
     }
 
     /// The limit at which one namespace that holds `bytes` of state can still grow.
@@ -171,13 +209,13 @@ impl Memory {
     /// The bytes for recent log entries of all groups.
     #[must_use]
     pub fn log_cache_bytes(&self) -> usize {
-        part_of(self.limit).min(limits::LOG_CACHE_BYTES_MAX)
+        part_of(self.limit()).min(limits::LOG_CACHE_BYTES_MAX)
     }
 
     /// The bytes for the recent updates of thin gateways in all groups.
     #[must_use]
     pub fn gateway_update_bytes(&self) -> usize {
-        part_of(self.limit)
+        part_of(self.limit())
     }
 
     /// The bytes of entries that may wait for the disk's next write. They are in the cache too.
@@ -189,17 +227,29 @@ impl Memory {
     /// The bytes of one group's applied entries that may wait for its fan-out.
     #[must_use]
     pub fn effects_bytes(&self) -> usize {
-        part_of(self.limit) / 4
+        part_of(self.limit()) / 4
     }
 
     /// The size at which a stream to another node ends a page. Both ends of each stream keep a
     /// buffer for its largest message, and every group has a stream for each peer.
     #[must_use]
     pub fn stream_page_bytes(&self) -> usize {
-        (self.limit / 512).min(1024 * 1024)
+        (self.limit() / 512).min(1024 * 1024)
     }
 
-    /// All pools.
+    /// The bytes that all pools hold.
+    #[must_use]
+    pub fn pooled_bytes(&self) -> usize {
+        let secondary = [
+            &self.spare_writes,
+            &self.backend_events,
+            &self.webhook_responses,
+        ];
+        let pools = self.pools().into_iter().chain(secondary);
+        pools.map(|pool| pool.used()).sum()
+    }
+
+    /// The pools that have their own parts of the limit, and their own names in metrics.
     #[must_use]
     pub fn pools(&self) -> [&Arc<Pool>; 5] {
         [
@@ -215,4 +265,44 @@ impl Memory {
 /// One of 32 equal parts. The parts that nothing claims are for snapshots and for the allocator.
 fn part_of(limit: usize) -> usize {
     (limit - limits::MEMORY_BASE_BYTES.min(limit / 2)) / 32
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn sizes(memory: &Memory) -> Vec<usize> {
+        let secondary = [
+            &memory.spare_writes,
+            &memory.backend_events,
+            &memory.webhook_responses,
+        ];
+        let pools = memory.pools().into_iter().chain(secondary);
+        let others = [memory.state_bytes(), memory.log_cache_bytes()];
+        pools.map(|pool| pool.capacity()).chain(others).collect()
+    }
+
+    #[test]
+    fn a_changed_limit_is_divided_like_the_first_one() {
+        for holds_state in [true, false] {
+            let memory = Memory::new(512 << 20, holds_state);
+            for limit in [128 << 20, 2 << 30] {
+                memory.set_limit(limit);
+                assert_eq!(sizes(&memory), sizes(&Memory::new(limit, holds_state)));
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn work_waits_after_the_limit_has_fallen_and_continues_after_it_has_risen() {
+        let memory = Memory::new(2 << 30, true);
+        let _held = memory.reads.charge("/a", 10 << 20);
+        memory.set_limit(128 << 20);
+        let mut waiting = memory.reads.reserve("/b", 1).boxed();
+        assert!((&mut waiting).now_or_never().is_none());
+        memory.set_limit(2 << 30);
+        assert!(waiting.now_or_never().is_some());
+    }
 }

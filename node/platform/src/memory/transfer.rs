@@ -40,9 +40,18 @@ impl Pace {
 
     /// Runs the transfer's next step. Returns `None` if it stalls while `pool` is scarce.
     pub async fn step<T>(&self, pool: &Pool, step: impl Future<Output = T>) -> Option<T> {
+        self.step_unless(|| pool.is_scarce(), step).await
+    }
+
+    /// Runs the transfer's next step. Returns `None` if it stalls while it `is_in_the_way`.
+    pub async fn step_unless<T>(
+        &self,
+        is_in_the_way: impl Fn() -> bool,
+        step: impl Future<Output = T>,
+    ) -> Option<T> {
         let stalled = async {
             sleep_until(self.deadline).await;
-            while !pool.is_scarce() {
+            while !is_in_the_way() {
                 sleep(STALL_DEADLINE / 6).await;
             }
             metrics::limits_reached("stalled_transfer").increment(1);

@@ -250,6 +250,10 @@ metrics_table! {
         "Resident memory of this process, in bytes";
     Gauge memory_max_bytes() "roomcast_memory_max_bytes"
         "Memory limit in bytes: memory-limit, the container's limit or the machine's memory";
+    Gauge memory_unaccounted_bytes() "roomcast_memory_unaccounted_bytes"
+        "Resident memory beyond the base, the pools, the state and the caches of entries, in bytes";
+    Gauge memory_backstop_bytes() "roomcast_memory_backstop_bytes"
+        "Bytes of the pools that are withheld from new work, because the process is near its limit";
     Gauge resource_bytes(resource) "roomcast_resource_bytes"
         "Bytes in use, for each part of the memory limit";
     Gauge resource_max_bytes(resource) "roomcast_resource_max_bytes"

@@ -9,8 +9,9 @@ use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise};
 
 use super::{cgroup, portable};
 
-/// The files that hold a cgroup's memory limit, in version 2 and 1.
-const LIMITS: [&str; 2] = ["memory.max", "memory.limit_in_bytes"];
+/// The files that hold a cgroup's memory limits, in version 2 and 1. Above `memory.high`, the
+/// kernel slows a process down so much that it loses its leases.
+const LIMITS: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
 /// Whether a test has selected the fallbacks.
 pub(super) fn is_disabled() -> bool {
@@ -123,6 +124,8 @@ mod tests {
     #[test]
     fn a_container_finds_its_limit_at_the_mount_point() {
         assert_eq!(limit("0::/", &[("memory.max", "500")]), 500);
+        let files = [("memory.max", "500"), ("memory.high", "400")];
+        assert_eq!(limit("0::/", &files), 400);
         let files = [("memory/memory.limit_in_bytes", "500")];
         assert_eq!(limit("4:memory:/docker/1f", &files), 500);
     }

@@ -16,6 +16,7 @@ use std::fs::File;
 use std::io;
 
 use nix::sys::statvfs::fstatvfs;
+pub(crate) use portable::peak_resident_bytes;
 
 /// Calls a function of the implementation that is in use.
 macro_rules! dispatch {
@@ -50,7 +51,7 @@ pub fn free_bytes(file: &File) -> io::Result<u64> {
     Ok(space.blocks_available() as u64 * space.fragment_size() as u64)
 }
 
-/// Returns the resident memory of this process. The fallback returns its peak.
+/// Returns the resident memory of this process, if the system reports it.
 pub(crate) fn resident_bytes() -> Option<u64> {
     dispatch!(resident_bytes())
 }
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_fallback_reports_memory_in_bytes() {
-        let peak = portable::resident_bytes().unwrap();
+        let peak = peak_resident_bytes().unwrap();
         assert!((1 << 20..1 << 32).contains(&peak), "{peak}");
     }
 }

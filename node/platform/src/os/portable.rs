@@ -21,7 +21,13 @@ pub(super) fn preallocate(file: &File, len: u64) -> io::Result<()> {
     file.set_len(len)
 }
 
+/// POSIX reports only the peak.
 pub(super) fn resident_bytes() -> Option<u64> {
+    None
+}
+
+/// Returns the most resident memory that this process has had.
+pub(crate) fn peak_resident_bytes() -> Option<u64> {
     let peak = getrusage(UsageWho::RUSAGE_SELF).ok()?.max_rss();
     Some(u64::try_from(peak).ok()? * MAX_RSS_UNIT)
 }

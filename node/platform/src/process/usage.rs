@@ -3,11 +3,20 @@
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
-use crate::os;
+use crate::{edge, os};
 
-/// Returns the resident memory of this process, or 0 if it is unavailable.
+/// Returns the resident memory of this process. Without that, it returns the peak, or else 0.
 pub fn memory_bytes() -> u64 {
-    os::resident_bytes().unwrap_or(0)
+    let resident = current_memory_bytes();
+    resident.or_else(os::peak_resident_bytes).unwrap_or(0)
+}
+
+/// Returns the resident memory of this process, if the system reports it.
+pub fn current_memory_bytes() -> Option<u64> {
+    if edge::is_simulated() {
+        return Some(edge::tuned("resident_bytes", 0));
+    }
+    os::resident_bytes()
 }
 
 /// Returns the container's memory limit or the machine's memory, whichever is less. Returns

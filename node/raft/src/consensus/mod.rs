@@ -474,6 +474,19 @@ impl Consensus {
         }
     }
 
+    /// Changes the memory for the recent entries of all groups. A cache shrinks at its next entry.
+    #[doc(hidden)]
+    pub fn set_log_cache_bytes(&self, bytes: usize) {
+        match &*self.role {
+            Role::Member(state) => state.wal.set_cache_bytes(bytes),
+            Role::Gateway(gateway) => {
+                for group in gateway.groups.iter() {
+                    group.set_recent_bytes_max(bytes / gateway.groups.len());
+                }
+            }
+        }
+    }
+
     /// Whether this node's disk has room for new events. Entries that keep the cluster running or
     /// let retention free space are written in any case.
     #[must_use]

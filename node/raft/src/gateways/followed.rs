@@ -185,6 +185,10 @@ impl FollowedGroup {
         self.recent.lock().bytes()
     }
 
+    pub(crate) fn set_recent_bytes_max(&self, bytes_max: usize) {
+        self.recent.lock().bytes_max = bytes_max;
+    }
+
     /// Records the replica that is followed from now on.
     pub(super) fn set_source(&self, node: NodeId) {
         self.source.lock().node = Some(node);

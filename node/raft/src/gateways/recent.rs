@@ -14,7 +14,7 @@ pub(super) struct Recent {
     /// The indexes in insertion order.
     order: VecDeque<u64>,
     bytes: usize,
-    bytes_max: usize,
+    pub(super) bytes_max: usize,
 }
 
 impl Recent {

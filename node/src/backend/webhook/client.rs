@@ -80,7 +80,7 @@ impl Client {
             secrets,
             timeout: config.timeout,
             running: table::WEBHOOK_REQUESTS.limiter(),
-            bodies: table::WEBHOOK_RESPONSES.limiter_from(memory.requests.capacity()),
+            bodies: Arc::clone(&memory.webhook_responses),
         })
     }
 

@@ -33,6 +33,7 @@ use super::slot::{HandlerInput, Slot, Slots};
 use super::unfinished::UnfinishedSockets;
 use super::wrong_parser;
 use crate::auth::namespace_query;
+use crate::client_port::user_at;
 use crate::socketio::Answer;
 use crate::socketio::connect::Connecting;
 use crate::socketio::connect::errors::connection_full;
@@ -188,6 +189,9 @@ impl Acceptor for Door {
             .clients
             .get()
             .expect("`admit` accepts no client before `unlock`");
+        if let Some(user) = user_at(handshake.remote.ip()) {
+            session.account().set_user(user);
+        }
         let mut client = ClientConnection::new(clients, handshake, session);
         if client.session.sid().is_eio3()
             && let Err(reason) = client.connect_implicitly()

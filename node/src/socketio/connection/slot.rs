@@ -208,11 +208,9 @@ impl Slot {
     /// Stores the attached socket, and runs the connect handler and then the queued events. If the
     /// socket has already ended, its disconnect is submitted here, because `end` could not do so.
     pub(crate) async fn attached(self: Arc<Self>, socket: Socket) {
-        socket
-            .local
-            .session
-            .account()
-            .set_owner(&socket.local.namespace);
+        let account = socket.local.session.account();
+        account.set_owner(&socket.local.namespace);
+        account.set_user(socket.user());
         {
             let mut inner = self.inner.lock();
             inner.socket = Some(socket.clone());

@@ -7,8 +7,7 @@ use roomcast_platform::limiter::{Permit, User};
 
 use super::Socket;
 use crate::auth::jwt::Claims;
-use crate::client_port::network_of;
-use crate::config::is_public;
+use crate::client_port::user_at;
 use crate::socketio::connect::Connecting;
 use crate::socketio::handler::Unadmitted;
 
@@ -17,8 +16,7 @@ use crate::socketio::handler::Unadmitted;
 fn user_of(identity: Option<&str>, address: IpAddr, connection: impl Hash) -> User {
     match identity {
         Some(identity) => User::new(("identity", identity)),
-        None if is_public(address) => User::new(("address", network_of(address))),
-        None => User::new(("connection", connection)),
+        None => user_at(address).unwrap_or_else(|| User::new(("connection", connection))),
     }
 }
 

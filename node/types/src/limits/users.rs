@@ -7,6 +7,11 @@ pub const OPERATIONS_PER_USER_MAX: usize = 2048;
 /// An operation counts once more for each multiple of this size, so bytes are shared too.
 /// A node with little memory uses a smaller size.
 pub const OPERATION_UNIT_BYTES: usize = 8 * 1024;
+/// The units into which uploads divide the pool `requests`.
+pub const UPLOAD_UNITS: usize = 2048;
+/// The units of one user's uploads. Further uploads wait. A namespace gets four fifths of the pool,
+/// so at least seven users are needed to fill its share.
+pub const UPLOAD_UNITS_PER_USER: usize = UPLOAD_UNITS / 8;
 /// Connects of one user that wait for the log. Further ones wait outside the node's queue.
 pub const CONNECTS_PER_USER_MAX: usize = super::CONNECTING_MAX / 16;
 /// Events of one user that backends and webhooks handle at once. Further ones wait.

@@ -1,0 +1,109 @@
+//! Reserves memory for a client's large message, within the share of its user.
+//!
+//! An upload reserves its announced size, and keeps it for seconds if it stalls. Two rules keep
+//! that from delaying other users. A user holds at most an eighth of the pool, or one upload.
+//! Uploads that a healthy connection transfers at once do not queue behind larger ones.
+
+use roomcast_types::limits::{BURST_BYTES, UPLOAD_UNITS, UPLOAD_UNITS_PER_USER};
+
+use super::{Memory, Pace, Reservation};
+use crate::limiter::{Permit, User};
+
+/// The memory and the progress of one upload.
+#[derive(Debug)]
+pub struct UploadGrant {
+    /// The bytes in the pool `requests`.
+    pub reservation: Reservation,
+    /// The upload's progress since it got the memory.
+    pub pace: Pace,
+    share: Option<Permit<User>>,
+}
+
+impl Memory {
+    /// Waits for the memory of an upload, of which `received` of at most `expected` bytes have
+    /// arrived. `owner` is usually a namespace. Cancel safe.
+    pub async fn reserve_upload(
+        &self,
+        owner: &str,
+        user: Option<User>,
+        received: usize,
+        expected: usize,
+    ) -> UploadGrant {
+        let unit = (self.requests.capacity() / UPLOAD_UNITS).max(1);
+        let units = expected.div_ceil(unit).min(UPLOAD_UNITS_PER_USER);
+        let share = match user {
+            Some(user) => Some(self.uploads.reserve(&user, units).await),
+            None => None,
+        };
+        let reservation = if expected <= BURST_BYTES {
+            let owner = format!("{owner} (medium uploads)");
+            self.requests.reserve(&owner, expected).await
+        } else {
+            self.requests.reserve(owner, expected).await
+        };
+        UploadGrant {
+            reservation,
+            pace: Pace::starting_at(received),
+            share,
+        }
+    }
+
+    /// Whether [`Self::is_upload_in_the_way`] can hold for any upload.
+    #[must_use]
+    pub fn are_uploads_contended(&self) -> bool {
+        self.requests.is_scarce() || self.uploads.has_waiting_owner()
+    }
+
+    /// Whether other work needs an upload's memory, or its user's share.
+    #[must_use]
+    pub fn is_upload_in_the_way(&self, upload: &UploadGrant) -> bool {
+        let is_awaited = |share: &Permit<User>| self.uploads.has_waited(share.owner());
+        upload.share.as_ref().is_some_and(is_awaited) || self.requests.is_scarce()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    const LARGE: usize = 1_000_000;
+
+    /// Starts a large upload for each user. Returns the granted ones, and the waiting ones.
+    fn start(
+        memory: &Memory,
+        users: impl Iterator<Item = u64>,
+    ) -> (Vec<UploadGrant>, Vec<impl Future<Output = UploadGrant>>) {
+        let (mut granted, mut waiting) = (Vec::new(), Vec::new());
+        for user in users {
+            let mut upload = Box::pin(memory.reserve_upload("/a", Some(User(user)), 0, LARGE));
+            match (&mut upload).now_or_never() {
+                Some(grant) => granted.push(grant),
+                None => waiting.push(upload),
+            }
+        }
+        (granted, waiting)
+    }
+
+    #[tokio::test]
+    async fn the_stalled_uploads_of_one_user_delay_no_other_user() {
+        for (mebibytes, share) in [(128, 1), (512, 3)] {
+            let memory = Memory::new(mebibytes << 20, true);
+            let (stalled, _waiting) = start(&memory, std::iter::repeat_n(1, 200));
+            assert_eq!(stalled.len(), share);
+            let (other, _) = start(&memory, std::iter::once(2));
+            assert!(memory.are_uploads_contended() && memory.is_upload_in_the_way(&stalled[0]));
+            assert!(!memory.is_upload_in_the_way(&other[0]));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_large_uploads_of_many_users_delay_no_medium_upload() {
+        let memory = Memory::new(512 << 20, true);
+        let (_stalled, waiting) = start(&memory, 0..200);
+        assert!(!waiting.is_empty());
+        let medium = memory.reserve_upload("/a", Some(User(200)), 0, 20_000);
+        assert!(medium.now_or_never().is_some());
+    }
+}
