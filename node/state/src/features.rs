@@ -55,6 +55,9 @@ pub enum Feature {
     /// The timers of a restored log wait for its epoch. Otherwise their lifecycle records are
     /// stored one entry late, and a snapshot of the entry in between lacks them.
     TimersAfterEpoch,
+    /// Sessions have their own part of the state's memory, and a publish reserves the memory for
+    /// the pins of all its durable subscribers.
+    MemoryBudgets,
 }
 
 impl Feature {
@@ -77,7 +80,7 @@ impl Feature {
             | Self::ExactRules
             | Self::Grace
             | Self::Fences => 9,
-            Self::TimersAfterEpoch => 10,
+            Self::TimersAfterEpoch | Self::MemoryBudgets => 10,
         }
     }
 }

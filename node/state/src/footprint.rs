@@ -71,11 +71,16 @@ pub(crate) fn connect(rooms: &[impl AsRef<str>], data: &[u8]) -> u64 {
 }
 
 /// Extending or pinning an event cannot be rejected, so its publish sets that memory aside. The
-/// result is in units of one pin.
+/// result is in units of one pin. From level 10 on, the namespace reserves the pins instead.
 pub(crate) fn deposit(has_rule: bool, has_new_share: bool, pins: usize) -> u16 {
     let indexes = u64::from(has_rule) + u64::from(pins > 0);
     let bytes = INDEXED * indexes + ACCOUNT * u64::from(has_rule && has_new_share);
     u16::try_from(bytes.div_ceil(PIN) + pins as u64).unwrap_or(u16::MAX)
+}
+
+/// The most that `count` pins cost, if there are so many events to pin.
+pub(crate) fn pins(count: u64, events: usize) -> u64 {
+    PIN * count + INDEXED * count.min(events as u64)
 }
 
 fn event(rooms: usize) -> u64 {
@@ -99,6 +104,9 @@ pub(crate) struct Footprint {
     /// Sessions, and rooms with members.
     pub(crate) sessions: u64,
     pub(crate) tombstones: u64,
+    /// The part of `events` that the namespace itself takes, while it has sessions. A connect can
+    /// create a namespace, so these bytes are in the group's budget of sessions.
+    pub(crate) inhabited: u64,
 }
 
 impl Footprint {
@@ -111,6 +119,7 @@ impl Footprint {
         self.events = self.events + after.events - before.events;
         self.sessions = self.sessions + after.sessions - before.sessions;
         self.tombstones = self.tombstones + after.tombstones - before.tombstones;
+        self.inhabited = self.inhabited + after.inhabited - before.inhabited;
     }
 }
 
@@ -144,12 +153,15 @@ impl Usage {
     }
 
     /// Returns the bytes of the events, sessions and users. `indexes` is the size of the
-    /// namespace's indexes, which the events' deposits have paid for in advance.
-    pub(crate) fn footprint(&self, indexes: u64) -> Footprint {
+    /// namespace's indexes, which list `pinned` events. The bytes `reserved` have paid in advance
+    /// for the pins and for that list, and the events' deposits for the rest.
+    pub(crate) fn footprint(&self, indexes: u64, pinned: usize, reserved: u64) -> Footprint {
+        let covered = reserved.min(PIN * self.pins + INDEXED * pinned as u64);
+        let rest = (indexes + PIN * self.pins - covered).max(PIN * self.deposits);
         Footprint {
-            events: self.items.events + (indexes + PIN * self.pins).max(PIN * self.deposits),
+            events: self.items.events + reserved + rest,
             sessions: self.items.sessions + USER * self.users.len() as u64,
-            tombstones: 0,
+            ..Footprint::default()
         }
     }
 

@@ -221,6 +221,24 @@ impl GroupSettings {
         Ok(())
     }
 
+    /// Writes the fields that the limit has with `Feature::MemoryBudgets`.
+    pub(crate) fn write_memory_budgets(&self, out: &mut ValueWriter) {
+        if let Some(limit) = &self.memory_limit {
+            out.int(limit.own_session_bytes);
+            out.int(limit.other_session_bytes);
+            limit.groups.put(out);
+        }
+    }
+
+    pub(crate) fn read_memory_budgets(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
+        if let Some(limit) = &mut self.memory_limit {
+            limit.own_session_bytes = from.int()?;
+            limit.other_session_bytes = from.int()?;
+            limit.groups = Wire::get(from)?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn write_grace(&self, out: &mut ValueWriter) {
         out.int(self.current.retention_grace_ms);
         out.count(self.periods.len());
@@ -245,4 +263,9 @@ impl GroupSettings {
     }
 }
 
-wire_struct! { MemoryLimit { capacity, node_id, own_bytes, other_bytes } }
+wire_struct! {
+    MemoryLimit {
+        capacity, node_id, own_bytes, other_bytes;
+        skip own_session_bytes, other_session_bytes, groups
+    }
+}

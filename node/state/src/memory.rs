@@ -1,19 +1,28 @@
 //! Decides which growth the state has memory for.
 //!
-//! - **A namespace's events and its sessions are two owners** under the rule of P13. An identity
-//!   may hold only as much as is free.
+//! The state has two budgets. One is for sessions, and for the rooms and namespaces that they are
+//! in. The other is for events and everything else. Below level 10, there is only one budget.
+//!
+//! - **Events leave an eighth of the capacity free**, so that clients can connect.
+//! - **Each budget has at least an eighth of the capacity**, whatever the other one holds. Clients
+//!   can therefore connect even if events exceed the capacity, for example after it was lowered.
+//!
+//! These rules apply within each budget:
+//!
+//! - **Each namespace is an owner** under the rule of P13. An identity may hold only as much as is
+//!   free.
 //! - **The last sixteenth is for owners that hold at most 1/256.** Otherwise a few floods in a row
 //!   would leave almost nothing. Growth must leave 16 times its size there, and a new namespace
 //!   must leave more. Small events are therefore rejected last. Those of the lightest namespaces
-//!   may exceed the capacity by an eighth, because floods in several groups can overshoot it.
-//! - **A group's lifecycle records may hold an eighth of the free memory, and so may the last
-//!   dropped positions of deleted rooms.** Their readers already handle gaps.
-//! - **A publish pays in advance** if a room rule will extend its event, or if durable subscribers
-//!   already lag behind. Subscribers that fall behind later can take the state above its capacity,
-//!   by 36 bytes for each of their pinned events.
-//! - **The state gets less than half of the limit**, because a node that installs a snapshot holds
-//!   the old state and the new one. Groups load and install one at a time, so only the largest
-//!   group counts twice.
+//!   have an overdraft, because floods in several groups can overshoot the budget.
+//! - **A group's lifecycle records may hold an eighth of the events' free memory, and so may the
+//!   last dropped positions of deleted rooms.** Their readers already handle gaps.
+//! - **A publish pays in advance** if a room rule will extend its event, and for each durable
+//!   subscriber that may pin it (see `node/state/src/namespaces/reserved_pins.rs`).
+//!
+//! The state gets less than half of a node's limit, because a node that installs a snapshot holds
+//! the old state and the new one. Groups load and install one at a time, so only the largest group
+//! counts twice.
 
 use roomcast_proto::command::MemoryLimit;
 use roomcast_types::limits::is_within_share;
@@ -21,14 +30,18 @@ use roomcast_types::limits::is_within_share;
 use crate::footprint;
 use crate::footprint::Footprint;
 
-/// Until the leader measures again, a group assumes that this many other groups grow as fast as
-/// itself. Part of the format.
-const RIVALS: u64 = 3;
+/// Until the leader measures again, a group assumes that all other groups grow as fast as itself,
+/// and that there are at least this many. Part of the format.
+const RIVALS_MIN: u64 = 3;
 
-/// This fraction of the capacity is reserved for light owners. Part of the format.
+/// Each budget has at least this fraction of the capacity, and events leave as much free. With an
+/// eighth, one namespace can still fill two thirds of the capacity. Part of the format.
+const GUARANTEE_DIVISOR: u64 = 8;
+
+/// This fraction of a budget is reserved for light owners. Part of the format.
 const RESERVE_DIVISOR: u64 = 16;
 
-/// A light owner holds at most this fraction of the capacity. Part of the format.
+/// A light owner holds at most this fraction of a budget. Part of the format.
 const LIGHT_DIVISOR: u64 = 256;
 
 /// Growth must leave this many times its size of the reserve. Part of the format.
@@ -37,11 +50,34 @@ const HEADROOM_FACTOR: u64 = 16;
 /// What a new namespace must leave in addition. Part of the format.
 const NAMESPACE_HEADROOM: u64 = 112_000;
 
-/// Small events may exceed the capacity by this fraction. Part of the format.
-const OVERDRAFT_DIVISOR: u64 = 8;
+/// This fraction of the events' memory is withheld from their budget, for the overdraft of small
+/// events. Part of the format.
+const OVERDRAFT_DIVISOR: u64 = 32;
+
+/// Revocations may exceed the capacity by this fraction. Below level 10, so may small events. Part
+/// of the format.
+const EXCESS_DIVISOR: u64 = 8;
 
 /// The largest growth that counts as a small event. Part of the format.
 const SMALL_EVENT_BYTES: u64 = 1024;
+
+/// The memory that a state counts for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StateBytes {
+    /// All of it.
+    pub total: u64,
+    /// The part in the budget of sessions.
+    pub sessions: u64,
+}
+
+impl std::iter::Sum for StateBytes {
+    fn sum<I: Iterator<Item = Self>>(states: I) -> Self {
+        states.fold(Self::default(), |sum, state| Self {
+            total: sum.total + state.total,
+            sessions: sum.sessions + state.sessions,
+        })
+    }
+}
 
 /// The bytes that an operation may add, by the part of the namespace that grows.
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +90,9 @@ pub(crate) enum Growth {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MemoryUse {
     pub(crate) limit: MemoryLimit,
-    pub(crate) own: u64,
+    pub(crate) own: StateBytes,
+    /// Whether events and sessions have separate budgets.
+    pub(crate) is_divided: bool,
 }
 
 /// What a namespace holds.
@@ -65,29 +103,95 @@ pub(crate) struct NamespaceHolding {
     pub(crate) of_identity: Option<u64>,
 }
 
+/// The memory for one kind of growth in all groups, as one group sees it.
+#[derive(Debug, Clone, Copy)]
+struct Budget {
+    capacity: u64,
+    /// The bytes of this group.
+    own: u64,
+    /// The bytes of this group at the last measurement.
+    measured: u64,
+    /// The bytes of the other groups at the last measurement.
+    others: u64,
+    rivals: u64,
+}
+
+impl Budget {
+    fn free(self) -> u64 {
+        let assumed = self.own.saturating_sub(self.measured);
+        self.unused()
+            .saturating_sub(assumed.saturating_mul(self.rivals))
+    }
+
+    /// Returns the bytes that are free unless the other groups have grown.
+    fn unused(self) -> u64 {
+        self.capacity
+            .saturating_sub(self.own.saturating_add(self.others))
+    }
+
+    /// Returns the measurement to store. The group may have grown since it was taken. What the
+    /// group assumes about the others for that time must not take the reserve, or a busy log would
+    /// lock out the light owners.
+    fn adjusted_measurement(self) -> u64 {
+        let unreserved = self
+            .unused()
+            .saturating_sub(self.capacity / RESERVE_DIVISOR);
+        self.measured
+            .max(self.own.saturating_sub(unreserved / self.rivals))
+    }
+
+    /// Returns by how much the group may be wrong about the others, which `current` has measured
+    /// just now. A wrong measurement and a wrong assumption must not cancel out, because the group
+    /// would then never learn that the others have grown.
+    fn error(self, current: Self) -> u64 {
+        let assumed = self.own.abs_diff(self.measured).saturating_mul(self.rivals);
+        assumed.saturating_add(self.others.abs_diff(current.others))
+    }
+}
+
 impl MemoryUse {
-    /// Returns the bytes of the capacity that this group considers free.
+    /// Returns the bytes that this group considers free for events.
     pub(crate) fn free(self) -> u64 {
-        let assumed = RIVALS * self.own.saturating_sub(self.limit.own_bytes);
-        self.available().saturating_sub(self.own + assumed)
+        self.events().free()
     }
 
     /// Returns the bytes that lifecycle records may hold, and likewise tombstones. No promise
     /// covers them, so they shrink as the memory fills.
     pub(crate) fn spare(self) -> u64 {
-        (self.free() / 8).max(self.limit.capacity / 1024)
+        let events = self.events();
+        (events.free() / 8).max(self.limit.capacity / 256 / (1 + events.rivals))
     }
 
-    /// Returns the limit to store. The group may have grown since the measurement. What it assumes
-    /// about the other groups for that time must not take the reserve, or a busy log would lock out
-    /// the light owners.
+    /// Returns the limit to store; see [`Budget::adjusted_measurement`].
     pub(crate) fn adjusted_limit(self) -> MemoryLimit {
-        let Self { mut limit, own } = self;
-        let unreserved = self
-            .available()
-            .saturating_sub(own + limit.capacity / RESERVE_DIVISOR);
-        limit.own_bytes = limit.own_bytes.max(own.saturating_sub(unreserved / RIVALS));
-        limit
+        let events = self.events().adjusted_measurement();
+        if !self.is_divided {
+            return MemoryLimit {
+                own_bytes: events,
+                own_session_bytes: 0,
+                other_session_bytes: 0,
+                groups: 0,
+                ..self.limit
+            };
+        }
+        let sessions = self.sessions().adjusted_measurement();
+        MemoryLimit {
+            own_bytes: events.saturating_add(sessions),
+            own_session_bytes: sessions,
+            ..self.limit
+        }
+    }
+
+    /// Whether the stored limit must give way to one that was measured just now. That is so if the
+    /// group may be wrong by an eighth of the free memory.
+    pub(crate) fn is_outdated_by(self, limit: MemoryLimit) -> bool {
+        let current = Self { limit, ..self };
+        let (events, sessions) = (current.events(), current.sessions());
+        let error = (self.events().error(events)).max(self.sessions().error(sessions));
+        let free = events.free().min(sessions.free());
+        (self.limit.capacity, self.limit.node_id) != (limit.capacity, limit.node_id)
+            || self.events().rivals != events.rivals
+            || error > (free / 8).max(limit.capacity / 1024)
     }
 
     /// Every group stores each revocation for weeks, so the `bytes` of all groups must leave a
@@ -96,7 +200,7 @@ impl MemoryUse {
     pub(crate) fn admits_revocation(self, bytes: u64) -> bool {
         let capacity = self.limit.capacity;
         let overdrawn = bytes.min(self.used().saturating_sub(capacity));
-        bytes <= capacity / 4 * 3 && overdrawn <= capacity / OVERDRAFT_DIVISOR
+        bytes <= capacity / 4 * 3 && overdrawn <= capacity / EXCESS_DIVISOR
     }
 
     /// Whether growth stays within the shares of its namespace and its identity. `holding` returns
@@ -106,9 +210,12 @@ impl MemoryUse {
         growth: Growth,
         holding: impl FnOnce() -> Option<NamespaceHolding>,
     ) -> bool {
-        let (Growth::Events(bytes) | Growth::Sessions(bytes)) = growth;
-        let capacity = self.limit.capacity;
-        let free = self.free().saturating_sub(bytes);
+        let (budget, bytes) = match growth {
+            Growth::Events(bytes) => (self.events(), bytes),
+            Growth::Sessions(bytes) => (self.sessions(), bytes),
+        };
+        let capacity = budget.capacity;
+        let free = budget.free().saturating_sub(bytes);
         if bytes == 0 || free > capacity / 2 {
             return true;
         }
@@ -123,32 +230,87 @@ impl MemoryUse {
         // Many light owners together can use up the reserve, so the smallest growth stops last.
         let headroom = HEADROOM_FACTOR * bytes + holding.map_or(NAMESPACE_HEADROOM, |_| 0);
         let is_light = held + bytes <= capacity / LIGHT_DIVISOR && headroom <= free;
-        let respects_reserve = is_light || free >= capacity / RESERVE_DIVISOR;
+        // The group will assume this growth of its rivals too, which must not take the reserve.
+        let assumed = bytes.saturating_mul(budget.rivals * u64::from(self.is_divided));
+        let respects_reserve =
+            is_light || free.saturating_sub(assumed) >= capacity / RESERVE_DIVISOR;
         (is_identity_within && respects_reserve && is_within_share(held + bytes, free))
             || (holding.is_some() && self.may_overdraw(held, growth))
     }
 
-    /// The groups measure each other with a delay, so floods can take all of the capacity. A small
-    /// event of a light namespace may then exceed it. The lightest namespace is stopped last.
+    /// The groups measure each other with a delay, so floods can take all of the events' budget. A
+    /// small event of a light namespace may then exceed it. The lightest namespace is stopped last.
     fn may_overdraw(self, held: u64, growth: Growth) -> bool {
         let Growth::Events(bytes @ ..=SMALL_EVENT_BYTES) = growth else {
             return false;
         };
-        let capacity = self.limit.capacity;
-        let left = capacity
-            .saturating_add(capacity / OVERDRAFT_DIVISOR)
-            .saturating_sub(self.used());
+        let budget = self.events();
+        let left = match self.is_divided {
+            true => self.events_with_overdraft().free(),
+            false => (budget.capacity)
+                .saturating_add(budget.capacity / EXCESS_DIVISOR)
+                .saturating_sub(self.used()),
+        };
         let own = held.saturating_sub(footprint::NAMESPACE) + bytes;
-        own <= (capacity / LIGHT_DIVISOR).min(left / HEADROOM_FACTOR)
+        own <= (budget.capacity / LIGHT_DIVISOR).min(left / HEADROOM_FACTOR)
     }
 
     /// Returns the bytes of all groups.
     fn used(self) -> u64 {
-        self.own.saturating_add(self.limit.other_bytes)
+        self.own.total.saturating_add(self.limit.other_bytes)
     }
 
-    /// Returns the capacity that the other groups leave.
-    fn available(self) -> u64 {
-        self.limit.capacity.saturating_sub(self.limit.other_bytes)
+    /// Returns the part of [`Self::used`] that is in the budget of sessions.
+    fn used_by_sessions(self) -> u64 {
+        (self.own.sessions).saturating_add(self.limit.other_session_bytes)
+    }
+
+    fn undivided(self) -> Budget {
+        let groups = u64::from(self.limit.groups) * u64::from(self.is_divided);
+        Budget {
+            capacity: self.limit.capacity,
+            own: self.own.total,
+            measured: self.limit.own_bytes,
+            others: self.limit.other_bytes,
+            rivals: groups.saturating_sub(1).max(RIVALS_MIN),
+        }
+    }
+
+    fn events(self) -> Budget {
+        if !self.is_divided {
+            return self.undivided();
+        }
+        let mut budget = self.events_with_overdraft();
+        budget.capacity -= budget.capacity / OVERDRAFT_DIVISOR;
+        budget
+    }
+
+    fn events_with_overdraft(self) -> Budget {
+        let (all, limit) = (self.undivided(), self.limit);
+        let guaranteed = all.capacity / GUARANTEE_DIVISOR;
+        let left = (all.capacity - guaranteed).saturating_sub(self.used_by_sessions());
+        Budget {
+            capacity: left.max(guaranteed),
+            own: all.own - self.own.sessions,
+            measured: all.measured.saturating_sub(limit.own_session_bytes),
+            others: all.others.saturating_sub(limit.other_session_bytes),
+            ..all
+        }
+    }
+
+    fn sessions(self) -> Budget {
+        let all = self.undivided();
+        if !self.is_divided {
+            return all;
+        }
+        let guaranteed = all.capacity / GUARANTEE_DIVISOR;
+        let events = self.used().saturating_sub(self.used_by_sessions());
+        Budget {
+            capacity: all.capacity - events.clamp(guaranteed, all.capacity - guaranteed),
+            own: self.own.sessions,
+            measured: self.limit.own_session_bytes,
+            others: self.limit.other_session_bytes,
+            ..all
+        }
     }
 }

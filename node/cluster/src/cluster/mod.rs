@@ -199,7 +199,7 @@ impl Cluster {
     pub fn state_bytes(&self) -> u64 {
         self.groups()
             .iter()
-            .map(|it| it.replica.memory_bytes())
+            .map(|group| group.replica.state_bytes().total)
             .sum()
     }
 

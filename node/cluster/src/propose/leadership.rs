@@ -483,9 +483,9 @@ impl Leadership {
         let own = self.consensus.peers().memory.state_bytes() as u64;
         capacities.insert(self.consensus.node_id(), Some(own));
         let others = (0..).zip(&*self.groups).filter(|(id, _)| *id != self.group);
-        let other_bytes = others.map(|(_, replica)| replica.memory_bytes()).sum();
+        let others = Vec::from_iter(others.map(|(_, replica)| replica.state_bytes()));
         self.replica
-            .read(|state| due_limit(state, &capacities, other_bytes))
+            .read(|state| due_limit(state, &capacities, &others))
     }
 
     /// The feature level to raise the group to, once every node supports a higher one.

@@ -39,7 +39,9 @@ use roomcast_raft::{
     Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
 };
 use roomcast_state::thin::{LocalState, Page};
-use roomcast_state::{AppliedEntry, Effect, Feature, GroupState, RecentRequests, WindowCuts};
+use roomcast_state::{
+    AppliedEntry, Effect, Feature, GroupState, RecentRequests, StateBytes, WindowCuts,
+};
 use roomcast_types::ids::{GroupId, NodeId, Position};
 use roomcast_types::limits;
 use tokio::sync::futures::Notified;
@@ -123,7 +125,7 @@ pub struct Replica {
     /// Bytes of commands applied by this process.
     bytes_applied: AtomicU64,
     /// The memory of the state. Other groups read it without waiting for apply.
-    memory_bytes: AtomicU64,
+    state_bytes: parking_lot::Mutex<StateBytes>,
     /// Locked while one of the node's groups holds both its old state and its new one.
     restore_turn: Arc<Mutex<()>>,
     /// The number of snapshots that have replaced the state.
@@ -163,7 +165,7 @@ impl Replica {
             listening: AtomicBool::new(false),
             entries_applied: roomcast_platform::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
-            memory_bytes: AtomicU64::new(0),
+            state_bytes: parking_lot::Mutex::default(),
             restore_turn: Arc::default(),
             restores: AtomicU64::new(0),
             rechecks: AtomicU64::new(0),
@@ -250,8 +252,8 @@ impl Replica {
     }
 
     /// The memory that the whole state counts for; 0 on a thin gateway.
-    pub(crate) fn memory_bytes(&self) -> u64 {
-        self.memory_bytes.load(Ordering::Relaxed)
+    pub(crate) fn state_bytes(&self) -> StateBytes {
+        *self.state_bytes.lock()
     }
 
     /// How often a snapshot has replaced the state, including at startup. After a restore, the Raft
@@ -328,8 +330,7 @@ impl Replica {
                         committed.index
                     );
                 }
-                self.memory_bytes
-                    .store(state.memory_bytes(), Ordering::Relaxed);
+                *self.state_bytes.lock() = state.state_bytes();
                 if entry.changes_header {
                     self.epoch
                         .store(state.epoch().unwrap_or(0), Ordering::Release);
@@ -359,7 +360,7 @@ impl Replica {
         let part = part.map_err(|error| RestoreError(error.to_string()))?;
         probe!("gateway became thin with sessions", part.held_count() > 0);
         *self.state.write() = part;
-        self.memory_bytes.store(0, Ordering::Relaxed);
+        *self.state_bytes.lock() = StateBytes::default();
         tracing::info!(
             group = self.group,
             "this gateway now holds only its own sessions"
@@ -430,8 +431,7 @@ impl StateMachine for Replica {
         self.epoch
             .store(state.epoch().unwrap_or(0), Ordering::Release);
         let index = state.position().index;
-        self.memory_bytes
-            .store(state.memory_bytes(), Ordering::Relaxed);
+        *self.state_bytes.lock() = state.state_bytes();
         let updates = self.updates.restored(&state);
         let former = {
             let mut current = self.state.write();

@@ -50,7 +50,7 @@ macro_rules! wire {
 /// Encodes a struct as its fields, in the given order. A field after `; skip` is not sent, and is
 /// decoded as its default.
 macro_rules! wire_struct {
-    ($type:ty { $($field:ident),+ $(; skip $skipped:ident)? }) => {
+    ($type:ty { $($field:ident),+ $(; skip $($skipped:ident),+)? }) => {
         impl $crate::format::Wire for $type {
             fn put(&self, out: &mut $crate::format::ValueWriter) {
                 $($crate::format::Wire::put(&self.$field, out);)+
@@ -59,7 +59,7 @@ macro_rules! wire_struct {
             fn get(from: &mut $crate::format::ValueReader<'_>) -> $crate::format::Decoded<Self> {
                 Ok(Self {
                     $($field: $crate::format::Wire::get(from)?,)+
-                    $($skipped: Default::default(),)?
+                    $($($skipped: Default::default(),)+)?
                 })
             }
         }

@@ -10,6 +10,7 @@
 //!   still be resumed.
 //! - Releasing resumed sessions and pinned events after a cursor report: cursors lag, and events
 //!   are stored for longer.
+//! - Counting the reserved pins (from level 10): their memory stays reserved for longer.
 //! - Ending durable subscribers that exceed a limit: they exceed it for longer.
 //! - Rebuilding the accounts and evicting, after a change of a size limit or a room rule, or after
 //!   a large publish (from level 9): the namespace exceeds its limits for longer. Each publish does
@@ -58,6 +59,7 @@ impl GroupState {
         self.end_over_limit(ctx, effects);
         // An ended subscriber may have been the last orphan, which would leave an empty backlog.
         self.producers.forget_swept();
+        self.count_reserved_pins();
         self.commit_records();
         self.work.backlog.top_up();
         self.shed_tombstones();

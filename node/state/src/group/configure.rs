@@ -75,6 +75,9 @@ impl GroupState {
         if !before.has(Feature::ExactRules) && self.log.has(Feature::ExactRules) {
             self.begin_exact_rules();
         }
+        if !before.has(Feature::MemoryBudgets) && self.log.has(Feature::MemoryBudgets) {
+            self.begin_memory_budgets();
+        }
         if !before.has(Feature::SafeResumes) {
             for id in self.sessions.pinning().clone() {
                 self.record_earlier_drops(&id);

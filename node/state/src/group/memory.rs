@@ -9,11 +9,12 @@ use super::GroupState;
 use crate::effects::Refusal;
 use crate::features::Feature;
 use crate::footprint;
-use crate::memory::{Growth, MemoryUse, NamespaceHolding};
-use crate::namespaces::{KeyScope, TOMBSTONES_PER_STEP};
+use crate::memory::{Growth, MemoryUse, NamespaceHolding, StateBytes};
+use crate::namespaces::{CountPace, KeyScope, TOMBSTONES_PER_STEP};
 use crate::sessions::Session;
+use crate::work::LOOKUPS_PER_UNIT;
 
-/// The subscribers of a room whose lag a publish examines. Part of the format.
+/// The subscribers of a room whose lag a publish examines below level 10. Part of the format.
 const SAMPLED_SUBSCRIBERS: usize = 8;
 /// The last events of a room among which a publish looks for its publisher. Part of the format.
 const SAMPLED_EVENTS: usize = 4;
@@ -42,12 +43,35 @@ impl GroupState {
             + self.access.revocation_bytes()
     }
 
+    /// Returns [`Self::memory_bytes`], and the part of it that sessions take.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn state_bytes(&self) -> StateBytes {
+        StateBytes {
+            total: self.memory_bytes(),
+            sessions: self.namespaces.session_bytes(),
+        }
+    }
+
     /// Returns `None` if the group has no limit.
     fn memory_use(&self) -> Option<MemoryUse> {
-        Some(MemoryUse {
-            limit: self.settings.memory_limit()?,
-            own: self.memory_bytes(),
-        })
+        Some(self.memory_use_under(self.settings.memory_limit()?))
+    }
+
+    fn memory_use_under(&self, limit: MemoryLimit) -> MemoryUse {
+        MemoryUse {
+            limit,
+            own: self.state_bytes(),
+            is_divided: self.log.has(Feature::MemoryBudgets),
+        }
+    }
+
+    /// Whether the leader must write a limit that it has measured just now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_memory_limit(&self, limit: MemoryLimit) -> bool {
+        self.memory_use()
+            .is_none_or(|memory| memory.is_outdated_by(limit))
     }
 
     /// Returns the part of [`Self::memory_bytes`] that revocations take.
@@ -72,7 +96,7 @@ impl GroupState {
         self.settings.memory_limit()
     }
 
-    /// Returns the bytes of the capacity that this group considers free.
+    /// Returns the bytes that this group considers free for events.
     #[doc(hidden)]
     #[must_use]
     pub fn free_memory(&self) -> u64 {
@@ -99,10 +123,20 @@ impl GroupState {
 
     pub(super) fn limit_memory(&mut self, limit: MemoryLimit) {
         if self.log.has(Feature::MemoryLimits) {
-            let own = self.memory_bytes();
-            self.settings
-                .set_memory_limit(Some(MemoryUse { limit, own }.adjusted_limit()));
+            let adjusted = self.memory_use_under(limit).adjusted_limit();
+            self.settings.set_memory_limit(Some(adjusted));
         }
+    }
+
+    /// Completes a limit that was stored below level 10. Otherwise all sessions would count as
+    /// growth since its measurement.
+    pub(super) fn begin_memory_budgets(&mut self) {
+        let sessions = self.namespaces.session_bytes();
+        let limit = self.settings.memory_limit().map(|limit| MemoryLimit {
+            own_session_bytes: sessions.min(limit.own_bytes),
+            ..limit
+        });
+        self.settings.set_memory_limit(limit);
     }
 
     /// Rejects growth beyond the share of a namespace or of an identity.
@@ -126,6 +160,48 @@ impl GroupState {
             Ok(())
         } else {
             Err(Refusal::Overloaded)
+        }
+    }
+
+    /// Returns the pins that a publish must reserve.
+    pub(super) fn pins_for(&self, publish: &Publish) -> u64 {
+        if publish.request.is_some() || !self.log.has(Feature::MemoryBudgets) {
+            return 0;
+        }
+        let namespace = self.namespaces.get(&publish.namespace);
+        namespace.map_or(0, |known| known.addressed_subscribers(&publish.rooms))
+    }
+
+    /// Returns the pins that a namespace has reserved.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reserved_pins(&self, namespace: &str) -> u64 {
+        let namespace = self.namespaces.get(namespace);
+        namespace.map_or(0, |known| known.reserved_pins.count())
+    }
+
+    pub(super) fn count_pace(&self) -> CountPace {
+        CountPace::new(self.log.time_us(), self.namespaces.session_bytes())
+    }
+
+    /// Releases the reserved pins of acknowledged events, within the entry's allowance.
+    pub(super) fn count_reserved_pins(&mut self) {
+        while self.work.backlog.is_available()
+            && let Some(name) = self.namespaces.pop_pin_count(self.log.time_us())
+        {
+            let namespace = &self.namespaces[&name];
+            let (mut pending, mut lookups) = (0, 0);
+            for id in namespace.sessions.subscribers().values() {
+                let session = &self.sessions[id];
+                let cursor = self.producers.effective_cursor(session);
+                pending += namespace.pending_count(session, cursor);
+                lookups += session.work();
+            }
+            self.work.backlog.spend(1 + lookups / LOOKUPS_PER_UNIT);
+            let pace = self.count_pace();
+            self.change_namespace(&name, |namespace| {
+                namespace.reserved_pins.settle(pending, pace);
+            });
         }
     }
 
@@ -154,6 +230,7 @@ impl GroupState {
                 .filter_map(|it| namespace.rooms.find(it))
         };
         let pins = match publish.rooms.is_empty() {
+            _ if self.log.has(Feature::MemoryBudgets) => 0,
             true => lagging(subscribers.len(), &mut subscribers.values()),
             false => rooms()
                 .map(|(_, it)| lagging(it.subscribers.len(), &mut it.subscribers.iter()))

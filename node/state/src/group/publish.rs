@@ -63,7 +63,8 @@ impl GroupState {
         self.check_targets(&publish)?;
         self.namespaces
             .check_count(&publish.namespace, &self.settings)?;
-        self.admit_publish(&publish, &scope)?;
+        let (pins, pace) = (self.pins_for(&publish), self.count_pace());
+        self.admit_publish(&publish, &scope, pins)?;
         let deposit = self.deposit_for(&publish, &scope);
 
         let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
@@ -110,6 +111,7 @@ impl GroupState {
                 false => rooms.as_slice().into(),
             };
             let event = EventMeta::new(position, at_us, bytes, rooms, owner, deposit);
+            namespace.reserved_pins.add(pins, pace);
             let mut transitions = namespace.transitions();
             transitions.record(event, &mut turn);
             let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
@@ -124,12 +126,18 @@ impl GroupState {
     }
 
     /// A retry is never rejected for memory, because that would say that it was not written.
-    fn admit_publish(&self, publish: &command::Publish, scope: &KeyScope) -> Result<(), Refusal> {
+    fn admit_publish(
+        &self,
+        publish: &command::Publish,
+        scope: &KeyScope,
+        pins: u64,
+    ) -> Result<(), Refusal> {
         let key = publish.key.as_deref();
         let event = publish
             .request
             .map_or(footprint::publish(&publish.rooms), |_| 0);
-        let growth = Growth::Events(event + key.map_or(0, footprint::key));
+        let growth =
+            Growth::Events(event + footprint::pins(pins, 1) + key.map_or(0, footprint::key));
         let identity = match scope {
             KeyScope::Identity(identity) => Some(&**identity),
             KeyScope::Server | KeyScope::Session(_) => None,

@@ -74,6 +74,8 @@ const PARTS: &[Part] = &[
     part!(Feature::Grace, settings: write_grace, read_grace),
     part!(Feature::Fences, access: write_fences, read_fences),
     part!(Format::FIRST, state: write_namespaces, read_namespaces),
+    part!(Feature::MemoryBudgets, settings: write_memory_budgets, read_memory_budgets),
+    part!(Feature::MemoryBudgets, state: write_reserved_pins, read_reserved_pins),
 ];
 
 /// Returns the format that a feature level writes. A level without a part of its own keeps the
@@ -156,6 +158,14 @@ impl GroupState {
     fn read_rule_bounds(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.namespaces
             .read_rule_bounds(from, &self.settings.room_rules)
+    }
+
+    fn write_reserved_pins(&self, out: &mut ValueWriter) {
+        self.namespaces.write_reserved_pins(out);
+    }
+
+    fn read_reserved_pins(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
+        self.namespaces.read_reserved_pins(from, &self.settings)
     }
 
     /// Writes each namespace, followed by its sessions.

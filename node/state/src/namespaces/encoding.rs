@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::NamespaceTable;
 use super::namespace::NamespaceState;
+use super::reserved_pins::ReservedPins;
 use crate::features::{Feature, Features};
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::group_settings::GroupSettings;
@@ -141,6 +142,28 @@ impl NamespaceTable {
         rules: &RoomRules,
     ) -> Decoded<()> {
         self.rule_bounds = RuleBounds::read(from, rules)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_reserved_pins(&self, out: &mut ValueWriter) {
+        self.iter()
+            .for_each(|namespace| namespace.reserved_pins.put(out));
+    }
+
+    /// The namespaces must have been read.
+    pub(crate) fn read_reserved_pins(
+        &mut self,
+        from: &mut ValueReader<'_>,
+        settings: &Settings,
+    ) -> Decoded<()> {
+        for name in self.names() {
+            let reserved = ReservedPins::get(from)?;
+            if reserved.count() > 0 {
+                let namespace = self.get_mut(&name).expect("the namespace was just listed");
+                namespace.reserved_pins = reserved;
+                self.reconcile_settled(&name, settings);
+            }
+        }
         Ok(())
     }
 

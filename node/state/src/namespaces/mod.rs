@@ -2,6 +2,7 @@
 //!
 //! - `namespace`: one namespace, which holds its rooms and its retained events.
 //! - `idempotency`: the idempotency keys of a namespace.
+//! - `reserved_pins`: the memory that a namespace sets aside for its durable subscribers.
 //! - `shares`: each identity's share of the namespaces and of the durable subscribers.
 //! - `encoding`: the namespaces in a snapshot.
 //!
@@ -11,6 +12,7 @@
 mod encoding;
 mod idempotency;
 mod namespace;
+mod reserved_pins;
 mod shares;
 
 use std::ops::Index;
@@ -22,6 +24,7 @@ use roomcast_types::ids::Position;
 pub(crate) use self::idempotency::{KeyName, KeyRecord, KeyScope, body_digest};
 use self::namespace::Schedule;
 pub(crate) use self::namespace::{FROZEN, NamespaceState};
+pub(crate) use self::reserved_pins::CountPace;
 use crate::collections::Timers;
 use crate::features::{Feature, Features};
 use crate::footprint::{Footprint, SessionFootprint};
@@ -65,6 +68,8 @@ pub(crate) struct NamespaceTable {
     timers: Timers<NamespaceTimer>,
     /// The next early-drop check of each namespace. A due check may be deferred to a later entry.
     drop_checks: Timers<Arc<str>>,
+    /// The next count of each namespace's reserved pins. It runs in any later entry.
+    pin_counts: Timers<Arc<str>>,
     /// Namespaces that have yet to meet their size limits, and whether evictions raise alerts.
     oversized: OrdMap<Arc<str>, bool>,
     /// The events that have lost their last pin and are yet to be dropped.
@@ -173,6 +178,8 @@ impl NamespaceTable {
         if let Some(leaving) = namespace.events.take_leaving() {
             return Some(leaving);
         }
+        let pins_max = namespace.pins_max();
+        namespace.reserved_pins.limit_to(pins_max);
         self.memory.count(namespace);
         let new = namespace.needed_schedule(settings);
         let old = std::mem::replace(&mut namespace.schedule, new);
@@ -195,6 +202,8 @@ impl NamespaceTable {
         );
         self.drop_checks
             .rearm(old.check_us, new.check_us, Arc::clone(&name));
+        self.pin_counts
+            .rearm(old.pins_us, new.pins_us, Arc::clone(&name));
         self.update_dormant(old.dormant_at, new.dormant_at, &name);
         None
     }
@@ -291,6 +300,13 @@ impl NamespaceTable {
         Some(name)
     }
 
+    /// Like [`Self::pop_timer`], for the counts of reserved pins.
+    pub(crate) fn pop_pin_count(&mut self, now_us: u64) -> Option<Arc<str>> {
+        let name = self.pin_counts.pop_due(now_us)?;
+        self.schedule_mut(&name).pins_us = None;
+        Some(name)
+    }
+
     fn schedule_mut(&mut self, name: &str) -> &mut Schedule {
         &mut self
             .get_mut(name)
@@ -364,6 +380,11 @@ impl NamespaceTable {
         self.memory.footprint.total() + self.tombstones.footprint()
     }
 
+    /// Returns the part of that memory that is in the budget of sessions.
+    pub(crate) fn session_bytes(&self) -> u64 {
+        self.memory.footprint.sessions + self.memory.footprint.inhabited
+    }
+
     /// Returns the part of that memory that only records what was dropped.
     pub(crate) fn tombstone_bytes(&self) -> u64 {
         self.memory.footprint.tombstones + self.tombstones.footprint()
@@ -425,6 +446,7 @@ impl NamespaceTable {
                 .timers
                 .rearm(None, schedule.keys_us, NamespaceTimer::Keys(name()));
             rebuilt.drop_checks.rearm(None, schedule.check_us, name());
+            rebuilt.pin_counts.rearm(None, schedule.pins_us, name());
             rebuilt
                 .dormant
                 .extend(schedule.dormant_at.map(|mark| (mark, name())));
@@ -443,7 +465,9 @@ impl NamespaceTable {
                 .replace(&name(), Footprint::default(), namespace.counted);
         }
         ensure!(
-            rebuilt.timers == self.timers && rebuilt.drop_checks == self.drop_checks,
+            rebuilt.timers == self.timers
+                && rebuilt.drop_checks == self.drop_checks
+                && rebuilt.pin_counts == self.pin_counts,
             "the timers differ from the namespaces"
         );
         ensure!(

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use roomcast_types::ids::{Position, SocketId};
 
 use super::idempotency::IdempotencyKeys;
+use super::reserved_pins::ReservedPins;
 use crate::features::{Feature, Features};
 use crate::footprint;
 use crate::footprint::{Footprint, SessionFootprint, Usage};
@@ -28,6 +29,7 @@ pub(crate) struct NamespaceState {
     pub(crate) rooms: RoomTable,
     pub(crate) events: RetainedEvents,
     pub(crate) keys: IdempotencyKeys,
+    pub(crate) reserved_pins: ReservedPins,
     /// No event, key or session expires before this log time.
     pub(crate) frozen_until_us: u64,
     /// The memory of its events and sessions, and of each user.
@@ -49,6 +51,8 @@ pub(super) struct Schedule {
     pub(super) keys_us: Option<u64>,
     /// The next early-drop check runs.
     pub(super) check_us: Option<u64>,
+    /// The reserved pins are counted.
+    pub(super) pins_us: Option<u64>,
     /// The low-water mark, while the namespace is empty.
     pub(super) dormant_at: Option<Position>,
 }
@@ -67,6 +71,7 @@ impl NamespaceState {
             rooms: RoomTable::new(low_water_mark, by_rule),
             events: RetainedEvents::new(&name, low_water_mark, settings, features),
             keys: IdempotencyKeys::default(),
+            reserved_pins: ReservedPins::default(),
             frozen_until_us: 0,
             usage: Usage::default(),
             counted: Footprint::default(),
@@ -155,16 +160,51 @@ impl NamespaceState {
         let own = footprint::NAMESPACE + self.events.rule_bytes();
         // An empty namespace is kept only for its last dropped positions.
         let dormant = own * u64::from(self.is_empty());
-        let sets = footprint::SESSION_SETS * u64::from(!self.sessions.is_empty());
-        let items = self
-            .usage
-            .footprint(self.events.index_bytes() + self.keys.index_bytes());
+        let has_sessions = u64::from(!self.sessions.is_empty());
+        let sets = footprint::SESSION_SETS * has_sessions;
+        let items = self.usage.footprint(
+            self.events.index_bytes() + self.keys.index_bytes(),
+            self.events.pinned_count(),
+            footprint::pins(self.reserved_pins.count(), self.events.stored_count()),
+        );
         let rooms = self.rooms.footprint();
         Footprint {
             events: own - dormant + items.events + rooms.events + self.keys.footprint(),
             sessions: sets + items.sessions + rooms.sessions,
             tombstones: dormant + rooms.tombstones,
+            inhabited: own * has_sessions,
         }
+    }
+
+    /// Returns the pins that there would be if every durable subscriber pinned every event.
+    pub(super) fn pins_max(&self) -> u64 {
+        self.events.stored_count() as u64 * self.sessions.subscribers().len() as u64
+    }
+
+    /// Returns an upper bound on the durable subscribers that an event to these rooms addresses.
+    pub(crate) fn addressed_subscribers(&self, rooms: &[String]) -> u64 {
+        let all = self.sessions.subscribers().len();
+        if all == 0 || rooms.is_empty() {
+            return all as u64;
+        }
+        let rooms = rooms.iter().filter_map(|name| self.rooms.get(name));
+        all.min(rooms.map(|room| room.subscribers.len()).sum()) as u64
+    }
+
+    /// Returns an upper bound on the events that a durable subscriber has pinned or may pin.
+    pub(crate) fn pending_count(&self, session: &Session, cursor: Position) -> u64 {
+        let in_rooms = session
+            .unfinished_intervals(cursor)
+            .filter_map(|(room, from, to)| {
+                let track = &self.rooms.get(room)?.track;
+                Some(track.stored_between(from.max(cursor), to.unwrap_or(Position::MAX)))
+            });
+        let broadcasts = self.rooms.broadcasts();
+        let to_all = broadcasts.stored_between(session.connected_at.max(cursor), Position::MAX);
+        // The backlog may have yet to release the pins that the cursor has passed.
+        let has_passed_pins = session.pins().next().is_some_and(|first| first <= cursor);
+        let passed = session.spared_count() * usize::from(has_passed_pins);
+        (in_rooms.sum::<usize>() + to_all + passed) as u64
     }
 
     /// Returns the schedule that the namespace's contents need.
@@ -176,6 +216,7 @@ impl NamespaceState {
                 .oldest_us()
                 .map(|at_us| at_us + settings.key_window_us()),
             check_us: self.events.next_check_us(),
+            pins_us: self.reserved_pins.due_us(),
             dormant_at: self.is_empty().then_some(self.events.low_water_mark()),
         };
         if let until_us @ 1.. = self.frozen_until_us {
@@ -228,6 +269,10 @@ impl NamespaceState {
         ensure!(
             usage == self.usage && self.footprint() == self.counted,
             "its memory is miscounted"
+        );
+        ensure!(
+            self.reserved_pins.count() <= self.pins_max(),
+            "it has reserved more pins than it can have"
         );
         ensure!(
             self.events

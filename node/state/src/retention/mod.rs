@@ -180,7 +180,12 @@ impl RetainedEvents {
 
     /// Counts [`Self::readable`].
     pub(crate) fn readable_count(&self) -> usize {
-        self.queue.len() + self.pinned.len() - self.deleted_count
+        self.stored_count() - self.deleted_count
+    }
+
+    /// Counts [`Self::all`].
+    pub(crate) fn stored_count(&self) -> usize {
+        self.queue.len() + self.pinned.len()
     }
 
     /// Looks up a pinned or retained event.

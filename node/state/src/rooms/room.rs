@@ -124,6 +124,15 @@ impl Track {
         self.readable.len() + self.deleted.len()
     }
 
+    /// Counts the events after `after` and up to `through`, deleted or not.
+    pub(crate) fn stored_between(&self, after: Position, through: Position) -> usize {
+        let count = |list: &Positions| {
+            list.count_through(through)
+                .saturating_sub(list.count_through(after))
+        };
+        count(&self.readable) + count(&self.deleted)
+    }
+
     /// Whether an event is in the list that matches its deletion.
     pub(crate) fn lists(&self, position: Position, is_deleted: bool) -> bool {
         let list = if is_deleted {
@@ -174,7 +183,7 @@ impl RoomState {
         Footprint {
             events,
             sessions,
-            tombstones: 0,
+            ..Footprint::default()
         }
     }
 }

@@ -10,9 +10,10 @@
 //! subscriber that exceeds its event or byte limit, or stays away too long, ends. Events pinned
 //! only for it are dropped, and the next connect under its name gets the reason `limit`.
 //!
-//! **Cost.** A publish costs nothing extra. An event that leaves retention costs one lookup of the
-//! lowest subscriber cursor. If a subscriber lags behind the event, it also costs one check per
-//! subscriber in its rooms, and one list slot per recipient. The slot is freed when the cursor
+//! **Cost.** A publish reserves the memory of its pins until they are acknowledged (see
+//! `node/state/src/namespaces/reserved_pins.rs`). An event that leaves retention costs one lookup
+//! of the lowest subscriber cursor. If a subscriber lags behind the event, it also costs one check
+//! per subscriber in its rooms, and one list slot per recipient. The slot is freed when the cursor
 //! passes it. Beyond its retention, a namespace therefore stores at most `subscribers_max` times
 //! the per-subscriber limits.
 //!

@@ -10,6 +10,20 @@ use crate::steps::{NAMESPACES, ROOMS};
 use crate::world::World;
 
 impl World {
+    /// Each event that a durable subscriber has yet to acknowledge must have a reserved pin.
+    fn check_reserved_pins(&self, namespace: &str) {
+        let sessions = self.model.sessions.values();
+        let subscribers = sessions.filter(|session| session.subscriber.is_some());
+        let pending = subscribers.flat_map(|session| {
+            self.model.events.iter().filter(move |event| {
+                let is_stored = event.namespace == namespace && !event.dropped;
+                is_stored && event.position > session.cursor && session.reached_by(event)
+            })
+        });
+        let (pending, reserved) = (pending.count(), self.state.reserved_pins(namespace));
+        assert!(pending as u64 <= reserved, "{reserved} of {pending} pins");
+    }
+
     /// Runs every query for every namespace, room and session.
     pub(crate) fn check(&self, salt: u64) {
         let sessions: BTreeSet<_> = self.model.sessions.keys().copied().collect();
@@ -57,6 +71,7 @@ impl World {
         for namespace in NAMESPACES {
             let acknowledged = self.model.acknowledged(namespace);
             assert_eq!(self.state.acknowledged(namespace), acknowledged);
+            self.check_reserved_pins(namespace);
         }
         assert_eq!(self.state.lag_us(), self.model.lag_us());
         let spared = |event: &&ModelEvent| event.beyond && !event.dropped;

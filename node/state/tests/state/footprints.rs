@@ -14,7 +14,13 @@ fn counted(group: &Group) -> (i64, i64) {
 
 #[test]
 fn each_operation_counts_for_a_fixed_number_of_bytes() {
-    let (mut group, mut total) = (Group::configured(FEATURE_LEVEL, ""), (0, 0));
+    check_operations(9, 0);
+    check_operations(FEATURE_LEVEL, 68);
+}
+
+/// `pin` is what a publish reserves for one durable subscriber.
+fn check_operations(level: u32, pin: i64) {
+    let (mut group, mut total) = (Group::configured(level, ""), (0, 0));
     let session = 1_040 + 2 * socket_id(1).to_string().len() as i64;
     for (line, events, sessions) in [
         ("connect s1 pid=p1 /", 4_000, session + 1_500),
@@ -28,9 +34,9 @@ fn each_operation_counts_for_a_fixed_number_of_bytes() {
         ("join s2#1 hall", 0, 430),
         ("join s3#1 hall", 0, 430),
         ("set-status s2#1 123", 0, 6),
-        ("publish server / to=hall", 144, 0),
-        ("publish server / to=hall", 96, 0),
-        ("publish server / to=hall key=key", 302, 0),
+        ("publish server / to=hall", 144 + pin, 0),
+        ("publish server / to=hall", 96 + pin, 0),
+        ("publish server / to=hall key=key", 302 + pin, 0),
         ("publish server / to=aa,b,c", 946, 0),
         ("leave s1#1 hall", 0, 6),
         ("join s1#1 aa last=1", -194, 756),

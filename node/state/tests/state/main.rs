@@ -3,6 +3,7 @@
 
 mod boundaries;
 mod bounds;
+mod budgets;
 mod cell;
 mod checks;
 mod compat;

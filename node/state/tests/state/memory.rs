@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use roomcast_proto::command::{self, Op, op::Kind};
-use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom, OpResult, Refusal};
+use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom, OpResult, Refusal, StateBytes};
 
-use crate::group::Group;
+use crate::group::{Group, reload};
 use crate::script::operation;
 
-const OVERLOADED: OpResult = OpResult::Refused(Refusal::Overloaded);
+pub(crate) const OVERLOADED: OpResult = OpResult::Refused(Refusal::Overloaded);
 const CAPACITY: u64 = 16 << 20;
 
 fn id(n: usize) -> Bytes {
@@ -16,7 +16,7 @@ fn id(n: usize) -> Bytes {
 }
 
 /// An operation in the syntax of a transcript, for socket `n` instead of `s1`.
-fn of_socket(n: usize, line: &str) -> Op {
+pub(crate) fn of_socket(n: usize, line: &str) -> Op {
     let (mut op, generation) = (operation(line), 1);
     let socket = Some(command::SocketRef {
         id: id(n),
@@ -51,8 +51,10 @@ fn repeat(group: &mut Group, numbers: std::ops::Range<usize>, templates: &str) -
 
 /// Writes a limit as a leader does.
 fn limit(group: &mut Group, capacity: u64) {
-    let own = group.state.memory_bytes();
-    group.line(&format!("memory {capacity} own={own}"));
+    let StateBytes { total, sessions } = group.state.state_bytes();
+    group.line(&format!(
+        "memory {capacity} own={total} sessions={sessions}"
+    ));
 }
 
 /// Repeats a template until it is rejected directly after a measurement.
@@ -153,7 +155,7 @@ fn floods_leave_memory_for_a_quiet_namespace_and_for_new_clients() {
             &format!("publish server /t{tenant} to={{rooms}}"),
         );
     }
-    assert!(group.state.memory_bytes() > CAPACITY * 9 / 10);
+    assert!(group.state.memory_bytes() > CAPACITY * 3 / 4);
     let heaviest = group.state.heaviest_namespace().expect("a namespace");
     assert_eq!(&*heaviest.name, "/t0");
     let results = group.ops(&[
@@ -173,23 +175,93 @@ fn a_flood_of_new_namespaces_leaves_memory_for_a_quiet_one() {
         repeat(&mut group, first..first + 200, "publish server /{n} to=a");
         assert_eq!(group.ops(&quiet), [OpResult::Done], "after {first}");
     }
-    assert!(group.state.memory_bytes() > CAPACITY / 2 * 9 / 10);
+    assert!(group.state.memory_bytes() > CAPACITY / 2 * 3 / 4);
 }
 
 #[test]
-fn only_small_events_of_light_namespaces_exceed_the_capacity() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
-    let (quiet, busy) = (["publish server /quiet to=a"], "publish server /{n} to=a");
-    group.ops(&quiet);
-    repeat(&mut group, 0..200, busy);
-    let capacity = group.state.memory_bytes();
-    limit(&mut group, capacity);
-    for _ in 0..50 {
-        repeat(&mut group, 0..200, busy);
+fn only_small_events_of_light_namespaces_have_an_overdraft() {
+    // The level, the part of the capacity at which the budget is full, and that with the overdraft.
+    for (level, full, overdrawn) in [(9, 256, 288), (FEATURE_LEVEL, 217, 224)] {
+        let mut group = Group::configured(level, "");
+        let (quiet, busy) = (["publish server /quiet to=a"], "publish server /{n} to=a");
+        group.ops(&quiet);
+        for _ in 0..10 {
+            repeat(&mut group, 0..200, busy);
+        }
+        let capacity = group.state.memory_bytes() * 256 / full;
+        for _ in 0..50 {
+            limit(&mut group, capacity);
+            repeat(&mut group, 0..200, busy);
+        }
+        limit(&mut group, capacity);
+        assert_eq!(repeat(&mut group, 199..201, busy), [OVERLOADED; 2]);
+        assert_eq!(group.ops(&quiet), [OpResult::Done]);
+        assert!(group.state.memory_bytes() < capacity * overdrawn / 256);
     }
-    assert_eq!(repeat(&mut group, 199..201, busy), [OVERLOADED; 2]);
-    assert_eq!(group.ops(&quiet), [OpResult::Done]);
-    assert!(group.state.memory_bytes() < capacity + capacity / 8);
+}
+
+#[test]
+fn one_namespace_can_fill_two_thirds_with_events_or_with_sessions() {
+    for template in ["publish server / to={rooms}", "connect s1 / rooms={rooms}"] {
+        let mut group = Group::configured(FEATURE_LEVEL, "lifecycle_records=0");
+        flood(&mut group, template);
+        assert!(group.state.memory_bytes() > CAPACITY * 2 / 3, "{template}");
+    }
+}
+
+#[test]
+fn clients_connect_to_a_state_that_level_9_has_overfilled() {
+    let mut group = Group::configured(9, "");
+    repeat(&mut group, 0..1_000, "publish server /{t} to={rooms}");
+    let events = group.state.memory_bytes();
+    limit(&mut group, events / 2);
+    let connect = "connect s1 /{t} as=u{n} rooms=a";
+    assert_eq!(repeat(&mut group, 0..1, connect), [OVERLOADED]);
+    group.line(&format!("level {FEATURE_LEVEL}"));
+    reload(&mut group);
+    assert_eq!(repeat(&mut group, 0..20, connect), vec![OpResult::Done; 20]);
+    // Connects that create namespaces take no more than the sessions' eighth either.
+    for first in (1_000..2_000).step_by(10) {
+        limit(&mut group, events / 2);
+        repeat(&mut group, first..first + 10, "connect s1 /new{n}");
+    }
+    assert!(group.state.memory_bytes() - events <= events / 2 / 8 + events / 2 / 512);
+    assert_eq!(group.ops(&["publish server /0 to=a"]), [OVERLOADED]);
+}
+
+#[test]
+fn subscribers_that_keep_up_reserve_only_the_pins_of_their_last_events() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    repeat(&mut group, 0..500, "connect s1 / name=n{n} rooms=a");
+    repeat(
+        &mut group,
+        500..501,
+        "connect s1 / name=absent rooms=a;away s1#1",
+    );
+    // The pins of all these events would take twice the capacity.
+    for second in 1..=20 {
+        limit(&mut group, CAPACITY);
+        let results = repeat(&mut group, 0..100, "publish server / to=a");
+        assert_eq!(results, vec![OpResult::Done; 100]);
+        assert_eq!(group.state.reserved_pins("/"), 100 * (500 + second));
+        group.ops(&[&format!("ack-all 10 through={}.max", group.index)]);
+        group.line("tick +1200");
+        assert_eq!(group.state.reserved_pins("/"), 100 * second);
+    }
+    reload(&mut group);
+}
+
+#[test]
+fn a_namespace_accepts_events_again_after_its_subscribers_have_caught_up() {
+    let mut group = Group::configured(FEATURE_LEVEL, "");
+    repeat(&mut group, 0..500, "connect s1 / name=n{n} rooms=a");
+    let publish = "publish server / to=a";
+    flood(&mut group, publish);
+    group.line("tick +2000");
+    assert_eq!(group.ops(&[publish]), [OVERLOADED]);
+    group.ops(&[&format!("ack-all 10 through={}.max", group.index)]);
+    group.line("tick +10000");
+    assert_eq!(group.ops(&[publish]), [OpResult::Done]);
 }
 
 #[test]
@@ -273,12 +345,17 @@ fn tombstones_and_records_give_way_and_hide_no_gap() {
 
 #[test]
 fn events_that_are_extended_or_pinned_later_stay_within_the_limit() {
-    for (settings, subscribers, room) in [("room_rules=/:*:0:1", 0, "r{n}"), ("", 500, "a")] {
+    for (settings, subscribers, then, room) in [
+        ("room_rules=/:*:0:1", 0, "", "r{n}"),
+        ("", 500, ";away s1#1", "a"),
+        // These subscribers show no lag until their events leave retention.
+        ("", 500, "", "a"),
+    ] {
         let mut group = Group::configured(FEATURE_LEVEL, &format!("retention_ms=1 {settings}"));
         repeat(
             &mut group,
             0..subscribers,
-            "connect s1 / name=n{n} rooms=a;away s1#1",
+            &format!("connect s1 / name=n{{n}} rooms=a{then}"),
         );
         flood(&mut group, &format!("publish server / to={room}"));
         let admitted = group.state.memory_bytes();

@@ -470,6 +470,7 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
         "memory" => Some(Body::MemoryLimit(command::MemoryLimit {
             capacity: words.word().parse().expect("a capacity"),
             own_bytes: words.number("own").expect("own"),
+            own_session_bytes: words.number("sessions").unwrap_or(0),
             ..command::MemoryLimit::default()
         })),
         "level" => {

@@ -69,9 +69,10 @@ pub(crate) enum Step {
         back: usize,
     },
     Gap,
-    /// The other groups leave this many bytes free.
+    /// The other groups leave this many bytes free in the budget of sessions, or of events.
     Memory {
         free: u64,
+        of_sessions: bool,
     },
     /// The log is restored from a backup whose last entries may be unconfirmed.
     Restore {
@@ -129,7 +130,8 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         6 => report(),
         1 => (0..10usize).prop_map(|back| Step::Repeat { back }),
         1 => Just(Step::Gap),
-        1 => prop_oneof![0..60_000u64, Just(1 << 30)].prop_map(|free| Step::Memory { free }),
+        1 => (prop_oneof![0..60_000u64, Just(1 << 30)], any::<bool>())
+            .prop_map(|(free, of_sessions)| Step::Memory { free, of_sessions }),
         1 => (0..3u64).prop_map(|unconfirmed| Step::Restore { unconfirmed }),
         1 => (0..3u64).prop_map(|unconfirmed| Step::NewEpoch { unconfirmed }),
     ]

@@ -231,7 +231,7 @@ impl World {
             }
             Step::Restore { unconfirmed } => self.restore(*unconfirmed),
             Step::NewEpoch { unconfirmed } => self.new_epoch(*unconfirmed),
-            Step::Memory { free } => self.limit_memory(*free),
+            Step::Memory { free, of_sessions } => self.limit_memory(*free, *of_sessions),
             Step::Repeat { back } => self.repeat(*back),
             Step::Gap => {
                 let Some((&incarnation, &(_, last))) = self.model.producers.iter().next() else {
@@ -281,13 +281,18 @@ impl World {
     }
 
     /// The capacity is so large that no record or tombstone has to give way.
-    fn limit_memory(&mut self, free: u64) {
-        let (capacity, own_bytes) = (1 << 31, self.state.memory_bytes());
+    fn limit_memory(&mut self, free: u64, of_sessions: bool) {
+        let (capacity, own) = (1 << 31, self.state.state_bytes());
+        let other_bytes =
+            capacity / 8 * 7 - free - if of_sessions { own.sessions } else { own.total };
         let limit = command::MemoryLimit {
             capacity,
             node_id: 1,
-            own_bytes,
-            other_bytes: capacity - own_bytes - free,
+            own_bytes: own.total,
+            other_bytes,
+            own_session_bytes: own.sessions,
+            other_session_bytes: other_bytes * u64::from(of_sessions),
+            groups: 2,
         };
         self.apply(0, Some(Body::MemoryLimit(limit)));
     }
@@ -441,10 +446,14 @@ impl World {
         for (number, op) in (0..).zip(&ops).skip(waiting.unwrap_or(0) as usize) {
             let at = Position::new(self.index, number);
             let result = results.next();
-            // The model counts no bytes. It checks that rejected growth changes nothing.
+            // The model counts no bytes. It checks that rejected growth changes nothing, and that
+            // one budget does not reject the growth of the other.
             if result == Some((number, at, OpResult::Refused(Refusal::Overloaded))) {
+                let limit = self.state.memory_limit().expect("a limit");
+                let is_scarce = limit.other_bytes > limit.capacity / 2;
+                let is_of_sessions = limit.other_session_bytes > 0;
                 assert!(
-                    is_growth(op) && self.state.free_memory() < 1 << 20,
+                    is_scarce && grows_sessions(op) == Some(is_of_sessions),
                     "{op:?}"
                 );
                 let otherwise = self.model.clone().operate(incarnation, at, op);
@@ -507,10 +516,12 @@ fn room_rules(ms: u64) -> String {
     }
 }
 
-fn is_growth(op: &command::Op) -> bool {
+/// Returns whether an operation grows the sessions or the events, or `None` if it grows neither.
+fn grows_sessions(op: &command::Op) -> Option<bool> {
     use command::op::Kind::{Connect, Join, Publish, SetData, SetStatus, SocketsJoin};
-    matches!(
-        op.kind,
-        Some(Connect(_) | Join(_) | Publish(_) | SetData(_) | SetStatus(_) | SocketsJoin(_))
-    )
+    match op.kind.as_ref()? {
+        Connect(_) | Join(_) | SetData(_) | SetStatus(_) | SocketsJoin(_) => Some(true),
+        Publish(_) => Some(false),
+        _ => None,
+    }
 }
