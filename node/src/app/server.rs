@@ -229,7 +229,7 @@ impl ServerBuilder {
         let memory_limits = MemoryLimits::new(config.memory_limit, self.shares_process);
         let limit = memory_limits.of_node();
         let node = Node::new(&config, metrics, tls, &clients, limit, self.has_application);
-        let state_bytes = stored_state::check(&config, &node.memory)?;
+        let state_record = stored_state::check(&config, &node.memory)?;
         let auth = serve_api(&config, &node, api, &tasks)?;
         node.config_report.watch_key_files(&tasks);
         exposure::log(&config, &clients.permissions());
@@ -257,7 +257,7 @@ impl ServerBuilder {
         client_side.port.engine().set_node(node_id);
         observing::trace(&config, &tasks)?;
         cluster.keep_settings(own_settings(&config), remembered);
-        stored_state::watch(&cluster, state_bytes, &tasks);
+        stored_state::watch(&cluster, state_record, &tasks);
         memory_watch::start(memory_limits, &cluster, clients.tokens.clone(), &tasks);
         node.joined_cluster(&cluster, &clients);
         clients.start(DiskAndPeers::new(&cluster), &node.config_report, &tasks);

@@ -36,7 +36,8 @@ pub(super) fn find(config: &NodeConfig, running: &SettingsPreview) -> Vec<String
     if let Some(limit) = config.memory_limit {
         let memory = memory_of(config.role, limit, false);
         let shortage = stored_state::shortage(running.state_bytes, &memory);
-        all.extend(shortage.map(|why| format!("the node would not start, because {why}")));
+        let outcome = "if this lowers its memory limit, the node will not start";
+        all.extend(shortage.map(|why| format!("{outcome}, because {why}")));
     }
     all
 }
