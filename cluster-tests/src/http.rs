@@ -110,6 +110,22 @@ pub async fn post_as(
     send(addr, request, REQUEST_TIMEOUT).await
 }
 
+/// Like [`post`], and opts in to the fields that the response has gained since its release.
+///
+/// # Errors
+/// As [`post`].
+pub async fn post_for_all_fields(
+    addr: SocketAddr,
+    path: &str,
+    body: &str,
+) -> Result<Answer, HttpError> {
+    let request = Request::post(path)
+        .header("content-type", "application/json")
+        .header("roomcast-fields", "all")
+        .body(Full::new(Bytes::copy_from_slice(body.as_bytes())))?;
+    send(addr, request, REQUEST_TIMEOUT).await
+}
+
 async fn send(
     addr: SocketAddr,
     request: Request<Full<Bytes>>,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_testkit::wait::{ensure, eventually};
+use roomcast_testkit::wire::{Frame, Wire};
 use serde_json::{Value, json};
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -18,6 +19,95 @@ async fn publish(api: SocketAddr, namespace: &str, number: usize, rooms: usize) 
     let body = json!({ "namespace": namespace, "rooms": rooms, "event": "e" });
     let response = http::post(api, "/v1/publish", &body.to_string()).await;
     serde_json::from_str(&response.unwrap().body).unwrap()
+}
+
+/// Returns many rooms that no other call with this prefix and number returns.
+fn new_rooms(prefix: &str, number: usize) -> Vec<String> {
+    (0..900)
+        .map(|room| format!("{prefix}:{number}:{room}"))
+        .collect()
+}
+
+/// A full namespace is `overloaded` as before. Only a caller that opts in gets the reason.
+async fn check_http_errors(api: SocketAddr) {
+    for (path, pointer, reason) in [
+        ("/v1/publish", "/error", None),
+        ("/v1/publish", "/error", Some("memory_full")),
+        ("/v1/publish-batch", "/outcomes/0/error", None),
+        (
+            "/v1/publish-batch",
+            "/outcomes/0/error",
+            Some("memory_full"),
+        ),
+    ] {
+        let mut errors = 0;
+        // A new measurement of the groups can make room for a few more events.
+        for number in 0..10 {
+            let rooms = new_rooms(&format!("{pointer}{reason:?}"), number);
+            let one = json!({ "namespace": "/flood", "rooms": rooms, "event": "e" });
+            let body = match path {
+                "/v1/publish" => one.to_string(),
+                _ => json!({ "publishes": [one] }).to_string(),
+            };
+            let response = match reason {
+                Some(_) => http::post_for_all_fields(api, path, &body).await.unwrap(),
+                None => http::post(api, path, &body).await.unwrap(),
+            };
+            let body: Value = serde_json::from_str(&response.body).unwrap();
+            let Some(error) = body.pointer(pointer) else {
+                continue;
+            };
+            errors += 1;
+            assert_eq!(error["code"], "overloaded");
+            assert_eq!(error["retry_after_ms"], 5000);
+            assert_eq!(error.get("reason"), reason.map(Value::from).as_ref());
+            let retry_after = (response.status == 503).then_some("5");
+            assert_eq!(response.retry_after.as_deref(), retry_after);
+        }
+        assert!(errors > 0, "{path}");
+    }
+}
+
+/// Connects a new client to `/flood`, sends a request, and returns the next frame.
+async fn connect_and_ask(addr: SocketAddr, request: Value) -> (Wire, Frame) {
+    let mut wire = Wire::connect(addr, "").await.unwrap();
+    wire.try_send("40/flood,{}".to_owned()).await;
+    let mut frame = wire.frame(LIMIT).await.unwrap();
+    if matches!(&frame, Frame::Text(text) if text.starts_with("40")) {
+        wire.try_send(format!("42/flood,1{request}")).await;
+        frame = wire.frame(LIMIT).await.unwrap();
+    }
+    (wire, frame)
+}
+
+/// Clients can use the full namespace until its sessions are full too, and they learn the reason.
+async fn check_clients(addr: SocketAddr) {
+    let has = |frame: &Frame, part| matches!(frame, Frame::Text(text) if text.contains(part));
+    let (first, joined) = connect_and_ask(addr, json!(["join", new_rooms("first", 0)])).await;
+    assert!(has(&joined, r#""ok":true"#), "{joined:?}");
+    let (mut wires, mut frames) = (vec![first], Vec::new());
+    for number in 0..10 {
+        let publish = json!(["publish", { "rooms": new_rooms("publish", number) }, "e"]);
+        frames.push(connect_and_ask(addr, publish).await.1);
+    }
+    assert!(
+        frames
+            .iter()
+            .any(|frame| has(frame, r#""reason":"memory_full""#)),
+        "{frames:?}"
+    );
+
+    // A join with a starting point fails like a connect.
+    for number in 0..100 {
+        let join = json!(["join", new_rooms("join", number), { "last": 1 }]);
+        match connect_and_ask(addr, join).await {
+            (_, Frame::Closed { code, word }) => {
+                return assert_eq!((code, &*word), (Some(4005), "overloaded: memory_full"));
+            }
+            (wire, _) => wires.push(wire),
+        }
+    }
+    panic!("{} clients have joined, and none was rejected", wires.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,6 +137,8 @@ async fn a_flood_is_rejected_at_the_smallest_members_limit_and_is_named_to_opera
     for expected in ["`state` is scarce", "that node 2 has", "/flood"] {
         assert!(problems.contains(expected), "{problems}");
     }
+    check_http_errors(gateway).await;
+    check_clients(cluster.addrs[3].client).await;
     cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
     cluster.wait_all_ready().await.unwrap();
 }

@@ -44,6 +44,8 @@ struct Shared {
     in_namespace: AtomicBool,
     /// Set when the node drains. The session closes as soon as the client loses nothing by it.
     draining: AtomicBool,
+    /// Set by [`SessionHandle::close_for_full_memory`].
+    is_memory_full: AtomicBool,
     /// The discriminant of the session's [`ClientKind`].
     client: AtomicU8,
     counters: Arc<Counters>,
@@ -92,6 +94,7 @@ impl SessionHandle {
             on_closed: Notify::new(),
             in_namespace: AtomicBool::new(false),
             draining: AtomicBool::new(false),
+            is_memory_full: AtomicBool::new(false),
             client: AtomicU8::new(ClientKind::Unjudged as u8),
             counters,
         }))
@@ -182,6 +185,20 @@ impl SessionHandle {
     /// is flushed if the reason allows it, and the client is notified. The first reason given wins.
     pub fn close(&self, reason: CloseReason) {
         self.begin_close(reason);
+    }
+
+    /// Closes the session as overloaded. The close frame adds that the cluster's memory is full, so
+    /// that the client knows that another node would not help.
+    #[doc(hidden)]
+    pub fn close_for_full_memory(&self) {
+        self.0.is_memory_full.store(true, Relaxed);
+        self.begin_close(CloseReason::Overloaded);
+    }
+
+    /// Returns the text of the close frame, if it says more than that of the reason.
+    pub(crate) fn close_text(&self, reason: CloseReason) -> Option<&'static str> {
+        let is_full = reason == CloseReason::Overloaded && self.0.is_memory_full.load(Relaxed);
+        is_full.then_some("overloaded: memory_full")
     }
 
     /// Like [`Self::close`], but first queues a small message, even if the outbox is full.

@@ -174,7 +174,8 @@ async fn close_sink(
             let written = sink.write(&mut batch).await?;
             handle.counters().written(written.frames, written.bytes);
         }
-        sink.close(reason, handle.client()).await
+        sink.close(reason, handle.close_text(reason), handle.client())
+            .await
     };
     reason.can_notify_client() && matches!(timeout(deadline, flush_and_close).await, Ok(Ok(())))
 }

@@ -52,10 +52,12 @@ pub(crate) trait FrameSink: Send {
     fn boundary(&self) -> usize;
 
     /// Notifies the client in the way that suits its kind, and shuts down the write half. Call this
-    /// only when the batch is empty or [`FrameSink::boundary`] is 0.
+    /// only when the batch is empty or [`FrameSink::boundary`] is 0. `text` replaces the reason's
+    /// text in a close frame.
     fn close(
         &mut self,
         reason: CloseReason,
+        text: Option<&'static str>,
         client: ClientKind,
     ) -> impl Future<Output = io::Result<()>> + Send;
 

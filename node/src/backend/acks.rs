@@ -104,6 +104,9 @@ fn reject_with_backend_error(ack: Ack, error: &api::Error) {
     if let Some(ms) = error.retry_after_ms {
         object["retry_after_ms"] = ms.into();
     }
+    if let Some(reason) = &error.reason {
+        object["reason"] = reason.as_str().into();
+    }
     ack.send(json!({ "ok": false, "error": object }));
 }
 

@@ -68,7 +68,7 @@ pub use namespace::{
 pub(crate) use operation::{AckTiming, Completed, OperationResult};
 pub use operation::{Operation, OperationError};
 pub use refusal::{Code, Refusal};
-pub(crate) use refusal::{error_ack, error_json, retry_after_ms};
+pub(crate) use refusal::{error_ack, error_json, error_reason, retry_after_ms};
 pub use revocation::ActiveRevocation;
 pub use roomcast_cluster::{Joined, ServerAnswers};
 pub use rooms::follow::{Follow, FollowOptions, Followed, What};

@@ -17,7 +17,7 @@ use roomcast_proto::offset::Offset;
 use roomcast_types::ids::Position;
 use tokio::sync::oneshot;
 
-use super::refusal::{Code, Refusal};
+use super::refusal::{Code, MEMORY_FULL, MEMORY_FULL_MESSAGE, Refusal};
 use super::socket::ack::Ack;
 use super::socket::event_context;
 
@@ -96,7 +96,7 @@ impl Operation {
         self.issue(move |result, by| {
             let Some(ack) = ack else {
                 if let Err(error) = result {
-                    event_context::run_with(context, || Refusal::from(error).count());
+                    event_context::run_with(context, || refusal(&group, error, by).count());
                 }
                 return;
             };
@@ -119,6 +119,17 @@ impl Operation {
     /// Submits the operation immediately, and returns a future for its result.
     pub(crate) fn start(self) -> impl Future<Output = OperationResult> + use<> {
         self.decide().map(|(result, _)| result)
+    }
+
+    /// Like `start`, but a full state is the outer error. [`OperationError`] does not distinguish
+    /// that from a busy node.
+    pub(crate) fn start_checking_memory(
+        self,
+    ) -> impl Future<Output = Result<OperationResult, Refusal>> + use<> {
+        self.decide().map(|(result, by)| match by {
+            DecidedBy::Memory => Err(Refusal::memory_full()),
+            _ => Ok(result),
+        })
     }
 
     fn decide(self) -> impl Future<Output = (OperationResult, DecidedBy)> + use<> {
@@ -145,10 +156,9 @@ impl Operation {
             .map(move |(result, by)| {
                 result.map_err(|error| match (error, by, is_ordered) {
                     (OperationError::Gone, _, true) => Refusal::invalid(error.to_string()),
-                    (OperationError::Overloaded, DecidedBy::Log, true) => Refusal::new(
-                        Code::Other("memory_full"),
-                        "the namespace has used up its share of the cluster's memory",
-                    ),
+                    (_, DecidedBy::Memory, true) => {
+                        Refusal::new(Code::Other(MEMORY_FULL), MEMORY_FULL_MESSAGE)
+                    }
                     _ => refusal(&group, error, by),
                 })
             })
@@ -181,7 +191,10 @@ impl Operation {
             if let (true, Err(error), Some(socket)) = (resumes, result, &socket)
                 && let Some(reason) = close_reason(error)
             {
-                socket.session.close(reason);
+                match by {
+                    DecidedBy::Memory => socket.session.close_for_full_memory(),
+                    _ => socket.session.close(reason),
+                }
             }
             then(result, by);
             if let (Some(traced), Ok(done)) = (traced, result) {
@@ -209,10 +222,11 @@ impl IntoFuture for Operation {
 /// Converts an operation's error for a client. If a disk problem makes the group unavailable, the
 /// message says so.
 pub(super) fn refusal(group: &Group, error: OperationError, by: DecidedBy) -> Refusal {
-    if let DecidedBy::Fence(fence) = by {
-        return Refusal::fenced(fence);
-    }
-    let refusal = Refusal::from(error);
+    let refusal = match by {
+        DecidedBy::Fence(fence) => return Refusal::fenced(fence),
+        DecidedBy::Memory => return Refusal::memory_full(),
+        DecidedBy::Log | DecidedBy::Node => Refusal::from(error),
+    };
     match (error, group.trouble()) {
         (OperationError::Unavailable, Some(trouble)) => Refusal::new(refusal.code, trouble),
         _ => refusal,

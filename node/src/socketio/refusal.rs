@@ -16,6 +16,13 @@ use super::socket::event_context;
 /// The code for a request without a known token.
 const UNAUTHENTICATED: &str = "unauthenticated";
 
+/// The reason that distinguishes a full state from a busy node. Both have the code `overloaded`.
+pub(crate) const MEMORY_FULL: &str = "memory_full";
+
+/// [`Refusal`] has no field for a reason, so this message identifies [`MEMORY_FULL`].
+pub(crate) const MEMORY_FULL_MESSAGE: &str =
+    "the namespace has used up its share of the cluster's memory";
+
 /// The machine-readable reason why an event was rejected (docs/internals/design.md, "Errors").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
@@ -27,7 +34,7 @@ pub enum Code {
     Forbidden,
     /// The event exceeds the maximum event size.
     TooLarge,
-    /// A queue is full. The operation was not applied.
+    /// A queue or the memory for the state is full. The operation was not applied.
     Overloaded,
     /// The cluster is temporarily unavailable. The operation was not applied.
     Unavailable,
@@ -131,6 +138,11 @@ impl Refusal {
         Self::new(code, message)
     }
 
+    /// The error for growth that the state has no memory for.
+    pub(crate) fn memory_full() -> Self {
+        Self::new(Code::Overloaded, MEMORY_FULL_MESSAGE)
+    }
+
     /// Whether a retry must go to another cell.
     pub(crate) fn needs_other_cell(&self) -> bool {
         [Fence::Leaving, Fence::Elsewhere]
@@ -174,16 +186,28 @@ impl Refusal {
     }
 }
 
-/// Returns the retry time that every interface adds to an error with this code.
-pub(crate) fn retry_after_ms(code: &str) -> Option<u32> {
-    (code == Code::Overloaded.word()).then_some(limits::RETRY_AFTER_S * 1000)
+/// Returns the machine-readable detail that every interface adds to an error.
+pub(crate) fn error_reason(code: &str, message: &str) -> Option<&'static str> {
+    (code == Code::Overloaded.word() && message == MEMORY_FULL_MESSAGE).then_some(MEMORY_FULL)
+}
+
+/// Returns the retry time that every interface adds to an error.
+pub(crate) fn retry_after_ms(code: &str, message: &str) -> Option<u32> {
+    let seconds = match error_reason(code, message) {
+        Some(_) => limits::MEMORY_FULL_RETRY_AFTER_S,
+        None => limits::RETRY_AFTER_S,
+    };
+    (code == Code::Overloaded.word()).then_some(seconds * 1000)
 }
 
 /// Returns the `error` object of an acknowledgement or an HTTP response.
 pub(crate) fn error_json(code: &str, message: &str) -> Value {
     let mut error = json!({ "code": code, "message": message });
-    if let Some(ms) = retry_after_ms(code) {
+    if let Some(ms) = retry_after_ms(code, message) {
         error["retry_after_ms"] = ms.into();
+    }
+    if let Some(reason) = error_reason(code, message) {
+        error["reason"] = reason.into();
     }
     error
 }

@@ -113,7 +113,7 @@ async fn two_events_of_one_socket_never_overlap() {
     let error = roomcast_proto::api::Error {
         code: "no_money".to_owned(),
         message: "none left".to_owned(),
-        retry_after_ms: None,
+        ..Default::default()
     };
     program
         .done(second, Some(done::Outcome::Error(error)))

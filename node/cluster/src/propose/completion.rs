@@ -33,6 +33,8 @@ pub enum DecidedBy {
     Log,
     /// Apply, which has rejected the operation because of its namespace's fence.
     Fence(roomcast_state::Fence),
+    /// Apply, which has rejected the operation because the state has no memory for it.
+    Memory,
     /// This node, which has rejected the operation or has stopped waiting for it.
     Node,
 }

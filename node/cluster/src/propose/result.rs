@@ -82,6 +82,7 @@ impl DecidedBy {
     pub(crate) fn of(result: &OpResult) -> Self {
         match result {
             OpResult::Refused(Refusal::Fenced(fence)) => Self::Fence(*fence),
+            OpResult::Refused(Refusal::Overloaded) => Self::Memory,
             _ => Self::Log,
         }
     }

@@ -206,12 +206,17 @@ impl FrameSink for PollingSink {
         self.websocket.as_ref().map_or(0, FrameSink::boundary)
     }
 
-    async fn close(&mut self, reason: CloseReason, client: ClientKind) -> io::Result<()> {
+    async fn close(
+        &mut self,
+        reason: CloseReason,
+        text: Option<&'static str>,
+        client: ClientKind,
+    ) -> io::Result<()> {
         if let Some(Writable::WebSocket(sink)) = self.link().writable() {
             self.websocket = Some(sink);
         }
         if let Some(websocket) = &mut self.websocket {
-            return websocket.close(reason, client).await;
+            return websocket.close(reason, text, client).await;
         }
         // A drain handles the queued POST after this close.
         if reason != CloseReason::ClientClosed && !self.session.is_draining() {
@@ -240,7 +245,7 @@ impl FrameSink for PollingSink {
                     && futures_util::poll!(std::pin::pin!(self.ready())).is_pending();
                 self.ready().await;
                 if let Some(websocket) = &mut self.websocket {
-                    return websocket.close(reason, client).await;
+                    return websocket.close(reason, text, client).await;
                 }
                 // The Node.js server puts NOOP first if the GET arrives after the violation.
                 self.end_with(Ok(if is_late {

@@ -274,7 +274,7 @@ where
 }
 
 async fn close<W: AsyncWrite + Unpin + Send>(sink: &mut WebSocketSink<W>) {
-    let closing = sink.close(CloseReason::ClientClosed, ClientKind::default());
+    let closing = sink.close(CloseReason::ClientClosed, None, ClientKind::default());
     if let Ok(Err(error)) = timeout(limits::CLOSE_FLUSH_DEADLINE, closing).await {
         debug!(%error, "failed to close a WebSocket that has no session");
     }

@@ -163,10 +163,16 @@ impl<W: AsyncWrite + Unpin + Send> FrameSink for WebSocketSink<W> {
         usize::from(self.writer.lock().front_written > 0)
     }
 
-    async fn close(&mut self, reason: CloseReason, client: ClientKind) -> io::Result<()> {
+    async fn close(
+        &mut self,
+        reason: CloseReason,
+        text: Option<&'static str>,
+        client: ClientKind,
+    ) -> io::Result<()> {
         let sends_close_frame = client.takes_codes() || !reason.passes();
         if sends_close_frame && self.boundary() == 0 {
-            let (code, text) = reason.websocket();
+            let (code, usual) = reason.websocket();
+            let text = text.unwrap_or(usual);
             let mut close_frame = Batch::from([Frames::websocket_close(code, text)]);
             while !close_frame.is_empty() {
                 self.write(&mut close_frame).await?;

@@ -7,8 +7,9 @@ use axum::response::{IntoResponse, Response};
 use roomcast_types::limits;
 use serde_json::json;
 
+use super::opt_in;
 use crate::api::messages;
-use crate::socketio::{Refusal, error_json};
+use crate::socketio::{Refusal, error_json, retry_after_ms};
 
 /// The length limit of an error message, which may quote the request body.
 const MESSAGE_CHARS_MAX: usize = 400;
@@ -103,13 +104,18 @@ impl From<QueryRejection> for HttpError {
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let message: String = self.message.chars().take(MESSAGE_CHARS_MAX).collect();
-        let error = error_json(self.code, &message);
+        let mut error = error_json(self.code, &message);
+        if let Some(fields) = error.as_object_mut().filter(|_| !opt_in::is_requested()) {
+            fields.remove("reason");
+        }
         let body = json!({ "ok": false, "error": error });
         let mut response = (self.status, Json(body)).into_response();
         let headers = response.headers_mut();
         match self.status {
             StatusCode::SERVICE_UNAVAILABLE => {
-                headers.insert(header::RETRY_AFTER, limits::RETRY_AFTER_S.into());
+                let seconds = retry_after_ms(self.code, &message).map(|ms| ms / 1000);
+                let seconds = seconds.unwrap_or(limits::RETRY_AFTER_S);
+                headers.insert(header::RETRY_AFTER, seconds.into());
             }
             StatusCode::UNAUTHORIZED => {
                 let bearer = HeaderValue::from_static("Bearer");

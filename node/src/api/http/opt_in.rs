@@ -31,6 +31,11 @@ impl<T> OptIn<T> {
         Self(is_requested().then(value))
     }
 
+    /// Like [`Self::new`], for a field that is omitted if it has no value.
+    pub(super) fn optional(value: Option<T>) -> Self {
+        Self(value.filter(|_| is_requested()))
+    }
+
     pub(super) fn is_omitted(&self) -> bool {
         self.0.is_none()
     }

@@ -6,10 +6,12 @@ use roomcast_proto::api;
 use tonic::metadata::MetadataValue;
 use tonic::{Code as Grpc, Status};
 
-use crate::socketio::{Code, Refusal, retry_after_ms};
+use crate::socketio::{Code, Refusal, error_reason, retry_after_ms};
 
 /// The gRPC metadata key that carries the error code.
 pub(super) const CODE_METADATA: &str = "roomcast-code";
+/// The gRPC metadata key that carries the error's machine-readable detail.
+const REASON_METADATA: &str = "roomcast-reason";
 /// The standard key for a retry time. The retry policies of gRPC libraries follow it.
 const RETRY_METADATA: &str = "grpc-retry-pushback-ms";
 
@@ -48,7 +50,8 @@ fn error_with(code: Code, refusal: &Refusal) -> api::Error {
     api::Error {
         code: code.word().to_owned(),
         message: refusal.message.to_string(),
-        retry_after_ms: retry_after_ms(code.word()),
+        retry_after_ms: retry_after_ms(code.word(), &refusal.message),
+        reason: error_reason(code.word(), &refusal.message).map(str::to_owned),
     }
 }
 
@@ -78,8 +81,12 @@ pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
     let mut status = Status::new(status, refusal.message.to_string());
     let code_name = MetadataValue::from_static(code.word());
     status.metadata_mut().insert(CODE_METADATA, code_name);
-    if let Some(ms) = retry_after_ms(code.word()) {
+    if let Some(ms) = retry_after_ms(code.word(), &refusal.message) {
         status.metadata_mut().insert(RETRY_METADATA, ms.into());
+    }
+    if let Some(reason) = error_reason(code.word(), &refusal.message) {
+        let reason = MetadataValue::from_static(reason);
+        status.metadata_mut().insert(REASON_METADATA, reason);
     }
     status
 }

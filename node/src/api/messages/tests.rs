@@ -279,6 +279,26 @@ fn check_refusal(refusal: &Refusal, word: &str, grpc: tonic::Code, http: u16) {
 }
 
 #[test]
+fn grpc_distinguishes_a_full_state_from_a_busy_node() {
+    for (refusal, reason, retry) in [
+        (Refusal::memory_full(), Some("memory_full"), "5000"),
+        (OperationError::Overloaded.into(), None, "1000"),
+    ] {
+        let status = refusal_status(&refusal);
+        let metadata = |key| Some(status.metadata().get(key)?.to_str().unwrap());
+        assert_eq!(metadata(CODE_METADATA), Some("overloaded"));
+        assert_eq!(metadata("roomcast-reason"), reason);
+        assert_eq!(metadata("grpc-retry-pushback-ms"), Some(retry));
+        let error = error_of(&refusal);
+        assert_eq!(
+            (&*error.code, error.reason.as_deref()),
+            ("overloaded", reason)
+        );
+        assert_eq!(error.retry_after_ms, retry.parse().ok());
+    }
+}
+
+#[test]
 fn only_grpc_reports_a_move_to_another_cell_as_permanent() {
     use roomcast_state::Fence::{Arriving, Elsewhere, Leaving};
     for (fence, word, status) in [

@@ -120,8 +120,8 @@ impl Operations {
         let emitted = broadcast.emit_as(class, event.json, event.attachments);
         match emitted.map_err(|error| to_refusal(&io, error, INVALID))? {
             Some(logged) => {
-                let result = logged.start();
-                Ok(async move { to_response(&io, result.await) }.boxed())
+                let result = logged.start_checking_memory();
+                Ok(async move { to_response(&io, result.await?) }.boxed())
             }
             None => Ok(future::ok(PublishResponse::default()).boxed()),
         }

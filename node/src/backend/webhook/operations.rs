@@ -1,7 +1,5 @@
 //! Runs the operations in a webhook response, in order.
 
-use std::future::IntoFuture;
-
 use bytes::Bytes;
 use roomcast_proto::api;
 use serde_json::value::RawValue;
@@ -50,21 +48,20 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
             SocketOperation::Nothing => continue,
         };
         match operation {
-            Ok(operation) => issued.extend(operation.map(IntoFuture::into_future)),
+            Ok(operation) => issued.extend(operation.map(Operation::start_checking_memory)),
             Err(refusal) => validity = Err(refusal),
         }
     }
     let mut outcome = Ok(());
     for operation in issued {
         let done = operation.await;
+        let done = done.and_then(|result| result.map_err(|error| socket.io().refusal(error)));
         outcome = outcome.and(done.map(drop));
     }
     if let Some(close) = end {
         socket.disconnect(close);
     }
-    outcome
-        .map_err(|error| socket.io().refusal(error))
-        .and(validity)
+    outcome.and(validity)
 }
 
 /// Starts an emit. Returns `None` for an unlogged event, which has already been sent.

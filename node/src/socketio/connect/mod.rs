@@ -59,6 +59,7 @@ use super::handler::named_rooms::GrantedRooms;
 use super::handler::{
     Admission, ChannelOptions, ConnectRequest, Decision, Recovery, Rejection, Unadmitted,
 };
+use super::refusal::MEMORY_FULL_MESSAGE;
 use super::socket::Socket;
 use super::socket::extensions::ConnectionState;
 use crate::auth::{Authenticator, SessionToken};
@@ -201,6 +202,8 @@ enum AttachError {
     TokenRevoked,
     /// The customer has its whole share of this node's connections.
     CustomerFull,
+    /// The state has no memory for the session.
+    MemoryFull,
     /// The namespace accepts no operations.
     Fenced(Fence),
 }
@@ -234,9 +237,11 @@ fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
         Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
         Err(AttachError::TokenRevoked) => "token_revoked",
         Err(AttachError::Fenced(fence)) => fence.code(),
-        Err(AttachError::CustomerFull | AttachError::Failed(OperationError::Overloaded)) => {
-            "overloaded"
-        }
+        Err(
+            AttachError::CustomerFull
+            | AttachError::MemoryFull
+            | AttachError::Failed(OperationError::Overloaded),
+        ) => "overloaded",
         Err(AttachError::Failed(_)) => "unavailable",
     }
 }
@@ -569,7 +574,9 @@ impl Connecting {
             {
                 // The session alone may still fit.
                 Err(
-                    AttachError::TooManyRooms(_) | AttachError::Failed(OperationError::Overloaded),
+                    AttachError::TooManyRooms(_)
+                    | AttachError::MemoryFull
+                    | AttachError::Failed(OperationError::Overloaded),
                 ) if !named.is_empty() => named = &[],
                 result => return result,
             }
@@ -684,7 +691,7 @@ impl Connecting {
                 let limit = group.with_state(|state| state.settings().sessions_per_identity_max);
                 Err(AttachError::TooManySessions(limit))
             }
-            (Attached::Refused(Refusal::Overloaded), _) => Err(OperationError::Overloaded.into()),
+            (Attached::Refused(Refusal::Overloaded), _) => Err(AttachError::MemoryFull),
             (Attached::Refused(Refusal::Limit), group) => {
                 let limit = group.with_state(|state| state.settings().rooms_per_socket_max);
                 Err(AttachError::TooManyRooms(limit))
@@ -798,8 +805,12 @@ impl Connecting {
                 let why = "the customer has reached the limit connections_per_customer";
                 self.close_overloaded(why, identity);
             }
+            AttachError::MemoryFull => {
+                overloaded(MEMORY_FULL_MESSAGE).note(&self.namespace, identity);
+                self.session.close_for_full_memory();
+            }
             AttachError::Failed(OperationError::Overloaded) => {
-                let why = "the Raft log or the state has no capacity for this connect";
+                let why = "the Raft log has no capacity for this connect";
                 self.close_overloaded(why, identity);
             }
             AttachError::Failed(_) => self.session.close(CloseReason::NoQuorum),

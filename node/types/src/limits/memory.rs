@@ -4,6 +4,9 @@
 pub const MEMORY_BASE_BYTES: usize = 32 * 1024 * 1024;
 /// The lowest `memory-limit`. It leaves space for the copies of the largest event.
 pub const MEMORY_LIMIT_MIN: u64 = 128 * 1024 * 1024;
+/// The retry time, in seconds, when the memory for the state is full. That memory returns only when
+/// events or sessions end. The time is short enough for a retry within a usual request timeout.
+pub const MEMORY_FULL_RETRY_AFTER_S: u32 = 5;
 
 /// Whether one owner may hold `held` bytes of a resource of which `free` bytes then remain.
 ///

@@ -6,6 +6,7 @@ use roomcast_proto::api::publish_batch_response::outcome::Outcome;
 use serde::Serialize;
 
 use super::text::{Raw, encoded, non_empty, optional, raw};
+use crate::api::http::opt_in::OptIn;
 #[cfg(test)]
 use crate::api::http::tests::schemas;
 
@@ -54,6 +55,10 @@ struct ErrorOf {
     /// How long to wait before a retry. Present if the code is `overloaded`.
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_after_ms: Option<u32>,
+    /// With the code `overloaded`, `memory_full` means that the namespace has no memory left, so
+    /// that another node would reject the request too.
+    #[serde(skip_serializing_if = "OptIn::is_omitted")]
+    reason: OptIn<String>,
 }
 
 #[derive(Serialize)]
@@ -276,12 +281,14 @@ impl From<Outcome> for OutcomeOf {
                 code,
                 message,
                 retry_after_ms,
+                reason,
             }) => Self::Refused(Refused {
                 ok: false,
                 error: ErrorOf {
                     code,
                     message,
                     retry_after_ms,
+                    reason: OptIn::optional(reason),
                 },
             }),
         }
