@@ -24,6 +24,10 @@ test "$(api /metrics -H "authorization: Bearer $(cat secrets/prometheus-token)")
 test "$(api /v1/rooms -H "authorization: Bearer $(cat secrets/app-token)")" = 403
 for n in 1 2 3; do test -f node$n/data/node.json; done
 
+# The fourth node is a gateway.
+roomcast status --api https://127.0.0.11:4000 --ca-file ca/service.crt --token-file secrets/ops-token > status
+grep -A1 '^gateway' status | grep -q 127.0.0.14:5000
+
 # Strict mode rejects an empty list of rooms.
 empty() { api "/v1/$1" -H "authorization: Bearer $(cat secrets/ops-token)" -H 'content-type: application/json' -d "{\"rooms\":[],$2}"; }
 for path in publish emit-with-ack; do test "$(empty $path '"event":"e"')" = 400; done
@@ -38,12 +42,12 @@ echo '"chat:${org}" = "join"' >> node3/policy.toml
 await_text 'strict is on' node3.log
 
 # A token without the audience is rejected.
-roomcast token --secret-file secrets/jwt-secret --sub u42 --claim org=acme > secrets/check-token
+sign '"sub":"u42","org":"acme"' > secrets/check-token
 fails check /org-acme 2> rejected
 grep -q audience rejected
 
 # A token without a customer is rejected.
-roomcast token --secret-file secrets/jwt-secret --aud rooms.acme.example --sub u42 > secrets/check-token
+sign '"sub":"u42","aud":"rooms.acme.example"' > secrets/check-token
 fails check /org-acme 2> rejected
 grep -q 'does not admit this client' rejected
 
@@ -52,4 +56,4 @@ polling="https://localhost:3443/socket.io/?EIO=4&transport=polling"
 client() { curl -4 -sSf --cacert ca/service.crt --interface 127.0.0.99 -H 'x-forwarded-for: 192.0.2.1' "$@"; }
 eventually client -D headers -H 'origin: https://app.acme.example' "$polling"
 grep -qi '^access-control-allow-origin: https://app.acme.example' headers
-eventually grep -q 'session opened.*remote=127.0.0.99:' node1.log node2.log node3.log
+eventually grep -q 'session opened.*remote=127.0.0.99:' node{1,2,3,4}.log
