@@ -4,7 +4,7 @@
 
 .PHONY: soak soak-program sim-planted fuzz fuzz-inputs api-fuzz web-search differential differential-life mutants
 
-soak: soak-program js-client ## Inject random faults for MINUTES=5; no event may be lost, duplicated or reordered. KINDS=kill,pause selects faults
+soak: soak-program js-client balancers ## Inject random faults for MINUTES=5; no event may be lost, duplicated or reordered. KINDS=kill,pause selects faults
 	ROOMCAST_BIN=$(TESTED_BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
 
 soak-program:

@@ -25,6 +25,7 @@ const SLOW = [
 export const MAIN_CLUSTER_TESTS = [
   "broadcast::all_nodes_see_one_order_under_concurrent_publishers",
   "polling::any_node_takes_any_request_of_a_polling_session",
+  "reference::customers_miss_nothing_when_a_leader_and_the_gateway_are_killed",
   "restart::sessions_resume_after_all_nodes_were_killed_at_once",
   "resume::a_client_that_was_away_for_seconds_gets_everything_it_missed",
   "resume::a_dropped_connection_resumes_on_another_node",

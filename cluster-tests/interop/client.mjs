@@ -2,6 +2,7 @@
 // stdin, reports leave as JSON lines on stdout; the process ends when stdin does. The Rust side is
 // src/external.rs. Binary arguments travel as {"$binary": hex}. What an event asks is answered with its
 // own arguments.
+import { Agent } from "node:https";
 import { createInterface } from "node:readline";
 import { Manager } from "socket.io-client";
 import msgpack from "socket.io-msgpack-parser";
@@ -31,6 +32,15 @@ const fromJson = (value) => {
   return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, fromJson(item)]));
 };
 
+// Reuses TLS connections, like a browser. Otherwise each poll would cost a handshake. The reuse is hidden from
+// xmlhttprequest-ssl, which repeats a request after the reset of a reused connection, but never finishes sending it.
+class ReusingAgent extends Agent {
+  reuseSocket(socket, request) {
+    super.reuseSocket(socket, request);
+    request.reusedSocket = false;
+  }
+}
+
 function managerOf({ manager, url, options }) {
   let known = managers.get(manager);
   if (!known) {
@@ -40,6 +50,7 @@ function managerOf({ manager, url, options }) {
       reconnectionDelayMax: 600,
       timeout: 3000,
       autoConnect: false,
+      agent: options.ca ? new ReusingAgent({ keepAlive: true }) : false,
       ...options,
       parser: parsers[options.parser],
     });
@@ -92,6 +103,9 @@ const commands = {
       if (error) report("failed", call, error.message);
       else report("answer", call, toJson(answer ?? null));
     });
+  },
+  auth({ socket, auth }) {
+    sockets.get(socket).auth = auth;
   },
   cut({ socket }) {
     const { engine } = sockets.get(socket).io;

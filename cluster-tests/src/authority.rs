@@ -43,7 +43,19 @@ impl Authority {
     /// # Errors
     /// When no certificate can be made.
     pub fn sign(&self) -> io::Result<CertifiedKey<KeyPair>> {
-        let names = ["localhost", "127.0.0.1"].map(str::to_owned);
+        self.sign_for([])
+    }
+
+    /// Like [`Authority::sign`], for further host names.
+    ///
+    /// # Errors
+    /// When no certificate can be made.
+    pub fn sign_for(
+        &self,
+        hosts: impl IntoIterator<Item = String>,
+    ) -> io::Result<CertifiedKey<KeyPair>> {
+        let mut names = Vec::from(["localhost", "127.0.0.1"].map(str::to_owned));
+        names.extend(hosts);
         let mut params = CertificateParams::new(names).map_err(io::Error::other)?;
         // OpenSSL treats a certificate as self-signed if it has the same name as its issuer.
         params.distinguished_name.push(DnType::CommonName, "node");

@@ -11,12 +11,13 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use roomcast_testkit::proxy::{Proxy, Route};
-use serde_json::{Map, json};
+use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use crate::client::Client;
 use crate::oracle::lifecycle::{Change, Lifecycle};
+use crate::reference::User;
 use crate::subscriber::ClientKind;
 
 /// A client that has not connected by this deadline gives up.
@@ -35,8 +36,8 @@ const ROOMS_MAX: usize = 3;
 pub struct ChurnSpec {
     /// The kind of client.
     pub client_kind: ClientKind,
-    /// The namespace, with its leading slash.
-    pub namespace: String,
+    /// The user that all clients belong to.
+    pub user: User,
     /// Rooms to choose from.
     pub rooms: Vec<String>,
     /// Nodes.
@@ -84,14 +85,10 @@ impl Churn {
 async fn run_client(spec: &ChurnSpec, lifecycle: &Lifecycle, rng: &mut StdRng) {
     let proxy = Proxy::start(spec.upstreams.clone(), Route::RoundRobin).await;
     let proxy = proxy.expect("a proxy can listen");
-    let number = lifecycle.client(&format!("visitor of {}", spec.namespace));
-    let auth = Map::from_iter([("identity".to_owned(), json!("visitor"))]);
-    let seen = (spec.namespace.as_str(), auth);
-    let client = spec
-        .client_kind
-        .clone()
-        .open(proxy.addr(), seen, lifecycle.tap(number))
-        .await;
+    let number = lifecycle.client(&spec.user.name);
+    let (kind, tap) = (spec.client_kind.clone(), lifecycle.tap(number));
+    let opened = spec.user.open(kind, proxy.addr(), tap).await;
+    let (client, _login) = opened.expect("a tunnel can listen");
     let mut watch = client.watch();
     let connected = watch.wait_for(|state| state.connected);
     let is_here = matches!(timeout(CONNECTED_WITHIN, connected).await, Ok(Ok(_)));

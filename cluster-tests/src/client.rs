@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -200,6 +200,15 @@ impl Client {
             Self::External(client) => client.emit(event, args).await,
             Self::Sdk(client) => client.emit(event, args).await,
             Self::Raw(client) => client.emit(event, args).await,
+        }
+    }
+
+    /// Replaces the CONNECT payload of later connects.
+    pub async fn set_auth(&self, auth: Map<String, Value>) {
+        match self {
+            Self::External(client) => client.set_auth(auth).await,
+            Self::Sdk(client) => client.set_auth(auth),
+            Self::Raw(client) => client.set_auth(auth),
         }
     }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
@@ -18,6 +19,7 @@ use tokio::time::sleep;
 
 pub use self::launch::Role;
 pub use self::spec::ClusterSpec;
+use crate::credentials::{Credentials, Endpoint};
 use crate::disk::Disk;
 use crate::http;
 use crate::ports::PortBlock;
@@ -108,6 +110,8 @@ pub struct Cluster {
     pub addrs: Vec<NodeAddrs>,
     /// The nodes' own disks, if they have any, by the same index.
     pub disks: Vec<Disk>,
+    /// See [`ClusterSpec::credentials`].
+    pub credentials: Option<Arc<Credentials>>,
     /// Data directories and output.
     folder: TempDir,
     /// See [`ClusterSpec::node_within`].
@@ -195,6 +199,7 @@ impl Cluster {
             nodes: Vec::new(),
             addrs,
             disks,
+            credentials: spec.credentials.clone(),
             folder,
             node_within,
             has_client_tls: spec
@@ -254,6 +259,19 @@ impl Cluster {
     #[must_use]
     pub fn apis(&self) -> Vec<SocketAddr> {
         self.addrs.iter().map(|addrs| addrs.api).collect()
+    }
+
+    /// A node's API port, with the credentials that it requires.
+    #[must_use]
+    pub fn api(&self, index: usize) -> Endpoint {
+        self.endpoint(self.addrs[index].api)
+    }
+
+    /// Any port of the cluster or of its load balancer, with the credentials that it requires.
+    #[must_use]
+    pub fn endpoint(&self, addr: SocketAddr) -> Endpoint {
+        let credentials = self.credentials.clone();
+        Endpoint { addr, credentials }
     }
 
     /// Client addresses of all nodes, rotated to start at `first`.
@@ -332,12 +350,12 @@ impl Cluster {
     pub async fn wait_ready_within(&self, index: usize, within: Duration) -> io::Result<()> {
         let deadline = Instant::now() + within;
         loop {
-            // If the client port uses TLS, read the readiness from the API port.
+            // Without credentials for the client port's TLS, read the readiness from the API port.
             let (port, path, ready) = match self.has_client_tls {
                 true => (self.addrs[index].api, "/v1/status", "\"ready\":true"),
                 false => (self.addrs[index].client, "/readyz", ""),
             };
-            let answer = http::get(port, path).await;
+            let answer = http::get(self.endpoint(port), path).await;
             let is_ready =
                 |answer: &http::Answer| answer.status == 200 && answer.body.contains(ready);
             if answer.as_ref().is_ok_and(is_ready) {
@@ -363,13 +381,13 @@ impl Cluster {
     }
 
     async fn ask_status(&self, index: usize, path: &str) -> Option<Status> {
-        let answer = http::get(self.addrs[index].api, path).await.ok()?;
+        let answer = http::get(self.api(index), path).await.ok()?;
         serde_json::from_str(&answer.body).ok()
     }
 
     /// A node's `/metrics`, or an empty string if the node does not respond.
     pub async fn metrics(&self, index: usize) -> String {
-        http::get(self.addrs[index].api, "/metrics")
+        http::get(self.api(index), "/metrics")
             .await
             .map(|a| a.body)
             .unwrap_or_default()
@@ -410,7 +428,7 @@ impl Cluster {
     pub async fn wait_thin(&self, index: usize) -> io::Result<()> {
         let deadline = Instant::now() + COUNTED_WITHIN;
         while Instant::now() < deadline {
-            let _response = http::get(self.addrs[index].api, "/v1/rooms?namespace=/").await;
+            let _response = http::get(self.api(index), "/v1/rooms?namespace=/").await;
             let metrics = self.metrics(index).await;
             if http::metric(&metrics, "roomcast_gateway_queries_total", &[]) > 0.0 {
                 return Ok(());
@@ -448,6 +466,20 @@ impl Cluster {
             io::ErrorKind::TimedOut,
             format!("group {group} has no leader"),
         ))
+    }
+
+    /// Index of the node that leads a namespace's group. The first node must be up.
+    ///
+    /// # Errors
+    /// When that node does not respond, or no node knows a leader in time.
+    pub async fn leader_of(&self, namespace: &str) -> io::Result<usize> {
+        let path = format!("/v1/status?namespace={namespace}");
+        let status = http::get(self.api(0), &path)
+            .await
+            .map_err(io::Error::other)?;
+        let mut status: serde_json::Value = serde_json::from_str(&status.body)?;
+        let group = serde_json::from_value(status["namespace"]["group"].take())?;
+        self.leader(group).await
     }
 
     /// Applied index of each group, as one node sees it.

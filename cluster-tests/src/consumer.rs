@@ -4,6 +4,7 @@
 //! It resumes after the last offset whose messages it has received completely.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_proto::api::api_client::ApiClient;
@@ -13,10 +14,12 @@ use roomcast_proto::api::{self, FollowRequest};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
+use crate::credentials::Credentials;
 use crate::offset::Offset;
 use crate::oracle::lifecycle::{Content, Lifecycle, SessionEvent};
+use crate::tunnel::Tunnel;
 
 /// A node sends a mark every 3 s, so a stream that is silent for this long counts as dead.
 const SILENCE_MAX: Duration = Duration::from_secs(7);
@@ -32,6 +35,8 @@ const STARTED_WITHIN: Duration = Duration::from_secs(20);
 pub struct ConsumerSpec {
     /// API addresses, in the order in which they are tried.
     pub nodes: Vec<SocketAddr>,
+    /// Set if the API ports require TLS and a token.
+    pub credentials: Option<Arc<Credentials>>,
     /// The namespace, with its leading slash.
     pub namespace: String,
     /// How long the consumer stays with a healthy node.
@@ -103,9 +108,16 @@ impl Task {
 
     /// Follows one node until its stream ends or the stay is over.
     async fn follow(&mut self, index: usize, node: SocketAddr) -> Result<(), Status> {
-        let mut stream = timeout(DIAL_WITHIN, self.dial(node))
-            .await
-            .map_err(late)??;
+        let (tunnel, token) = match &self.spec.credentials {
+            Some(credentials) => (
+                Some(Tunnel::open(node, credentials).await?),
+                Some(&*credentials.api_token),
+            ),
+            None => (None, None),
+        };
+        let node = tunnel.as_ref().map_or(node, |tunnel| tunnel.addr);
+        let dialled = dial(node, token, &self.spec.namespace, &self.after);
+        let mut stream = timeout(DIAL_WITHIN, dialled).await.map_err(late)??;
         let leave_at = Instant::now() + self.spec.stay;
         let mut has_begun = false;
         loop {
@@ -121,10 +133,6 @@ impl Task {
             self.report
                 .send_if_modified(|serving| serving.replace(index) != Some(index));
         }
-    }
-
-    async fn dial(&self, node: SocketAddr) -> Result<Streaming<api::Followed>, Status> {
-        dial(node, &self.spec.namespace, &self.after).await
     }
 
     /// Buffers the messages of an offset until its last message arrives.
@@ -152,7 +160,7 @@ pub async fn read_behind(
     after: Offset,
     count: usize,
 ) -> Result<Vec<(Offset, Content)>, Status> {
-    let mut stream = dial(node, namespace, &after.to_string()).await?;
+    let mut stream = dial(node, None, namespace, &after.to_string()).await?;
     let mut all = Vec::new();
     let late_at = Instant::now() + SILENCE_MAX;
     while all.len() < count {
@@ -173,17 +181,22 @@ pub async fn read_behind(
 
 async fn dial(
     node: SocketAddr,
+    token: Option<&str>,
     namespace: &str,
     after: &str,
 ) -> Result<Streaming<api::Followed>, Status> {
     let dialled = ApiClient::connect(format!("http://{node}")).await;
     let mut client = dialled.map_err(|error| Status::unavailable(error.to_string()))?;
-    let request = FollowRequest {
+    let mut request = Request::new(FollowRequest {
         namespace: namespace.to_owned(),
         after: after.to_owned(),
         lifecycle: true,
         ..FollowRequest::default()
-    };
+    });
+    if let Some(token) = token {
+        let value = format!("Bearer {token}").parse().expect("a token is ASCII");
+        request.metadata_mut().insert("authorization", value);
+    }
     Ok(client.follow(request).await?.into_inner())
 }
 

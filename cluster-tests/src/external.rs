@@ -215,6 +215,12 @@ impl ExternalSocket {
             .await;
     }
 
+    pub(crate) async fn set_auth(&self, auth: Map<String, Value>) {
+        self.driver
+            .send(json!({ "do": "auth", "socket": self.number, "auth": auth }))
+            .await;
+    }
+
     pub(crate) async fn cut(&self) {
         self.driver
             .send(json!({ "do": "cut", "socket": self.number }))

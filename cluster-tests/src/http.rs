@@ -1,17 +1,19 @@
 //! Sends single HTTP requests, each on a new connection: probes, status, metrics and long-polling.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::client::conn::http1;
-use hyper::header::{CONNECTION, HOST, HeaderValue, RETRY_AFTER};
+use hyper::header::{AUTHORIZATION, CONNECTION, HOST, HeaderValue, RETRY_AFTER};
 use hyper_util::rt::TokioIo;
 use roomcast_testkit::wire::WireError;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+use crate::credentials::Endpoint;
 
 /// The request timeout. A paused node accepts connections but never responds. A publish may wait
 /// for an election, but the server responds within 5 s.
@@ -55,8 +57,8 @@ pub struct Answer {
 ///
 /// # Errors
 /// When there is no response.
-pub async fn get(addr: SocketAddr, path: &str) -> Result<Answer, HttpError> {
-    get_within(addr, path, REQUEST_TIMEOUT).await
+pub async fn get(to: impl Into<Endpoint>, path: &str) -> Result<Answer, HttpError> {
+    get_within(to, path, REQUEST_TIMEOUT).await
 }
 
 /// GET with a custom timeout, for long-polling.
@@ -64,12 +66,12 @@ pub async fn get(addr: SocketAddr, path: &str) -> Result<Answer, HttpError> {
 /// # Errors
 /// When there is no response in time.
 pub async fn get_within(
-    addr: SocketAddr,
+    to: impl Into<Endpoint>,
     path: &str,
     within: Duration,
 ) -> Result<Answer, HttpError> {
     let request = Request::get(path).body(Full::default())?;
-    send(addr, request, within).await
+    send(to, request, within).await
 }
 
 /// GET with a header's name and value.
@@ -77,20 +79,20 @@ pub async fn get_within(
 /// # Errors
 /// When there is no response.
 pub async fn get_with_header(
-    addr: SocketAddr,
+    to: impl Into<Endpoint>,
     path: &str,
     (name, value): (&str, &str),
 ) -> Result<Answer, HttpError> {
     let request = Request::get(path).header(name, value);
-    send(addr, request.body(Full::default())?, REQUEST_TIMEOUT).await
+    send(to, request.body(Full::default())?, REQUEST_TIMEOUT).await
 }
 
 /// POST with a JSON body.
 ///
 /// # Errors
 /// When there is no response.
-pub async fn post(addr: SocketAddr, path: &str, body: &str) -> Result<Answer, HttpError> {
-    post_as(addr, path, "application/json", body).await
+pub async fn post(to: impl Into<Endpoint>, path: &str, body: &str) -> Result<Answer, HttpError> {
+    post_as(to, path, "application/json", body).await
 }
 
 /// POST with a body of the given content type.
@@ -98,7 +100,7 @@ pub async fn post(addr: SocketAddr, path: &str, body: &str) -> Result<Answer, Ht
 /// # Errors
 /// When there is no response.
 pub async fn post_as(
-    addr: SocketAddr,
+    to: impl Into<Endpoint>,
     path: &str,
     content_type: &str,
     body: &str,
@@ -107,7 +109,7 @@ pub async fn post_as(
     let request = Request::post(path)
         .header("content-type", content_type)
         .body(body)?;
-    send(addr, request, REQUEST_TIMEOUT).await
+    send(to, request, REQUEST_TIMEOUT).await
 }
 
 /// Like [`post`], and opts in to the fields that the response has gained since its release.
@@ -115,7 +117,7 @@ pub async fn post_as(
 /// # Errors
 /// As [`post`].
 pub async fn post_for_all_fields(
-    addr: SocketAddr,
+    to: impl Into<Endpoint>,
     path: &str,
     body: &str,
 ) -> Result<Answer, HttpError> {
@@ -123,27 +125,40 @@ pub async fn post_for_all_fields(
         .header("content-type", "application/json")
         .header("roomcast-fields", "all")
         .body(Full::new(Bytes::copy_from_slice(body.as_bytes())))?;
-    send(addr, request, REQUEST_TIMEOUT).await
+    send(to, request, REQUEST_TIMEOUT).await
 }
 
 async fn send(
-    addr: SocketAddr,
+    to: impl Into<Endpoint>,
     request: Request<Full<Bytes>>,
     within: Duration,
 ) -> Result<Answer, HttpError> {
-    timeout(within, exchange(addr, request))
+    timeout(within, connect(to.into(), request))
         .await
         .map_err(|_| HttpError::Timeout)?
 }
 
+async fn connect(to: Endpoint, mut request: Request<Full<Bytes>>) -> Result<Answer, HttpError> {
+    let value = |text: String| HeaderValue::try_from(text).map_err(hyper::http::Error::from);
+    request
+        .headers_mut()
+        .insert(HOST, value(to.addr.to_string())?);
+    let Some(credentials) = to.credentials else {
+        return exchange(TcpStream::connect(to.addr).await?, request).await;
+    };
+    // The client port would take the header for a client's token.
+    if !request.uri().path().starts_with("/socket.io/") {
+        let token = value(format!("Bearer {}", credentials.api_token))?;
+        request.headers_mut().entry(AUTHORIZATION).or_insert(token);
+    }
+    exchange(credentials.connect(to.addr).await?, request).await
+}
+
 async fn exchange(
-    addr: SocketAddr,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     mut request: Request<Full<Bytes>>,
 ) -> Result<Answer, HttpError> {
-    let stream = TcpStream::connect(addr).await?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let host = HeaderValue::from_str(&addr.to_string()).map_err(hyper::http::Error::from)?;
-    request.headers_mut().insert(HOST, host);
     let close = HeaderValue::from_static("close");
     request.headers_mut().insert(CONNECTION, close);
     let exchange = async {

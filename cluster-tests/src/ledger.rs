@@ -31,13 +31,24 @@ impl Ledger {
     /// # Panics
     /// When the node does not respond.
     pub async fn open(cluster: &Cluster, index: usize) -> Self {
+        Self::with_prefix(cluster, index, "/n").await
+    }
+
+    /// Like [`Ledger::open`]. Each namespace is this prefix and a number.
+    ///
+    /// # Panics
+    /// When the node does not respond.
+    pub async fn with_prefix(cluster: &Cluster, index: usize, prefix: &str) -> Self {
         let status = cluster.status(index).await.expect("the node responds");
         let mut namespaces = BTreeMap::new();
         for number in 0..CANDIDATES {
-            let path = format!("/v1/status?namespace=/n{number}");
+            let path = format!("/v1/status?namespace={prefix}{number}");
             let found = get(cluster, index, &path).await.expect("the node responds");
             let group = found["namespace"]["group"].as_u64();
-            namespaces.insert(group.expect("a group is named"), format!("/n{number}"));
+            namespaces.insert(
+                group.expect("a group is named"),
+                format!("{prefix}{number}"),
+            );
             if namespaces.len() == status.groups.len() {
                 break;
             }
@@ -112,7 +123,7 @@ impl Ledger {
 }
 
 async fn get(cluster: &Cluster, index: usize, path: &str) -> Option<Value> {
-    let response = http::get(cluster.addrs[index].api, path).await.ok()?;
+    let response = http::get(cluster.api(index), path).await.ok()?;
     serde_json::from_str(&response.body).ok()
 }
 
@@ -138,7 +149,7 @@ async fn publish(
         "args": [number],
         "key": format!("ledger-{number}"),
     });
-    match http::post(cluster.addrs[index].api, "/v1/publish", &body.to_string()).await {
+    match http::post(cluster.api(index), "/v1/publish", &body.to_string()).await {
         Ok(response) if response.status == 200 => Ok(()),
         other => Err(format!("{other:?}")),
     }

@@ -25,6 +25,7 @@
 //! - `client`: the common interface of all clients.
 //! - `cluster`: a cluster of node processes.
 //! - `consumer`: a consumer of the lifecycle stream.
+//! - `credentials`: TLS and the API token of a cluster that requires them.
 //! - `data_files`: a node's files, and flipped bits in them.
 //! - `disk`: disks that can be filled or frozen.
 //! - `external`: the driver of third-party clients.
@@ -47,11 +48,13 @@
 //! - `process`: a node as a child process.
 //! - `publisher`: a publisher that reports to the oracle.
 //! - `raw`: a reconnecting raw client.
+//! - `reference`: the deployment that the production guide recommends.
 //! - `replicas`: the comparison of replica states.
 //! - `sdk`: the adapter for the Rust client.
 //! - `session`: a raw socket that does not reconnect.
 //! - `split`: the operator's commands that split a cell.
 //! - `subscriber`: a subscriber that reports to the oracle.
+//! - `tunnel`: TLS for clients that cannot trust a private authority.
 //!
 //! The raw connection, the TCP proxy and the wait function are in `roomcast-testkit`.
 
@@ -62,6 +65,7 @@ pub mod churn;
 pub mod client;
 pub mod cluster;
 pub mod consumer;
+pub mod credentials;
 pub mod data_files;
 pub mod disk;
 pub mod external;
@@ -84,8 +88,10 @@ pub mod process;
 pub mod procfs;
 pub mod publisher;
 pub mod raw;
+pub mod reference;
 pub mod replicas;
 pub mod sdk;
 pub mod session;
 pub mod split;
 pub mod subscriber;
+mod tunnel;

@@ -84,17 +84,28 @@ impl LoadBalancer {
     /// # Errors
     /// When it is not installed, or does not start.
     pub async fn start(program: Program, nodes: &[SocketAddr]) -> io::Result<Self> {
+        let configuration = |addr: SocketAddr| {
+            let mut configuration = program.configuration()?;
+            for front in PAGE_FRONTS {
+                configuration = configuration.replace(front, &addr.to_string());
+            }
+            for (shown, node) in PAGE_NODES.iter().zip(nodes) {
+                configuration = configuration.replace(shown, &node.to_string());
+            }
+            Ok(configuration)
+        };
+        Self::start_with(program, configuration).await
+    }
+
+    /// Like [`LoadBalancer::start`], with a configuration for the address that it is given.
+    pub(crate) async fn start_with(
+        program: Program,
+        configuration: impl FnOnce(SocketAddr) -> io::Result<String>,
+    ) -> io::Result<Self> {
         let (port, folder) = (PortBlock::claim()?, tempfile::tempdir()?);
         let addr = port.addr(1);
-        let mut configuration = program.configuration()?;
-        for front in PAGE_FRONTS {
-            configuration = configuration.replace(front, &addr.to_string());
-        }
-        for (shown, node) in PAGE_NODES.iter().zip(nodes) {
-            configuration = configuration.replace(shown, &node.to_string());
-        }
         let file = folder.path().join("configuration");
-        fs::write(&file, configuration)?;
+        fs::write(&file, configuration(addr)?)?;
         let process = NodeProcess::start(Launch {
             name: program.name().to_owned(),
             binary: find(program.name())?,

@@ -43,9 +43,18 @@ pub struct Outcome {
 /// # Errors
 /// When the command cannot be started or does not end.
 pub async fn command(cluster: &Cluster, index: usize, args: &[&str]) -> io::Result<Outcome> {
-    let api = cluster.addrs[index].api.to_string();
+    let api = cluster.addrs[index].api;
     let mut command = Command::new(roomcast_binary()?);
-    command.args(args).args(["--api", &api]).kill_on_drop(true);
+    command.args(args).kill_on_drop(true);
+    if let Some(credentials) = &cluster.credentials {
+        command.args(["--api", &format!("https://{api}")]);
+        command.arg("--ca-file").arg(credentials.ca_file());
+        command
+            .arg("--token-file")
+            .arg(credentials.api_token_file());
+    } else {
+        command.args(["--api", &api.to_string()]);
+    }
     let output = timeout(STEP_WITHIN, command.output()).await;
     let output = output.map_err(|_| io::Error::other(format!("{args:?} does not end")))??;
     Ok(Outcome {

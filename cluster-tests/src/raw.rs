@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use roomcast_testkit::wire::{Frame, Packet, Wire, WireError, event, prefix};
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -70,6 +71,7 @@ enum End {
 pub struct RawClient {
     commands: mpsc::Sender<Command>,
     monitor: Arc<Monitor>,
+    auth: Arc<Mutex<Map<String, Value>>>,
 }
 
 impl RawClient {
@@ -78,8 +80,11 @@ impl RawClient {
     pub fn start(spec: RawSpec, tap: Tap) -> Self {
         let (commands, inbox) = mpsc::channel(CALLS_MAX);
         let monitor = Monitor::new(tap);
+        let auth = Arc::new(Mutex::new(spec.auth));
         let task = Task {
-            spec,
+            endpoints: spec.endpoints,
+            namespace: spec.namespace,
+            auth: Arc::clone(&auth),
             monitor: Arc::clone(&monitor),
             inbox,
             attempt: 0,
@@ -89,7 +94,11 @@ impl RawClient {
             next_id: 0,
         };
         tokio::spawn(task.run());
-        Self { commands, monitor }
+        Self {
+            commands,
+            monitor,
+            auth,
+        }
     }
 
     pub(crate) fn monitor(&self) -> &Monitor {
@@ -124,6 +133,10 @@ impl RawClient {
         .await;
     }
 
+    pub(crate) fn set_auth(&self, auth: Map<String, Value>) {
+        *self.auth.lock() = auth;
+    }
+
     pub(crate) async fn cut(&self) {
         self.send(Command::Cut).await;
     }
@@ -139,7 +152,9 @@ impl RawClient {
 }
 
 struct Task {
-    spec: RawSpec,
+    endpoints: Vec<SocketAddr>,
+    namespace: String,
+    auth: Arc<Mutex<Map<String, Value>>>,
     monitor: Arc<Monitor>,
     inbox: mpsc::Receiver<Command>,
     attempt: usize,
@@ -175,20 +190,20 @@ impl Task {
 
     /// Connects once. `Err(None)` means a rejection by `44`, which is permanent.
     async fn connect(&mut self) -> Result<Wire, Option<String>> {
-        let addr = self.spec.endpoints[self.attempt % self.spec.endpoints.len()];
+        let addr = self.endpoints[self.attempt % self.endpoints.len()];
         self.attempt += 1;
         let mut wire = timeout(DIAL_TIMEOUT, Wire::connect(addr, ""))
             .await
             .unwrap_or(Err(WireError::Timeout))
             .map_err(|error| Some(error.to_string()))?;
-        let mut auth = self.spec.auth.clone();
+        let mut auth = self.auth.lock().clone();
         for (key, value) in [("pid", &self.pid), ("offset", &self.offset)] {
             if let Some(value) = value {
                 auth.insert(key.to_owned(), json!(value));
             }
         }
         let answer = wire
-            .connect_namespace(&self.spec.namespace, &Value::Object(auth))
+            .connect_namespace(&self.namespace, &Value::Object(auth))
             .await;
         let answer = answer.map_err(|error| Some(error.to_string()))?;
         match answer.kind {
@@ -260,7 +275,7 @@ impl Task {
             self.calls.insert(self.next_id, answer);
             self.next_id
         });
-        let (text, attachments) = event(&self.spec.namespace, id, name, args);
+        let (text, attachments) = event(&self.namespace, id, name, args);
         wire.send_all(text, attachments).await
     }
 
@@ -333,7 +348,7 @@ impl Task {
             End::Gone(reason) => (reason, true),
             End::Dismissed => ("io server disconnect".to_owned(), false),
             End::Closed => {
-                wire.try_send(format!("41{}", prefix(&self.spec.namespace)))
+                wire.try_send(format!("41{}", prefix(&self.namespace)))
                     .await;
                 ("io client disconnect".to_owned(), false)
             }

@@ -90,6 +90,11 @@ impl SdkSocket {
         let _not_sent = self.socket.emit(event, arguments(args)).is_err();
     }
 
+    pub(crate) fn set_auth(&self, auth: Map<String, Value>) {
+        let replaced = self.socket.set_auth(Value::Object(auth));
+        replaced.expect("the payload is an object");
+    }
+
     pub(crate) async fn cut(&self) {
         self.client.cut().await;
     }

@@ -21,6 +21,7 @@ use crate::offset::Offset;
 use crate::oracle::Oracle;
 use crate::payload::{self, EVENT};
 use crate::raw::{RawClient, RawSpec};
+use crate::reference::{Login, User};
 use crate::sdk::SdkSocket;
 
 /// The timeout of one attempt to join or leave.
@@ -87,6 +88,8 @@ pub struct Subscriber {
     pub number: usize,
     /// Whether the client recovers its session when it reconnects.
     pub resumes: bool,
+    /// Set by [`Subscriber::sign_in`].
+    pub login: Option<Login>,
     oracle: Oracle,
     wanted: Arc<Mutex<BTreeSet<String>>>,
     /// The number of the last session that has joined all its rooms.
@@ -171,6 +174,30 @@ impl Subscriber {
         Ok(subscriber)
     }
 
+    /// Like [`Subscriber::connect`], for a user of the reference deployment.
+    ///
+    /// # Errors
+    /// When the proxy cannot listen.
+    ///
+    /// # Panics
+    /// When it is not ready in time.
+    pub async fn sign_in(
+        user: &User,
+        client_kind: ClientKind,
+        (upstreams, route): (Vec<SocketAddr>, Route),
+        rooms: Vec<String>,
+        oracle: &Oracle,
+    ) -> io::Result<Self> {
+        let proxy = Proxy::start(upstreams, route).await?;
+        let number = oracle.subscriber(&user.name);
+        let tap = tap(oracle.clone(), number, None);
+        let (client, login) = user.open(client_kind, proxy.addr(), tap).await?;
+        let mut subscriber = Self::keep(user.name.clone(), rooms, proxy, client, number, oracle);
+        subscriber.login = Some(login);
+        subscriber.wait_ready().await;
+        Ok(subscriber)
+    }
+
     /// Subscribes to another namespace on the connection of a third-party client. The new
     /// subscriber's proxy is unused.
     ///
@@ -223,6 +250,7 @@ impl Subscriber {
             client,
             number,
             resumes: true,
+            login: None,
             oracle: oracle.clone(),
             wanted,
             subscribed,

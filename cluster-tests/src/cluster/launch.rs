@@ -102,6 +102,10 @@ impl Cluster {
             args.extend([name.to_owned(), value]);
         }
         args.extend(spec.flags.iter().cloned());
+        args.extend_from_slice(match role {
+            Role::Gateway { .. } => &spec.gateway_flags,
+            Role::Listed { .. } | Role::Seeded { .. } => &spec.member_flags,
+        });
         args.extend(spec.node_flags.get(&index).into_iter().flatten().cloned());
         let mut binary = spec.binary.clone().map_or_else(roomcast_binary, Ok)?;
         if let Some(files) = spec.open_files {

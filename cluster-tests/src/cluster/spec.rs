@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::credentials::Credentials;
 
 /// The parameters with which a cluster starts.
 #[derive(Debug, Clone)]
@@ -15,6 +18,10 @@ pub struct ClusterSpec {
     pub founders: Option<usize>,
     /// Flags of every node, as alternating names and values.
     pub flags: Vec<String>,
+    /// Additional flags of every member.
+    pub member_flags: Vec<String>,
+    /// Additional flags of every gateway.
+    pub gateway_flags: Vec<String>,
     /// Additional flags of single nodes, by index from 0. They follow the common flags.
     pub node_flags: BTreeMap<usize, Vec<String>>,
     /// The parent of the data directories. The default is the temporary directory.
@@ -31,6 +38,8 @@ pub struct ClusterSpec {
     pub env: Vec<(String, String)>,
     /// Whether nodes exit with this program. See [`crate::process::Launch::bound_node`].
     pub is_bound: bool,
+    /// Set if the client and API ports require TLS, and the API port a token.
+    pub credentials: Option<Arc<Credentials>>,
 }
 
 impl ClusterSpec {
@@ -43,6 +52,8 @@ impl ClusterSpec {
             gateways: 0,
             founders: None,
             flags,
+            member_flags: Vec::new(),
+            gateway_flags: Vec::new(),
             node_flags: BTreeMap::new(),
             within: None,
             node_within: BTreeMap::new(),
@@ -51,6 +62,7 @@ impl ClusterSpec {
             binary: None,
             env: Vec::new(),
             is_bound: false,
+            credentials: None,
         }
     }
 
@@ -73,6 +85,13 @@ impl ClusterSpec {
     #[must_use]
     pub fn flag(mut self, name: &str, value: &str) -> Self {
         self.flags.extend([name.to_owned(), value.to_owned()]);
+        self
+    }
+
+    /// Adds an environment variable for all nodes.
+    #[must_use]
+    pub fn env(mut self, name: &str, value: &str) -> Self {
+        self.env.push((name.to_owned(), value.to_owned()));
         self
     }
 

@@ -173,7 +173,7 @@ async fn a_node_takes_flags_variables_and_a_file_and_flags_win() {
     let _node = NodeProcess::start(launch(folder.path(), &args, &env)).unwrap();
     wait_status(client.parse().unwrap(), "/readyz", 200).await;
     assert_eq!(
-        http::get(api.parse().unwrap(), "/v1/status")
+        http::get(api.parse::<std::net::SocketAddr>().unwrap(), "/v1/status")
             .await
             .unwrap()
             .status,

@@ -72,6 +72,7 @@ async fn lifecycle_records_stay_exact_when_nodes_are_killed() {
     let lifecycle = fixture.oracle.lifecycle.clone();
     let spec = ConsumerSpec {
         nodes: fixture.cluster.apis(),
+        credentials: None,
         namespace: "/".to_owned(),
         stay: FOR_GOOD,
     };

@@ -53,6 +53,7 @@ mod python_backend;
 mod reads;
 mod real_clients;
 mod recorded_clients;
+mod reference;
 mod refused_connect;
 mod refused_resume;
 mod released;

@@ -3,11 +3,11 @@
 //! A round publishes its number to each room and then reads from one node. No publish is in flight
 //! during a read, so the expected events are known.
 
-use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::credentials::Endpoint;
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_testkit::wait::ensure;
@@ -38,14 +38,18 @@ enum Rule {
     Seconds(usize),
 }
 
-/// Adds the rules. Their namespace retains other events only briefly.
-pub(crate) fn configure(spec: ClusterSpec) -> ClusterSpec {
+/// The rules, as lines of the configuration file.
+pub(crate) fn lines() -> String {
     let rules = ROOMS.map(|(room, rule, _)| match rule {
-        Rule::Last(count) => format!("{NAMESPACE}#{room}=last:{count}"),
-        Rule::Seconds(seconds) => format!("{NAMESPACE}#{room}={seconds}s"),
+        Rule::Last(count) => format!(r#""{NAMESPACE}#{room}" = "last:{count}""#),
+        Rule::Seconds(seconds) => format!(r#""{NAMESPACE}#{room}" = "{seconds}s""#),
     });
-    spec.flag("--retention-by-room", &rules.join(","))
-        .flag("--retention-by-namespace", &format!("{NAMESPACE}=10s/10s"))
+    rules.join("\n")
+}
+
+/// Makes the rules' namespace retain other events only briefly.
+pub(crate) fn configure(spec: ClusterSpec) -> ClusterSpec {
+    spec.flag("--retention-by-namespace", &format!("{NAMESPACE}=10s/10s"))
 }
 
 /// The publisher and reader of the rooms.
@@ -61,11 +65,7 @@ pub(crate) struct Rules {
 
 impl Rules {
     /// Runs rounds for `period`, or until a check fails.
-    pub(crate) async fn run(
-        &mut self,
-        apis: &[SocketAddr],
-        period: Duration,
-    ) -> Result<(), String> {
+    pub(crate) async fn run(&mut self, apis: &[Endpoint], period: Duration) -> Result<(), String> {
         let (started, mut readers) = (Instant::now(), apis.iter().cycle());
         while started.elapsed() < period {
             let round = self.rounds.len();
@@ -79,7 +79,7 @@ impl Rules {
                 .await?;
             sleep(ROUND_PAUSE).await;
             for api in readers.by_ref().take(apis.len()) {
-                if let Some(verdict) = self.check(*api, false).await {
+                if let Some(verdict) = self.check(api, false).await {
                     verdict?;
                     self.reads += 1;
                     break;
@@ -94,7 +94,7 @@ impl Rules {
         let deadline = Instant::now() + WITHIN;
         for node in cluster.running() {
             loop {
-                let problem = match self.check(cluster.addrs[node].api, true).await {
+                let problem = match self.check(&cluster.api(node), true).await {
                     Some(Ok(())) => break,
                     Some(Err(problem)) => problem,
                     None => format!("node {} serves no current history", node + 1),
@@ -107,7 +107,7 @@ impl Rules {
     }
 
     /// Tries the nodes in turn until one acknowledges the event.
-    async fn publish(&mut self, apis: &[SocketAddr], room: &str, arg: Value) -> Result<(), String> {
+    async fn publish(&mut self, apis: &[Endpoint], room: &str, arg: Value) -> Result<(), String> {
         let key = format!("{room}-{}", self.rounds.len());
         let body = json!({
             "namespace": NAMESPACE, "rooms": [room], "event": "round", "args": [arg], "key": key,
@@ -115,7 +115,7 @@ impl Rules {
         let (body, deadline) = (body.to_string(), Instant::now() + WITHIN);
         while Instant::now() < deadline {
             for api in apis {
-                if let Ok(response) = http::post(*api, "/v1/publish", &body).await
+                if let Ok(response) = http::post(api, "/v1/publish", &body).await
                     && let Ok(outcome) = serde_json::from_str::<Value>(&response.body)
                     && let Some(offset) = outcome["offset"].as_str().and_then(Offset::parse)
                 {
@@ -129,7 +129,7 @@ impl Rules {
     }
 
     /// Checks all rooms on one node. Returns `None` if the node is unavailable or lags.
-    async fn check(&self, api: SocketAddr, is_at_rest: bool) -> Option<Result<(), String>> {
+    async fn check(&self, api: &Endpoint, is_at_rest: bool) -> Option<Result<(), String>> {
         for (room, rule, rounds) in ROOMS {
             let end = self.rounds.len().min(rounds);
             let (all, is_whole) = self.read(api, room, "limit=500").await?;
@@ -155,8 +155,9 @@ impl Rules {
             }
             if !is_right {
                 return Some(Err(format!(
-                    "{room} at {api} has {all:?} (complete: {is_whole}), and {newest:?} with \
-                     `last`; expected {covered:?} without a gap, and at most the last {most}"
+                    "{room} at {} has {all:?} (complete: {is_whole}), and {newest:?} with \
+                     `last`; expected {covered:?} without a gap, and at most the last {most}",
+                    api.addr
                 )));
             }
         }
@@ -176,7 +177,7 @@ impl Rules {
     }
 
     /// Returns the rounds of a current history page, and whether the page is complete.
-    async fn read(&self, api: SocketAddr, room: &str, query: &str) -> Option<(Vec<usize>, bool)> {
+    async fn read(&self, api: &Endpoint, room: &str, query: &str) -> Option<(Vec<usize>, bool)> {
         let path = format!("/v1/history?namespace={NAMESPACE}&room={room}&{query}");
         let response = http::get(api, &path).await.ok()?;
         let page: Value = serde_json::from_str(&response.body).ok()?;

@@ -1,11 +1,11 @@
 //! Samples each node's resident memory and disk use, and checks that a long run ends flat.
 
-use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::Cluster;
+use roomcast_cluster_tests::credentials::Endpoint;
 use roomcast_cluster_tests::data_files;
 use roomcast_cluster_tests::http::{self, metric};
 
@@ -22,14 +22,14 @@ type Sample = Option<[u64; 2]>;
 /// The samples of a run.
 pub(crate) struct Usage {
     /// The API address and the data directory of each index.
-    nodes: Vec<(SocketAddr, PathBuf)>,
+    nodes: Vec<(Endpoint, PathBuf)>,
     /// The time since the start, and a sample for each index.
     rows: Vec<(Duration, Vec<Sample>)>,
 }
 
 impl Usage {
     pub(crate) fn new(cluster: &Cluster) -> Self {
-        let node = |index: usize| (cluster.addrs[index].api, cluster.data_dir(index));
+        let node = |index: usize| (cluster.api(index), cluster.data_dir(index));
         Self {
             nodes: (0..cluster.addrs.len()).map(node).collect(),
             rows: Vec::new(),
@@ -39,8 +39,8 @@ impl Usage {
     pub(crate) async fn sample(&mut self, elapsed: Duration) {
         let mut samples = Vec::new();
         for (api, directory) in &self.nodes {
-            let response = http::get(*api, "/metrics").await;
-            let text = response.map(|it| it.body).unwrap_or_default();
+            let response = http::get(api, "/metrics").await;
+            let text = response.map(|answer| answer.body).unwrap_or_default();
             let memory = metric(&text, "roomcast_memory_bytes", &[]) as u64;
             let files = data_files::list(directory);
             let files = files.iter().filter_map(|path| path.metadata().ok());

@@ -35,7 +35,12 @@ pub(super) fn audit(register: &Record) -> LifecycleReport {
         ..LifecycleReport::default()
     };
     check_positions(&register.messages, &mut report);
-    let lives = live(&register.messages, &mut report);
+    let mut lives = live(&register.messages, &mut report);
+    if let Some(prefix) = &register.own_room_prefix {
+        for (id, life) in &mut lives {
+            take_own_room(id, life, prefix, &mut report);
+        }
+    }
     for (id, session) in &register.sessions {
         let client = &register.clients[session.client];
         let is_over = client.is_over || client.sessions.last() != Some(id);
@@ -176,6 +181,25 @@ impl SessionHistory {
         let mut changes = self.changes.get(room).into_iter().flatten();
         let last = changes.rfind(|(at, _)| *at <= offset);
         last.is_some_and(|(_, joins)| *joins)
+    }
+}
+
+/// Checks that a session was in one room with this prefix until its end, and forgets that room.
+fn take_own_room(id: &str, life: &mut SessionHistory, prefix: &str, report: &mut LifecycleReport) {
+    let Some(room) = life
+        .changes
+        .keys()
+        .find(|room| room.starts_with(prefix))
+        .cloned()
+    else {
+        return lose(report, 1, || format!("{id} never joined its own room"));
+    };
+    let changes = life.changes.remove(&room).unwrap_or_default();
+    if changes
+        .iter()
+        .any(|(at, joins)| !joins && life.ended != Some(*at))
+    {
+        invent(report, || format!("{id} left its own room: {changes:?}"));
     }
 }
 

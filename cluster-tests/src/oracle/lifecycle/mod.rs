@@ -126,6 +126,8 @@ struct Record {
     messages: Vec<Message>,
     /// The number of streams that the consumer opened.
     streams: u64,
+    /// See [`Lifecycle::expect_own_rooms`].
+    own_room_prefix: Option<String>,
 }
 
 impl Record {
@@ -146,6 +148,12 @@ impl Lifecycle {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Expects every session to join one room with this prefix without asking, and to stay in it.
+    /// The policy's permission `joined` has that effect.
+    pub fn expect_own_rooms(&self, prefix: &str) {
+        self.0.lock().own_room_prefix = Some(prefix.to_owned());
     }
 
     /// Registers a client.

@@ -273,3 +273,21 @@ fn a_gap_is_detected() {
     });
     assert_eq!(found, [("gaps", 1)]);
 }
+
+#[test]
+fn a_session_must_stay_in_exactly_one_own_room() {
+    let faults_with = |changes: &[SessionEvent]| {
+        let lifecycle = Lifecycle::new();
+        lifecycle.expect_own_rooms("user:");
+        lifecycle.connected(lifecycle.client("ann"), "ann");
+        let story = (10..).zip([SessionEvent::Connected].iter().chain(changes));
+        let story = story.map(|(index, fate)| message(index, "ann", fate.clone()));
+        tell(&lifecycle, story.collect());
+        faults_of(&lifecycle)
+    };
+    assert_eq!(faults_with(&[joined("user:ann")]), []);
+    assert_eq!(faults_with(&[]), [("lost", 1)]);
+    for change in [left("user:ann"), joined("user:bob")] {
+        assert_eq!(faults_with(&[joined("user:ann"), change]), [("phantom", 1)]);
+    }
+}
