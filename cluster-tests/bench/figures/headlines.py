@@ -4,7 +4,15 @@ import results as r
 from data import Data
 from figure import Figure
 from markdown import paragraph
-from plan import JETSTREAM_DEFAULT, JETSTREAM_SYNCED, ROOMCAST, SOCKET_IO, SOCKETIOXIDE
+from plan import (
+    COMPARISONS,
+    JETSTREAM_DEFAULT,
+    JETSTREAM_SYNCED,
+    REFERENCE,
+    ROOMCAST,
+    SOCKET_IO,
+    SOCKETIOXIDE,
+)
 
 LEGEND = {"†": "† Other processes disturbed a run.", "‡": "‡ The load generator limited a run."}
 
@@ -17,8 +25,8 @@ def span(figures: list[Figure]) -> str:
 
 
 def section(data: Data) -> str:
-    def ratios(loads: list[r.Workload], column: str, peer: str) -> str:
-        pairs = [(load.figure(data, ROOMCAST, column), load.figure(data, peer, column)) for load in loads]
+    def ratios(loads: list[r.Workload], column: str, peer: str, server: str = ROOMCAST) -> str:
+        pairs = [(load.figure(data, server, column), load.figure(data, peer, column)) for load in loads]
         return span([Figure([ours.median / its.median], ours.marks + its.marks) for ours, its in pairs])
 
     _, small = r.PACED
@@ -49,6 +57,13 @@ def section(data: Data) -> str:
 
         - **Failover** takes {span([r.failover_seconds(data)])} s after `kill -9` of a leader.
     """
+    if data.uses_reference(*COMPARISONS):
+        items += f"""\n
+        - **TLS, tokens and metadata** are off in the comparisons. With the production guide's deployment, a
+          delivery takes {ratios(r.DELIVERIES, r.CPU, ROOMCAST, REFERENCE)} times the CPU time, and a connect
+          {ratios([r.CONNECT, r.NAMED], r.CONNECT_CPU, ROOMCAST, REFERENCE)} times. An idle connection takes
+          {ratios([r.IDLE], r.MEMORY, ROOMCAST, REFERENCE)} times the memory.
+        """
     bullets = "\n".join(paragraph(" ".join(item.split())) for item in items.split("\n\n"))
     legend = " ".join(text for mark, text in LEGEND.items() if mark in bullets)
     notice = "<!-- `make figures` writes this section. -->"

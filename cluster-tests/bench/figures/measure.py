@@ -17,7 +17,7 @@ from pathlib import Path
 import machine
 from data import ROOT, Data, Failed, Measurement, Result, load
 from figure import DISTURBED
-from plan import BENCHMARKS, ROOMCAST, Run
+from plan import BENCHMARKS, ON_REFERENCE, ROOMCAST, Run
 from results import FAILOVER, LIMITS
 
 COUNTS = ROOT / "cluster-tests/bench/counts/run.py"
@@ -27,7 +27,7 @@ OTHER_CORES_MAX = 0.3
 # Other variables could change a workload or a server.
 INHERITED = ["PATH", "HOME", "TMPDIR"]
 # The failover is measured by a cluster test, which prints this line for each kill.
-KILL = re.compile(r"^kill \d+: node \d+ led group \d+: (\d+) ms$", re.MULTILINE)
+KILL = re.compile(r"^kill \d+: node \d+ was the leader: (\d+) ms$", re.MULTILINE)
 
 
 @dataclass
@@ -96,7 +96,8 @@ def measurements_in(text: str, program: str) -> list[Measurement]:
 
 
 def measure(programs: Programs, benchmark: str) -> Result:
-    result, runs = Result(time.strftime("%Y-%m-%d", time.gmtime())), BENCHMARKS[benchmark]
+    today, runs = time.strftime("%Y-%m-%d", time.gmtime()), BENCHMARKS[benchmark]
+    result = Result(today, uses_reference=benchmark in ON_REFERENCE)
     for number, run in enumerate(runs, 1):
         print(f"figures: {time.strftime('%X')} {benchmark}, step {number} of {len(runs)}", flush=True)
         try:

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 # The servers' names in the results of `bench`.
 ROOMCAST = "Roomcast x 3"
+REFERENCE = "Roomcast, reference deployment"
 SOCKETIOXIDE = "socketioxide x 3, Redis"
 SOCKET_IO = "socket.io x 3, Redis Streams"
 JETSTREAM_SYNCED = "JetStream R3, sync always"
@@ -27,7 +28,8 @@ def comparison(*parts: str) -> list[Run]:
     for turn in range(RUNS):
         for part in parts:
             beside = [SOCKETIOXIDE, SOCKET_IO] if turn < SOCKET_IO_RUNS[part] else [SOCKETIOXIDE]
-            runs.append(Run("bench", {**ONE_RUN, "ONLY": part, "PEERS": "1", "BESIDE": ";".join(beside)}))
+            servers = ";".join([REFERENCE, *beside])
+            runs.append(Run("bench", {**ONE_RUN, "ONLY": part, "PEERS": "1", "BESIDE": servers}))
     return runs
 
 
@@ -39,3 +41,6 @@ BENCHMARKS = {
     "failover": [Run("failover", {})],
     "counts": [Run("counts", {})],
 }
+# These benchmarks measure the reference deployment in addition to three nodes in development mode.
+COMPARISONS = ["deliveries", "connections", "publishers"]
+ON_REFERENCE = [*COMPARISONS, "overload", "failover"]

@@ -4,7 +4,7 @@ import results as r
 from data import Data
 from figure import marks_of, rounded
 from markdown import paragraph, table
-from plan import JETSTREAM_DEFAULT, JETSTREAM_SYNCED, ROOMCAST, SOCKET_IO
+from plan import COMPARISONS, JETSTREAM_DEFAULT, JETSTREAM_SYNCED, REFERENCE, ROOMCAST, SOCKET_IO
 
 
 def setup(data: Data) -> str:
@@ -64,6 +64,29 @@ def publishers(data: Data) -> str:
     return f"{legend}\n\n{table(columns, rows)}"
 
 
+def reference(data: Data) -> str:
+    if not data.uses_reference(*COMPARISONS):
+        return "The figures on this page do not include these measurements yet."
+
+    def row(label: str, load: r.Workload, column: str) -> list[str]:
+        return [label, *(load.figure(data, server, column).with_range() for server in (REFERENCE, ROOMCAST))]
+
+    rows = [
+        *(row(f"CPU µs/delivery: {load.label}", load, r.CPU) for load in r.DELIVERIES),
+        *(row(f"Latency {p}: {load.label}", load, p) for load in r.PACED for p in (r.P50, r.P99)),
+        *(row(f"CPU µs: {load.label}", load, r.CONNECT_CPU) for load in (r.CONNECT, r.NAMED)),
+        row("KiB per idle connection", r.IDLE, r.MEMORY),
+        *(row(f"Publishes/s: {load.label} in flight", load, r.ACKS) for load in r.PUBLISHERS),
+    ]
+    return table(["Measurement", "Reference deployment", "Development mode"], rows)
+
+
+def deployment(data: Data, benchmark: str) -> str:
+    if data.uses_reference(benchmark):
+        return "The cluster was the reference deployment."
+    return "The cluster ran in development mode, without TLS or tokens."
+
+
 def overload(data: Data) -> str:
     curves = r.curves(data)
     steps = [step["figures"] for curve in curves.values() for step in curve.steps]
@@ -89,7 +112,8 @@ def overload(data: Data) -> str:
     damage = (
         f"{limits} All loads together caused {total('elections')} elections, {total('kills')} node deaths "
         f"and {total('bystander disconnects')} disconnects in quiet namespaces. "
-        f"The largest node used {max(step['peak MiB'] for step in steps):.0f} MiB."
+        f"The largest node used {max(step['peak MiB'] for step in steps):.0f} MiB. "
+        f"{deployment(data, 'overload')}"
     )
     columns = ["Workload", "Capacity, requests/s", "Useful throughput", "Quiet p99, ms (failed)", "Settling, s"]
     return f"{table(columns, rows)}\n\n{paragraph(damage)}"
@@ -99,7 +123,7 @@ def failover(data: Data) -> str:
     seconds = r.failover_seconds(data)
     return paragraph(
         f"After `kill -9` of a leader, the next publish was acknowledged in {seconds.with_range()} seconds, "
-        f"over {len(seconds.values)} kills."
+        f"over {len(seconds.values)} kills. {deployment(data, 'failover')}"
     )
 
 
@@ -117,4 +141,4 @@ def counts(data: Data) -> str:
     return table(["Operation", *columns], cells)
 
 
-PARTS = {part.__name__: part for part in (setup, peers, publishers, overload, failover, counts)}
+PARTS = {part.__name__: part for part in (setup, peers, publishers, reference, overload, failover, counts)}

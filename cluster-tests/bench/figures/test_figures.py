@@ -5,11 +5,13 @@ import unittest
 from dataclasses import replace
 from unittest.mock import Mock, patch
 
-from data import Data, Failed, Measurement, Setup
+import tables
+from data import Data, Failed, Measurement, Setup, load
 from figure import Figure, figure_of, rounded
-from headlines import span
+from headlines import section, span
 from markdown import replace_between
 from measure import measure, measurements_in
+from plan import ON_REFERENCE, REFERENCE, ROOMCAST
 
 TITLE = "10 rooms of 10 sockets"
 
@@ -34,7 +36,7 @@ class Figures(unittest.TestCase):
             self.assertRaises(Failed, measurements_in, text, "overload")
 
     def test_each_kill_is_one_run_of_the_failover(self) -> None:
-        text = "running 1 test\nkill 0: node 1 led group 2: 1003 ms\nkill 1: node 3 led group 2: 900 ms\n"
+        text = "running 1 test\nkill 0: node 1 was the leader: 1003 ms\nkill 1: node 3 was the leader: 900 ms\n"
         gaps = figure_of(measurements_in(text, "failover"), "failover", "Roomcast x 3", "ms")
         self.assertEqual(gaps.values, [1003, 900])
 
@@ -61,6 +63,24 @@ class Figures(unittest.TestCase):
             result = measure(programs, "counts")
             self.assertEqual((result.repeated_after_error, result.measurements), (1, one_run(1)))
             self.assertRaises(Failed, measure, programs, "counts")
+
+    def test_the_pages_name_the_reference_deployment_only_if_it_was_measured(self) -> None:
+        data = load()
+        for result in data.results.values():
+            result.uses_reference = False
+        self.assertIn("development mode", tables.overload(data))
+        self.assertNotIn("|", tables.reference(data))
+        self.assertNotIn("TLS", section(data))
+        for result in map(data.results.__getitem__, ON_REFERENCE):
+            others = [run for run in result.measurements if run["row"] != REFERENCE]
+            copies = [run.copy() for run in others if run["row"] == ROOMCAST]
+            for run in copies:
+                run["row"] = REFERENCE
+                run["figures"] = {name: 2 * value for name, value in run["figures"].items()}
+            result.measurements, result.uses_reference = others + copies, True
+        self.assertIn("reference deployment", tables.overload(data))
+        self.assertIn("| KiB per idle connection |", tables.reference(data))
+        self.assertRegex(section(data), r"\n- \*\*TLS[^*]+\*\*[^*]+takes\s+2\W*\s+times\s+the\s+memory")
 
     def test_only_the_named_part_of_a_page_changes(self) -> None:
         page = "a\n## B\nold\n## C\nc\n## D\n"

@@ -6,6 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 
 use crate::frame::{frame_at, put_frame, put_pong};
 
@@ -18,9 +20,12 @@ const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// A larger message ends the connection.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 
+/// A TCP connection, with or without TLS.
+pub type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+
 /// A connection after its WebSocket handshake.
 #[derive(Debug)]
-pub struct LeanSocket<S = TcpStream> {
+pub struct LeanSocket<S = Stream> {
     stream: S,
     buffer: Vec<u8>,
     /// Bytes in the buffer.
@@ -33,6 +38,8 @@ pub struct LeanSocket<S = TcpStream> {
     fragments: Vec<u8>,
     /// Further header lines of the handshake.
     headers: &'static str,
+    /// The namespace of [`LeanSocket::packet`] and of joins, unless it is the main one.
+    namespace: Option<Box<str>>,
 }
 
 impl LeanSocket {
@@ -43,16 +50,6 @@ impl LeanSocket {
     pub async fn connect(addr: SocketAddr) -> io::Result<Self> {
         let mut socket = Self::open(addr).await?;
         socket.begin(addr, "").await?;
-        Ok(socket)
-    }
-
-    /// Like [`LeanSocket::connect`], but only to another namespace.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake or the CONNECT.
-    pub async fn connect_to(addr: SocketAddr, namespace: &str) -> io::Result<Self> {
-        let mut socket = Self::handshake(addr).await?;
-        socket.enter(namespace).await?;
         Ok(socket)
     }
 
@@ -73,8 +70,8 @@ impl LeanSocket {
     /// When the server rejects the handshake or the CONNECT.
     pub async fn connect_with(addr: SocketAddr, auth: &str) -> io::Result<(Self, String)> {
         let mut socket = Self::open(addr).await?;
-        let mut answer = socket.begin(addr, auth).await?;
-        Ok((socket, answer.split_off(2)))
+        let answer = socket.begin(addr, auth).await?;
+        Ok((socket, answer))
     }
 
     /// Connects with a browser's offer of compression. Messages are not inflated.
@@ -97,6 +94,22 @@ impl LeanSocket {
         let mut socket = Self::over(stream)?;
         socket.begin(addr, "").await?;
         Ok(socket)
+    }
+
+    /// Like [`LeanSocket::connect_with`], over an open TLS stream and to another namespace.
+    ///
+    /// # Errors
+    /// When the server rejects the handshake or the CONNECT.
+    pub async fn connect_over_tls(
+        stream: TlsStream<TcpStream>,
+        namespace: &str,
+        auth: &str,
+    ) -> io::Result<(Self, String)> {
+        let addr = stream.get_ref().0.peer_addr()?;
+        let mut socket = Self::new(Either::Right(Box::new(stream)));
+        socket.namespace = Some(namespace.into());
+        let answer = socket.begin(addr, auth).await?;
+        Ok((socket, answer))
     }
 
     /// Upgrades a long-polling connection.
@@ -129,17 +142,19 @@ impl LeanSocket {
         Self::over(TcpStream::connect(addr).await?)
     }
 
-    /// Connects, and returns the server's whole CONNECT packet.
+    /// Connects, and returns the server's payload.
     async fn begin(&mut self, addr: SocketAddr, auth: &str) -> io::Result<String> {
         self.upgrade(addr, PATH, "").await?;
         self.wait_for(b"0{").await?;
-        self.send(format!("40{auth}").as_bytes()).await?;
-        self.wait_for(b"40{").await
+        self.send(self.packet("40", auth).as_bytes()).await?;
+        let start = self.packet("40", "{");
+        let mut answer = self.wait_for(start.as_bytes()).await?;
+        Ok(answer.split_off(start.len() - 1))
     }
 
     fn over(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        Ok(Self::new(stream))
+        Ok(Self::new(Either::Left(stream)))
     }
 }
 
@@ -154,6 +169,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LeanSocket<S> {
             written: 0,
             fragments: Vec::new(),
             headers: "",
+            namespace: None,
         }
     }
 
@@ -193,6 +209,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LeanSocket<S> {
         ))
     }
 
+    /// The namespace to which the socket has connected over TLS, and otherwise the main one.
+    pub fn namespace(&self) -> &str {
+        self.namespace.as_deref().unwrap_or("/")
+    }
+
+    /// A packet of a kind such as `42`, in [`LeanSocket::namespace`].
+    pub fn packet(&self, kind: &str, content: impl Display) -> String {
+        match &self.namespace {
+            Some(namespace) => format!("{kind}{namespace},{content}"),
+            None => format!("{kind}{content}"),
+        }
+    }
+
     /// Connects another namespace.
     ///
     /// # Errors
@@ -217,9 +246,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LeanSocket<S> {
     /// # Errors
     /// When the connection ends first.
     pub async fn join_json(&mut self, rooms: &str) -> io::Result<()> {
-        self.send(format!("420[\"join\",{rooms}]").as_bytes())
-            .await?;
-        self.wait_for(b"430[{\"ok\":true").await.map(drop)
+        let join = self.packet("42", format_args!("0[\"join\",{rooms}]"));
+        self.send(join.as_bytes()).await?;
+        let answer = self.wait_for(self.packet("43", "0[").as_bytes()).await?;
+        match answer.contains("[{\"ok\":true") {
+            true => Ok(()),
+            false => Err(io::Error::other(answer)),
+        }
     }
 
     /// Sends one text message, masked by the zero key.
@@ -302,8 +335,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> LeanSocket<S> {
     async fn wait_for(&mut self, prefix: &[u8]) -> io::Result<String> {
         loop {
             let message = self.next().await?;
-            // Fail on a rejection, whatever prefix is expected.
-            if message.starts_with(b"44") || message.starts_with(b"430[{\"ok\":false") {
+            // Fail on a rejected CONNECT, whatever prefix is expected.
+            if message.starts_with(b"44") {
                 return Err(io::Error::other(
                     String::from_utf8_lossy(&message).into_owned(),
                 ));

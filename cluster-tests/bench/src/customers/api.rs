@@ -42,7 +42,7 @@ impl Api {
             Some(connection) => connection,
             None => HttpConnection::open(self.addr).await?,
         };
-        connection.token = Some(self.token);
+        connection.token = Some(self.token.to_owned());
         let (_, response) = connection.exchange(path, body).await?;
         self.idle.lock().push(connection);
         Ok(serde_json::from_slice(&response).unwrap_or_default())

@@ -9,9 +9,11 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use roomcast_cluster_tests::credentials::Credentials;
 use roomcast_proto::api::api_client::ApiClient;
 use roomcast_proto::api::{Event, PublishBatchRequest, PublishRequest, Target};
 use serde_json::json;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
@@ -81,7 +83,7 @@ pub(crate) struct HttpConnection {
     sender: SendRequest<Full<Bytes>>,
     host: String,
     /// The API token of each request.
-    pub(crate) token: Option<&'static str>,
+    pub(crate) token: Option<String>,
     /// Closes the connection on drop, even while a request is being written.
     _driver: JoinSet<hyper::Result<()>>,
 }
@@ -90,6 +92,20 @@ impl HttpConnection {
     pub(crate) async fn open(addr: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(addr).await?;
         stream.set_nodelay(true)?;
+        Self::over(stream, addr).await
+    }
+
+    /// Opens a TLS connection whose requests carry the API token.
+    pub(crate) async fn open_with(addr: SocketAddr, credentials: &Credentials) -> io::Result<Self> {
+        let mut connection = Self::over(credentials.connect(addr).await?, addr).await?;
+        connection.token = Some(credentials.api_token.clone());
+        Ok(connection)
+    }
+
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        addr: SocketAddr,
+    ) -> io::Result<Self> {
         let shaken = handshake(TokioIo::new(stream)).await;
         let (sender, connection) = shaken.map_err(io::Error::other)?;
         Ok(Self {
@@ -121,7 +137,7 @@ impl HttpConnection {
         body: Option<Bytes>,
     ) -> io::Result<(StatusCode, Bytes)> {
         let mut request = Request::builder();
-        if let Some(token) = self.token {
+        if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
         let request = request

@@ -8,6 +8,7 @@
 //! - `retry`: the delays before a reconnect.
 //! - `room`: sockets that count deliveries.
 //! - `session`: a socket that recovers its session.
+//! - `users`: the users of the reference deployment.
 
 pub(crate) mod api;
 pub(crate) mod nats;
@@ -17,3 +18,4 @@ pub(crate) mod publishers;
 pub(crate) mod retry;
 pub(crate) mod room;
 pub(crate) mod session;
+pub(crate) mod users;

@@ -65,8 +65,8 @@ impl PacedPublisher {
     pub(crate) fn to_rooms(socket: LeanSocket, rooms: Vec<String>) -> Self {
         let body = "x".repeat(BODY_BYTES);
         Self {
+            packets: Packets::new(socket.namespace(), EVENT),
             socket,
-            packets: Packets::new("/", EVENT),
             rooms,
             body,
             seq: 0,
@@ -166,7 +166,7 @@ fn note(acked: &mut u64, refused: &mut u64, payload: &[u8]) {
     }
     match payload
         .windows(9)
-        .take(40)
+        .take(64)
         .any(|bytes| bytes == b"\"ok\":true")
     {
         true => *acked += 1,

@@ -112,7 +112,7 @@ async fn publish_on<P: Publishing>(mut connection: P, shared: Arc<Shared>) -> io
     Ok(())
 }
 
-/// Maps event numbers to rooms: always `nobody`, or one of many rooms in turn.
+/// Maps event numbers to rooms: always `chat:nobody`, or one of many rooms in turn.
 #[derive(Debug, Clone, Copy)]
 struct Spread {
     /// The next event's number.
@@ -171,7 +171,7 @@ impl Publisher {
         self.spread.next += step;
         match next.checked_rem(rooms) {
             Some(room) => format!("r{room}"),
-            None => "nobody".to_owned(),
+            None => "chat:nobody".to_owned(),
         }
     }
 }
@@ -181,7 +181,10 @@ impl Publishing for Publisher {
         let seq = self.seq;
         self.seq += 1;
         let room = self.room();
-        let text = format!("42{seq}[\"publish\",\"{room}\",\"m\",\"{}\"]", self.body);
+        let text = self.socket.packet(
+            "42",
+            format_args!("{seq}[\"publish\",\"{room}\",\"m\",\"{}\"]", self.body),
+        );
         ask(&mut self.socket, &text).await
     }
 }

@@ -14,8 +14,10 @@ use roomcast_testkit::wire::narrow;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The name of the room.
-pub(crate) const ROOM: &str = "bench";
+use super::users::Users;
+
+/// The name of the room. The policy of the reference deployment allows the prefix.
+pub(crate) const ROOM: &str = "chat:bench";
 /// The name of each event.
 pub(crate) const EVENT: &str = "m";
 /// Connects in flight.
@@ -52,14 +54,15 @@ pub(crate) async fn connect(
     count: usize,
     room: &str,
 ) -> io::Result<Vec<LeanSocket>> {
-    connect_to_rooms(nodes, mode, count, &[room.to_owned()]).await
+    connect_to_rooms(None, nodes, mode, count, &[room.to_owned()]).await
 }
 
-/// Connects sockets to several rooms in turn.
+/// Connects sockets to several rooms in turn. With `users`, they sign in over a WebSocket.
 ///
 /// # Errors
 /// When a socket is rejected.
 pub(crate) async fn connect_to_rooms(
+    users: Option<&Users>,
     nodes: &[SocketAddr],
     mode: ConnectMode,
     count: usize,
@@ -68,6 +71,9 @@ pub(crate) async fn connect_to_rooms(
     let attempts = (0..count).map(|number| async move {
         let node = |number: usize| nodes[number % nodes.len()];
         let room = &rooms[number % rooms.len()];
+        if let Some(users) = users {
+            return Ok((number, sign_in(users, node(number), mode, room).await?));
+        }
         let mut socket = match mode {
             ConnectMode::NamingRoom => {
                 let auth = format!(r#"{{"roomcast:join":"{room}"}}"#);
@@ -95,6 +101,22 @@ pub(crate) async fn connect_to_rooms(
     // `listen` derives a socket's room from its position.
     sockets.sort_unstable_by_key(|(number, _)| *number);
     Ok(sockets.into_iter().map(|(_, socket)| socket).collect())
+}
+
+async fn sign_in(
+    users: &Users,
+    node: SocketAddr,
+    mode: ConnectMode,
+    room: &str,
+) -> io::Result<LeanSocket> {
+    let mut auth = users.next_auth();
+    if mode == ConnectMode::NamingRoom {
+        auth["roomcast:join"] = room.into();
+        return Ok(users.connect_with(node, &auth).await?.0);
+    }
+    let (mut socket, _) = users.connect_with(node, &auth).await?;
+    socket.join(room).await?;
+    Ok(socket)
 }
 
 /// Connects over polling at one node and upgrades at another, like an unmodified client behind a
@@ -130,7 +152,8 @@ async fn join(socket: &mut LeanSocket, room: &str) -> io::Result<()> {
 /// Lets the sockets receive until the set is dropped.
 #[must_use]
 pub(crate) fn listen(sockets: Vec<LeanSocket>, tally: &Arc<Tally>) -> JoinSet<()> {
-    let (mut listeners, packets) = (JoinSet::new(), Arc::new(Packets::new("/", EVENT)));
+    let namespace = sockets.first().map_or("/", LeanSocket::namespace);
+    let (mut listeners, packets) = (JoinSet::new(), Arc::new(Packets::new(namespace, EVENT)));
     for (number, socket) in sockets.into_iter().enumerate() {
         let member = Member::new(number, tally.rooms, number % SAMPLED == 0);
         listeners.spawn(receive(

@@ -11,12 +11,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::ledger::Ledger;
+use roomcast_cluster_tests::reference::{NODES, Reference, namespace};
 use roomcast_load::latencies::Latencies;
 use roomcast_load::socket::LeanSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::NORMAL_MARGIN;
+use crate::load::users::Users;
 
 /// Publish number n is due n intervals after the start. Its latency counts from that time.
 const INTERVAL: Duration = Duration::from_millis(25);
@@ -45,14 +47,24 @@ pub(super) struct Bystanders {
 }
 
 impl Bystanders {
-    pub(super) async fn connect(cluster: &Cluster, target: usize) -> io::Result<Self> {
-        let namespaces = Ledger::open(cluster, 0).await.namespaces();
+    pub(super) async fn connect(
+        cluster: &Cluster,
+        reference: &Reference,
+        target: usize,
+    ) -> io::Result<Self> {
+        let namespaces = Ledger::with_prefix(cluster, 0, &namespace("quiet-"))
+            .await
+            .namespaces();
+        let orgs = namespaces
+            .iter()
+            .filter_map(|name| name.strip_prefix(&namespace("")));
+        let customers = Vec::from_iter(orgs.map(|org| Users::new(reference, org, NODES)));
         let (start, record, mut clients) = (Instant::now(), Arc::default(), JoinSet::new());
         for (index, addr) in cluster.clients().into_iter().enumerate() {
-            for (first, namespace) in (0..).zip(&namespaces) {
-                let socket = LeanSocket::connect_to(addr, namespace).await?;
+            for (first, users) in (0..).zip(&customers) {
+                let socket = users.connect(addr).await?;
                 let client = Client {
-                    namespace: namespace.clone(),
+                    users: Arc::clone(users),
                     publishes: index == target,
                     next: first,
                     stride: namespaces.len() as u32,
@@ -98,7 +110,7 @@ impl Bystanders {
 }
 
 struct Client {
-    namespace: String,
+    users: Arc<Users>,
     publishes: bool,
     /// The number of this client's next publish.
     next: u32,
@@ -116,18 +128,18 @@ impl Client {
                 self.record.lock().disconnects += 1;
             }
             sleep(RECONNECT_AFTER).await;
-            connected = LeanSocket::connect_to(addr, &self.namespace).await;
+            connected = self.users.connect(addr).await;
         }
     }
 
     /// Sends the next publish or handles the next message.
     async fn step(&mut self, socket: &mut LeanSocket) -> io::Result<()> {
-        let (namespace, number) = (&self.namespace, self.next);
+        let (namespace, number) = (&self.users.namespace, self.next);
         let message = tokio::select! {
             message = socket.next() => message?,
             () = sleep_until(self.start + INTERVAL * number), if self.publishes => {
                 self.next += self.stride;
-                let publish = format!(r#"42{namespace},{number}["publish","quiet","m",1]"#);
+                let publish = format!(r#"42{namespace},{number}["publish","chat:quiet","m",1]"#);
                 return socket.send(publish.as_bytes()).await;
             }
         };

@@ -1,5 +1,6 @@
-//! `make overload`: offers multiples of the capacity to nodes with limited memory and CPU time.
-//! docs/reference/performance.md, "Overload", has the method. `make figures` draws the chart.
+//! `make overload`: offers multiples of the capacity to the reference deployment, whose nodes have
+//! limited memory and CPU time. docs/reference/performance.md, "Overload", has the method.
+//! `make figures` draws the chart.
 //!
 //! Environment:
 //! - `ONLY` selects workloads, and `AT` selects `member` or `gateway`.
@@ -23,8 +24,10 @@ mod results;
 mod workload;
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_cluster_tests::reference::{Additions, Reference};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -32,7 +35,8 @@ use self::bystanders::Bystanders;
 use self::cgroups::Cgroups;
 use self::nodes::Nodes;
 use self::results::{Curve, Step};
-use self::workload::{Kind, WORKLOADS, Workload};
+use self::workload::{Kind, SESSIONS, WORKLOADS, Workload};
+use crate::load::users::Users;
 use crate::meter::Meter;
 use crate::options::{number, seconds, selection};
 use crate::report::Report;
@@ -80,11 +84,14 @@ pub(crate) async fn run(report: &mut Report) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let cgroups = Cgroups::create(&options);
     cgroups.add_limits_to(report);
+    let reference = Reference::create(&Additions::default())?;
+    let users = Users::new(&reference, "loaded", SESSIONS);
     let measure = async {
         for (name, kind) in WORKLOADS {
             if options.workloads.contains(&name) {
                 for role in &options.roles {
-                    let curve = curve(&options, &cgroups, (name, kind), role).await?;
+                    let curve =
+                        curve(&options, &cgroups, (&reference, &users), (name, kind), role).await?;
                     curve.add_to(report);
                 }
             }
@@ -102,14 +109,15 @@ pub(crate) async fn run(report: &mut Report) -> io::Result<()> {
 async fn curve(
     options: &Options,
     cgroups: &Cgroups,
+    (reference, users): (&Reference, &Arc<Users>),
     (name, kind): (&'static str, Kind),
     role: &str,
 ) -> io::Result<Curve> {
-    let mut nodes = Nodes::start(options, cgroups).await?;
-    let target = nodes.target(role).await?;
-    let prepared = Workload::prepare(kind, &nodes.cluster, target, options.timeout);
+    let mut nodes = Nodes::start(options, cgroups, reference).await?;
+    let target = nodes.target(role, &users.namespace).await?;
+    let prepared = Workload::prepare(kind, &nodes.cluster, users, target, options.timeout);
     let (workload, _feed) = timeout(PREPARED_WITHIN, prepared).await??;
-    let bystanders = Bystanders::connect(&nodes.cluster, target).await?;
+    let bystanders = Bystanders::connect(&nodes.cluster, reference, target).await?;
     cgroups.throttle(true)?;
     let idle = workload.request().await.latency;
     let normal = 2 * idle + NORMAL_MARGIN;

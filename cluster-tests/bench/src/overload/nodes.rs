@@ -1,4 +1,4 @@
-//! Runs three members and a gateway in their cgroups, and restarts a node that dies.
+//! Runs the nodes of the reference deployment in their cgroups, and restarts a node that dies.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,19 +8,17 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use roomcast_cluster_tests::cluster::{Cluster, Role};
+use roomcast_cluster_tests::leaders;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::procfs::resident_bytes;
-use roomcast_cluster_tests::{http, leaders};
-use serde_json::Value;
+use roomcast_cluster_tests::reference::{GATEWAY, Reference};
+pub(super) use roomcast_cluster_tests::reference::{MEMBERS, NODES};
 use tokio::time::timeout;
 
 use super::Options;
 use super::cgroups::Cgroups;
-use crate::spec_of;
+use crate::load::users::reference_spec;
 
-pub(super) const MEMBERS: usize = 3;
-pub(super) const NODES: usize = MEMBERS + 1;
-const GATEWAY: usize = MEMBERS;
 const SAMPLE_EVERY: Duration = Duration::from_millis(50);
 const SPREAD_WITHIN: Duration = Duration::from_secs(30);
 const SIGKILL: i32 = 9;
@@ -45,10 +43,13 @@ pub(super) struct Nodes<'a> {
 }
 
 impl<'a> Nodes<'a> {
-    pub(super) async fn start(options: &Options, cgroups: &'a Cgroups) -> io::Result<Self> {
+    pub(super) async fn start(
+        options: &Options,
+        cgroups: &'a Cgroups,
+        reference: &Reference,
+    ) -> io::Result<Self> {
         // The stored batches almost fill the retention, so each step finds a similar state.
-        let mut spec = spec_of(MEMBERS)
-            .gateways(1)
+        let mut spec = reference_spec(reference)
             .flag("--retention-count", "35000")
             .flag("--retention-min", "10m")
             .flag("--resume-window", "10m");
@@ -89,14 +90,11 @@ impl<'a> Nodes<'a> {
     }
 
     /// The index of the gateway, or of the member that leads the loaded namespace.
-    pub(super) async fn target(&self, role: &str) -> io::Result<usize> {
+    pub(super) async fn target(&self, role: &str, namespace: &str) -> io::Result<usize> {
         if role == "gateway" {
             return Ok(GATEWAY);
         }
-        let status = http::get(self.cluster.addrs[0].api, "/v1/status?namespace=/").await;
-        let mut status: Value = serde_json::from_str(&status.map_err(io::Error::other)?.body)?;
-        let group = serde_json::from_value(status["namespace"]["group"].take())?;
-        self.cluster.leader(group).await
+        self.cluster.leader_of(namespace).await
     }
 
     /// Watches the nodes until `work` is done.

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use roomcast_cluster_tests::cluster::{Cluster, NodeAddrs};
+use roomcast_cluster_tests::credentials::{Credentials, Endpoint};
 use roomcast_cluster_tests::http;
 use roomcast_load::socket::LeanSocket;
 use serde_json::json;
@@ -28,6 +29,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use super::nodes::MEMBERS;
 use crate::load::api::HttpConnection;
 use crate::load::session::{SavedSession, read_events};
+use crate::load::users::Users;
 
 const PUBLISH: &str = "/v1/publish-batch";
 /// A batch has one event for each room, and a connect joins all rooms.
@@ -35,8 +37,8 @@ const ROOMS: usize = 200;
 const EVENT_BYTES: usize = 256;
 /// The events of a resume and of a history page. Each is in another batch.
 const STORED_BATCHES: u64 = 150;
-/// The sessions that resume in turn.
-const SESSIONS: usize = 4_000;
+/// The sessions that resume in turn. Each has its own user.
+pub(super) const SESSIONS: usize = 4_000;
 /// The sockets that are connected before they emit. A failed request closes its socket.
 const EMITTERS: usize = 2_000;
 /// Fits the ephemeral ports of one address.
@@ -80,6 +82,8 @@ pub(super) struct Outcome {
 pub(super) struct Workload {
     kind: Kind,
     node: NodeAddrs,
+    users: Arc<Users>,
+    credentials: Arc<Credentials>,
     timeout: Duration,
     batch: Bytes,
     /// The names of all rooms, as a JSON array.
@@ -95,22 +99,27 @@ impl Workload {
     pub(super) async fn prepare(
         kind: Kind,
         cluster: &Cluster,
+        users: &Arc<Users>,
         target: usize,
         timeout: Duration,
     ) -> io::Result<(Arc<Self>, JoinSet<()>)> {
         let (node, mut feed) = (cluster.addrs[target], JoinSet::new());
         let sessions = (0..if kind == Kind::Resumes { SESSIONS } else { 0 }).map(async |number| {
-            let joined = SavedSession::join(node.client, &room(number), STORED_BATCHES).await;
+            let users = Some(Arc::clone(users));
+            let joined =
+                SavedSession::join_as(users, node.client, &room(number), STORED_BATCHES).await;
             joined.map(|(_, session)| session)
         });
-        let emitters = (0..if kind == Kind::Emits { EMITTERS } else { 0 })
-            .map(|_| LeanSocket::connect(node.client));
+        let emitters =
+            (0..if kind == Kind::Emits { EMITTERS } else { 0 }).map(|_| users.connect(node.client));
         let emitters = stream::iter(emitters).buffered(64).try_collect().await?;
         let workload = Self {
             kind,
             node,
+            users: Arc::clone(users),
+            credentials: cluster.credentials.clone().expect("the cluster has TLS"),
             timeout,
-            batch: batch((0..ROOMS).map(room), EVENT_BYTES).into(),
+            batch: batch(&users.namespace, (0..ROOMS).map(room), EVENT_BYTES).into(),
             rooms: json!((0..ROOMS).map(room).collect::<Vec<_>>()).to_string(),
             sessions: stream::iter(sessions).buffered(64).try_collect().await?,
             idle: Mutex::default(),
@@ -123,7 +132,8 @@ impl Workload {
             }
         }
         if kind == Kind::SlowReaders {
-            feed.spawn(feed_readers(cluster.addrs[(target + 1) % MEMBERS]));
+            let api = cluster.api((target + 1) % MEMBERS);
+            feed.spawn(feed_readers(api, users.namespace.clone()));
         }
         Ok((Arc::new(workload), feed))
     }
@@ -168,9 +178,9 @@ impl Workload {
             Kind::Publishes => self.publish(part).await,
             Kind::Emits => self.emit(part).await,
             Kind::Connects => {
-                let mut socket = LeanSocket::connect(addr).await?;
+                let mut socket = self.users.connect(addr).await?;
                 socket.join_json(&self.rooms).await?;
-                socket.send(b"41").await
+                socket.send(socket.packet("41", "").as_bytes()).await
             }
             // A resume without an offset replays the same events each time.
             Kind::Resumes => self.sessions[number % SESSIONS]
@@ -178,21 +188,21 @@ impl Workload {
                 .await
                 .map(drop),
             Kind::History => {
-                let page = self
-                    .call(&format!("/v1/history?room={}", room(number)), None)
-                    .await?;
+                let (namespace, room) = (&self.users.namespace, room(number));
+                let path = format!("/v1/history?namespace={namespace}&room={room}");
+                let page = self.call(&path, None).await?;
                 let is_whole = page.len() > STORED_BATCHES as usize * EVENT_BYTES;
                 is_whole
                     .then_some(())
                     .ok_or_else(|| io::Error::other("short page"))
             }
             Kind::SlowReaders => {
-                let mut socket = LeanSocket::connect(addr).await?;
+                let mut socket = self.users.connect(addr).await?;
                 socket.join(&room(0)).await?;
                 sleep(STALL).await;
                 let events = u64::from(FEED_BATCHES) * FEED_BATCH_EVENTS as u64;
                 read_events(&mut socket, events).await?;
-                socket.send(b"41").await
+                socket.send(socket.packet("41", "").as_bytes()).await
             }
         }
     }
@@ -213,11 +223,14 @@ impl Workload {
         let idle = self.emitters.lock().pop();
         let mut socket = match idle {
             Some(socket) => socket,
-            None => LeanSocket::connect(self.node.client).await?,
+            None => self.users.connect(self.node.client).await?,
         };
         let (payload, mut result, mut pending) = ("x".repeat(EVENT_BYTES), Ok(()), ROOMS);
         for number in 0..ROOMS {
-            let publish = format!(r#"42{number}["publish","r{number}","m","{payload}"]"#);
+            let publish = socket.packet(
+                "42",
+                format_args!(r#"{number}["publish","chat:{number}","m","{payload}"]"#),
+            );
             socket.send(publish.as_bytes()).await?;
         }
         while pending > 0 {
@@ -239,7 +252,7 @@ impl Workload {
         let idle = std::iter::from_fn(|| self.idle.lock().pop()).find(HttpConnection::is_open);
         let mut connection = match idle {
             Some(connection) => connection,
-            None => HttpConnection::open(self.node.api).await?,
+            None => HttpConnection::open_with(self.node.api, &self.credentials).await?,
         };
         let response = connection.send(path, body).await;
         self.idle.lock().push(connection);
@@ -248,23 +261,29 @@ impl Workload {
 }
 
 fn room(number: usize) -> String {
-    format!("r{}", number % ROOMS)
+    format!("chat:{}", number % ROOMS)
 }
 
-fn batch(rooms: impl Iterator<Item = String>, bytes: usize) -> String {
-    let publish = |room| json!({ "rooms": [room], "event": "m", "args": ["x".repeat(bytes)] });
+fn batch(namespace: &str, rooms: impl Iterator<Item = String>, bytes: usize) -> String {
+    let args = ["x".repeat(bytes)];
+    let publish =
+        |room| json!({ "namespace": namespace, "rooms": [room], "event": "m", "args": args });
     json!({ "publishes": rooms.map(publish).collect::<Vec<_>>() }).to_string()
 }
 
-async fn feed_readers(node: NodeAddrs) {
-    let body = batch((0..FEED_BATCH_EVENTS).map(|_| room(0)), FEED_EVENT_BYTES);
+async fn feed_readers(api: Endpoint, namespace: String) {
+    let body = batch(
+        &namespace,
+        (0..FEED_BATCH_EVENTS).map(|_| room(0)),
+        FEED_EVENT_BYTES,
+    );
     let mut ticks = interval(STALL / FEED_BATCHES);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut publishes = JoinSet::new();
     loop {
         ticks.tick().await;
-        let body = body.clone();
-        publishes.spawn(async move { http::post(node.api, PUBLISH, &body).await });
+        let (api, body) = (api.clone(), body.clone());
+        publishes.spawn(async move { http::post(api, PUBLISH, &body).await });
         // A failed publish shows as readers that finish late.
         while publishes.try_join_next().is_some() {}
     }
@@ -273,7 +292,9 @@ async fn feed_readers(node: NodeAddrs) {
 /// The server's error code, the status of a rejected handshake, or the connection's failure.
 fn code_of(error: &io::Error) -> String {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
-    let is_http = error.get_ref().is_some_and(|it| it.is::<hyper::Error>());
+    let is_http = error
+        .get_ref()
+        .is_some_and(|inner| inner.is::<hyper::Error>());
     let closed = [
         BrokenPipe,
         ConnectionAborted,

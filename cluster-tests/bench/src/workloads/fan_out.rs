@@ -13,7 +13,7 @@ use roomcast_load::tally::Tally;
 use super::Settings;
 use super::delivery::DeliveryRun;
 use super::servers::Server;
-use crate::load::room::{ConnectMode, ROOM, connect};
+use crate::load::room::{ConnectMode, ROOM};
 use crate::report::Report;
 use crate::spec_of;
 
@@ -31,7 +31,7 @@ pub(super) async fn fan_out(
     report: &mut Report,
 ) -> io::Result<()> {
     let count = settings.sockets;
-    let sockets = connect(&server.clients, mode, count, ROOM).await?;
+    let sockets = server.connect(mode, count, ROOM).await?;
     let tally = Tally::new(count, IN_FLIGHT);
     let mut run = DeliveryRun::begin(server, vec![ROOM.to_owned()], sockets, tally).await?;
     let by = match mode {

@@ -17,7 +17,7 @@ use super::Settings;
 use super::servers::Server;
 use crate::REST;
 use crate::load::paced::{Pace, PacedPublisher};
-use crate::load::room::{ConnectMode, ROOM, connect, listen};
+use crate::load::room::{ConnectMode, ROOM, listen};
 use crate::report::Report;
 
 /// Long enough for one heartbeat of each connection.
@@ -25,11 +25,14 @@ const HEARTBEAT: Duration = Duration::from_secs(25);
 /// How long a server is measured without the connections.
 const EMPTY: Duration = Duration::from_secs(4);
 /// Connections that warm up a server before it is measured.
-const WARM: usize = 200;
+pub(super) const WARM: usize = 200;
+const WARM_ROOM: &str = "chat:warm";
 
 /// Opens a server's first connections, which cost more than later ones.
 pub(super) async fn warm_up(server: &Server) -> io::Result<JoinSet<()>> {
-    let sockets = connect(&server.clients, ConnectMode::WebSocket, WARM, "warm").await?;
+    let sockets = server
+        .connect(ConnectMode::WebSocket, WARM, WARM_ROOM)
+        .await?;
     let warm = listen(sockets, &Tally::new(WARM, 0));
     sleep(REST).await;
     Ok(warm)
@@ -44,7 +47,7 @@ pub(super) async fn connects(
 ) -> io::Result<JoinSet<()>> {
     let count = settings.connects;
     let (meter, started) = (server.meter(), Instant::now());
-    let sockets = connect(&server.clients, mode, count, ROOM).await?;
+    let sockets = server.connect(mode, count, ROOM).await?;
     let figures = [
         (
             "server CPU µs per connect",
@@ -67,8 +70,8 @@ pub(super) async fn named_connects(
     report: &mut Report,
 ) -> io::Result<()> {
     let (mode, tally) = (ConnectMode::NamingRoom, Tally::new(WARM, 0));
-    let _warm = listen(connect(&server.clients, mode, WARM, "warm").await?, &tally);
-    let mut publisher = PacedPublisher::to_room(server.publisher(0).await?, "warm");
+    let _warm = listen(server.connect(mode, WARM, WARM_ROOM).await?, &tally);
+    let mut publisher = PacedPublisher::to_room(server.publisher(0).await?, WARM_ROOM);
     publisher
         .publish_for(Pace::PerSecond(1), &tally, REST)
         .await?;

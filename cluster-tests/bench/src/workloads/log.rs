@@ -1,19 +1,16 @@
 //! Measures durable publishes compared with NATS JetStream.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
 
-use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::fixture::group_of;
-use roomcast_cluster_tests::raw::{RawClient, RawSpec};
+use roomcast_cluster_tests::reference::{Additions, Reference};
 use roomcast_load::socket::LeanSocket;
 
 use super::Settings;
-use super::servers::OURS;
+use super::servers::{OURS, REFERENCE, start_reference};
 use crate::load::nats::{self, Nats, NatsClient, Sync};
 use crate::load::publishers::{Publisher, Rate, measure};
+use crate::load::users::Users;
 use crate::report::Report;
 use crate::{Meter, WARM_UP, spec_of};
 
@@ -23,14 +20,13 @@ use crate::{Meter, WARM_UP, spec_of};
 pub(super) async fn publishers(settings: &Settings, report: &mut Report) -> io::Result<()> {
     for count in [1, 64, 1_024] {
         let cluster = Cluster::start(&spec_of(3)).await?;
-        let client = RawClient::start(RawSpec::new(cluster.clients()), Arc::new(|_| ()));
-        let leader = group_of(&cluster, &Client::Raw(client)).await?;
-        let leader = cluster.leader(leader).await?;
-        let connections = connect(&cluster.clients(), leader, count).await?;
-        let meter = Meter::start(&cluster);
-        let rate = measure(connections, WARM_UP, settings.period).await?;
-        add_rate(report, OURS, count, rate, &meter);
-        drop(cluster);
+        measure_ours(cluster, None, count, settings, report).await?;
+        if settings.selects(REFERENCE) {
+            let reference = Reference::create(&Additions::default())?;
+            let users = Users::new(&reference, "acme", count);
+            let cluster = start_reference(&reference).await?;
+            measure_ours(cluster, Some(&users), count, settings, report).await?;
+        }
         let Some(binary) = nats::binary() else {
             eprintln!("  NATS_SERVER names no program: no peer");
             continue;
@@ -54,13 +50,34 @@ pub(super) async fn publishers(settings: &Settings, report: &mut Report) -> io::
     Ok(())
 }
 
-/// Connects publishers to the nodes in turn, starting with the leader.
-async fn connect(nodes: &[SocketAddr], leader: usize, count: usize) -> io::Result<Vec<Publisher>> {
+/// Connects publishers to the nodes in turn, starting with the leader, and measures them.
+async fn measure_ours(
+    cluster: Cluster,
+    users: Option<&Users>,
+    count: usize,
+    settings: &Settings,
+    report: &mut Report,
+) -> io::Result<()> {
+    let (name, namespace) =
+        users.map_or((OURS, "/"), |users| (REFERENCE, users.namespace.as_str()));
+    let leader = cluster.leader_of(namespace).await?;
     let mut connections = Vec::with_capacity(count);
-    for addr in nodes.iter().cycle().skip(leader).take(count) {
-        connections.push(Publisher::new(LeanSocket::connect(*addr).await?));
+    for addr in cluster
+        .clients()
+        .into_iter()
+        .cycle()
+        .skip(leader)
+        .take(count)
+    {
+        connections.push(Publisher::new(match users {
+            Some(users) => users.connect(addr).await?,
+            None => LeanSocket::connect(addr).await?,
+        }));
     }
-    Ok(connections)
+    let meter = Meter::start(&cluster);
+    let rate = measure(connections, WARM_UP, settings.period).await?;
+    add_rate(report, name, count, rate, &meter);
+    Ok(())
 }
 
 fn add_rate(report: &mut Report, who: &str, count: usize, rate: Rate, meter: &Meter) {

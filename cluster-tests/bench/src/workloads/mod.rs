@@ -7,7 +7,9 @@
 //! - `SESSIONS` (100000) in `loss`, `thin` and `fleet`.
 //! - `EVENTS` (1000000,10000000) lists the sizes in `inboxes`.
 //! - `PEERS=1` measures other servers in the same runs. `BESIDE` selects some, separated by `;`.
-//!   It then also decides about the single node, whose name is `Roomcast`.
+//!   It then also decides about the single node, whose name is `Roomcast`, and about
+//!   `Roomcast, reference deployment`, which runs `fan_out`, `rooms`, `connect`, `idle` and
+//!   `publishers`.
 //! - `ATTEMPTS` (3) limits how often a disturbed measurement of the module `servers` is made.
 //! - `NATS_SERVER` is the program that `publishers` compares with.
 //!
@@ -57,7 +59,7 @@ mod thin;
 use std::io;
 use std::time::Duration;
 
-use self::servers::{OURS, OURS_SINGLE};
+use self::servers::{OURS, OURS_SINGLE, REFERENCE};
 use crate::load::peers::PEERS;
 use crate::options;
 use crate::report::Report;
@@ -101,7 +103,11 @@ impl Settings {
         let peers = options::is_on("PEERS");
         let all = WORKLOADS.concat();
         let only = options::selection("ONLY", ",", &all)?;
-        let servers = [&[OURS_SINGLE, OURS][..], &PEERS.map(|peer| peer.name)].concat();
+        let servers = [
+            &[OURS_SINGLE, OURS, REFERENCE][..],
+            &PEERS.map(|peer| peer.name),
+        ]
+        .concat();
         Ok(Self {
             workloads: only.unwrap_or(if peers { WORKLOADS[0].to_vec() } else { all }),
             runs: options::number("RUNS", 3)?,

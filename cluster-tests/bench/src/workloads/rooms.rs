@@ -22,6 +22,7 @@ use crate::report::Report;
 
 const ROOMS: usize = 1_000;
 const MEMBERS: usize = 10;
+pub(super) const SOCKETS: usize = ROOMS * MEMBERS;
 const IN_FLIGHT: usize = 64;
 const PACED_PER_SECOND: u32 = 1_500;
 
@@ -31,10 +32,16 @@ pub(super) async fn rooms(
     server: &Server,
     report: &mut Report,
 ) -> io::Result<()> {
-    let rooms: Vec<String> = (0..ROOMS).map(|room| format!("room-{room}")).collect();
-    let count = ROOMS * MEMBERS;
-    let sockets = connect_to_rooms(&server.clients, ConnectMode::WebSocket, count, &rooms).await?;
-    let tally = Tally::of_rooms(count, ROOMS, IN_FLIGHT);
+    let rooms: Vec<String> = (0..ROOMS).map(|room| format!("chat:{room}")).collect();
+    let sockets = connect_to_rooms(
+        server.users.as_deref(),
+        &server.clients,
+        ConnectMode::WebSocket,
+        SOCKETS,
+        &rooms,
+    )
+    .await?;
+    let tally = Tally::of_rooms(SOCKETS, ROOMS, IN_FLIGHT);
     let mut run = DeliveryRun::begin(server, rooms, sockets, tally).await?;
     let title = format!("{ROOMS} rooms of {MEMBERS} sockets");
     let period = settings.period;

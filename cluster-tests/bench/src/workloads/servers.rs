@@ -1,17 +1,20 @@
-//! Runs the measurements that every server supports: on Roomcast and, with `PEERS=1`, on each of
-//! the other servers.
+//! Runs the measurements that every server supports: on Roomcast in development mode, on the
+//! reference deployment and, with `PEERS=1`, on each of the other servers.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::process::NodeProcess;
+use roomcast_cluster_tests::reference::{Additions, GATEWAY, Reference};
 use roomcast_load::socket::LeanSocket;
 
 use super::{Settings, echo, fan_out, idle, latency, rooms};
 use crate::load::peers::{PEERS, Peer, RunningPeer};
-use crate::load::room::{ConnectMode, connect};
+use crate::load::room::{ConnectMode, connect_to_rooms};
+use crate::load::users::{Users, reference_spec};
 use crate::report::Report;
 use crate::{Meter, spec_of};
 
@@ -19,6 +22,8 @@ use crate::{Meter, spec_of};
 pub(crate) const OURS: &str = "Roomcast x 3";
 /// The name of a single node.
 pub(crate) const OURS_SINGLE: &str = "Roomcast";
+/// The name of the reference deployment.
+pub(crate) const REFERENCE: &str = "Roomcast, reference deployment";
 /// The measurements, in the order in which they run.
 const PARTS: [&str; 7] = [
     "fan_out", "rooms", "latency", "echo", "connect", "idle", NAMED,
@@ -30,6 +35,8 @@ const NAMED: &str = "room named in the connect";
 pub(crate) struct Server {
     pub(crate) name: String,
     pub(crate) clients: Vec<SocketAddr>,
+    /// Set for the reference deployment.
+    pub(crate) users: Option<Arc<Users>>,
     pids: Vec<u32>,
 }
 
@@ -42,6 +49,7 @@ impl Server {
                 more => format!("Roomcast x {more}"),
             },
             clients: cluster.clients(),
+            users: None,
             pids: cluster.nodes.iter().filter_map(NodeProcess::pid).collect(),
         }
     }
@@ -50,6 +58,7 @@ impl Server {
         Self {
             name: peer.name.to_owned(),
             clients: running.clients.clone(),
+            users: None,
             pids: running.pids(),
         }
     }
@@ -58,10 +67,28 @@ impl Server {
         Meter::of(self.pids.clone())
     }
 
+    /// Connects `count` sockets over the nodes in turn, each in `room`.
+    pub(crate) async fn connect(
+        &self,
+        mode: ConnectMode,
+        count: usize,
+        room: &str,
+    ) -> io::Result<Vec<LeanSocket>> {
+        connect_to_rooms(
+            self.users.as_deref(),
+            &self.clients,
+            mode,
+            count,
+            &[room.to_owned()],
+        )
+        .await
+    }
+
     /// Connects a publishing socket. It joins its own room, so that the server handles its events.
     pub(crate) async fn publisher(&self, node: usize) -> io::Result<LeanSocket> {
-        let nodes = &self.clients[node..=node];
-        let mut sockets = connect(nodes, ConnectMode::WebSocket, 1, "speaker").await?;
+        let (users, nodes) = (self.users.as_deref(), &self.clients[node..=node]);
+        let rooms = ["chat:speaker".to_owned()];
+        let mut sockets = connect_to_rooms(users, nodes, ConnectMode::WebSocket, 1, &rooms).await?;
         sockets.pop().ok_or_else(|| io::Error::other("no socket"))
     }
 }
@@ -86,6 +113,9 @@ pub(super) async fn run(settings: &Settings, report: &mut Report) -> io::Result<
             })
             .await?;
         }
+        if settings.selects(REFERENCE) {
+            on_reference(part, settings, report).await?;
+        }
         let peers = PEERS.iter().filter(|peer| settings.is_beside(peer.name));
         for peer in peers.filter(|peer| part != NAMED || peer.joins_in_connect()) {
             until_undisturbed(settings, report, async |results| {
@@ -96,6 +126,38 @@ pub(super) async fn run(settings: &Settings, report: &mut Report) -> io::Result<
         }
     }
     Ok(())
+}
+
+/// Measures the parts that README's figures use. Each socket belongs to another user.
+async fn on_reference(part: &str, settings: &Settings, report: &mut Report) -> io::Result<()> {
+    let sockets = match part {
+        "fan_out" => settings.sockets,
+        "rooms" => rooms::SOCKETS,
+        "connect" | "idle" | NAMED => settings.connects + idle::WARM,
+        _ => return Ok(()),
+    };
+    let reference = Reference::create(&Additions::default())?;
+    let users = Users::new(&reference, "acme", sockets + 1);
+    until_undisturbed(settings, report, async |results| {
+        let cluster = start_reference(&reference).await?;
+        let server = Server {
+            name: REFERENCE.to_owned(),
+            users: Some(Arc::clone(&users)),
+            ..Server::of(&cluster)
+        };
+        measure(part, settings, &server, results).await
+    })
+    .await
+}
+
+/// Starts the reference deployment. The gateway starts last, so that it is thin.
+pub(super) async fn start_reference(reference: &Reference) -> io::Result<Cluster> {
+    let spec = reference_spec(reference);
+    let mut cluster = Cluster::prepare(&spec)?;
+    cluster.run(&spec.clone().gateways(0)).await?;
+    cluster.join(&spec).await?;
+    cluster.wait_thin(GATEWAY).await?;
+    Ok(cluster)
 }
 
 /// Counts the first undisturbed result for each table, or otherwise that of the last attempt.

@@ -10,14 +10,13 @@ use roomcast_load::socket::LeanSocket;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use tokio_util::either::Either;
 
-pub(crate) type Socket = LeanSocket<Either<TcpStream, Box<TlsStream<TcpStream>>>>;
+pub(crate) type Socket = LeanSocket;
 
 /// A node or a load balancer.
 #[derive(Clone)]
