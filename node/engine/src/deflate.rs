@@ -21,6 +21,8 @@ const FULL_WINDOW_BITS: u8 = 15;
 const SMALL_WINDOW_BITS: u8 = 9;
 /// The end of a sync flush, which the sender removes (RFC 7692, 7.2.1).
 const FLUSH_MARKER: [u8; 4] = [0, 0, 0xff, 0xff];
+/// The first byte of an uncompressed block that is not the final one.
+const STORED_BLOCK: u8 = 0;
 /// The flush marker and an empty final block. With these, a complete message ends its stream.
 const STREAM_END: [u8; 9] = [0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff];
 /// The least by which the buffer of an inflated message grows.
@@ -105,6 +107,28 @@ impl Deflate {
             .map_or("incompressible", |_| "compressed");
         metrics::websocket_compressions(result).increment(1);
         compressed
+    }
+}
+
+/// Returns the bytes that extend a result of [`Deflate::compress`] by a head and a tail. A
+/// compressed message refers only to its own content, so it is valid after any other blocks.
+pub(crate) fn enclose(head: &[u8], tail: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let (mut before, mut after) = (Vec::new(), FLUSH_MARKER.to_vec());
+    put_stored_blocks(&mut before, head);
+    put_stored_blocks(&mut after, tail);
+    // The message ends with an empty block, without the marker.
+    after.push(STORED_BLOCK);
+    (before, after)
+}
+
+/// Appends data without compression (RFC 1951, 3.2.4).
+fn put_stored_blocks(stream: &mut Vec<u8>, data: &[u8]) {
+    for block in data.chunks(u16::MAX.into()) {
+        let len = block.len() as u16;
+        stream.push(STORED_BLOCK);
+        stream.extend_from_slice(&len.to_le_bytes());
+        stream.extend_from_slice(&(!len).to_le_bytes());
+        stream.extend_from_slice(block);
     }
 }
 

@@ -1,5 +1,9 @@
 //! Outgoing data: the Engine.IO packets of one Socket.IO packet, encoded once and shared by all
 //! recipients.
+//!
+//! - `spliced`: frames that differ between recipients, and share a large payload.
+
+mod spliced;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
@@ -7,6 +11,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::{BufMut, Bytes, BytesMut};
 use roomcast_platform::memory::Reservation;
 use roomcast_proto::engineio::{Messages, v3};
+use roomcast_types::limits;
+pub use spliced::SharedPayload;
+use spliced::Spliced;
 
 use super::wire::{Deflate, Framing};
 
@@ -21,11 +28,28 @@ const COMPRESSED: u8 = 0x40;
 const CONTROL_PAYLOAD_MAX: usize = 125;
 
 /// An Engine.IO text packet and its binary attachments, ready to send.
-///
-/// The WebSocket frames are built on construction. The packets are slices of those frames, so the
-/// bytes are stored once for both transports.
 #[derive(Debug)]
 pub struct Frames {
+    content: Content,
+    /// The size of the uncompressed WebSocket frames.
+    len: usize,
+    /// Set for heartbeats and WebSocket control frames, which bypass outbox limits and counters.
+    control: bool,
+    /// Set by the first queue that holds the frames beyond its allowance. It is `None` if a shared
+    /// payload keeps the reservation.
+    memory: OnceLock<AssertUnwindSafe<Option<Reservation>>>,
+}
+
+#[derive(Debug)]
+enum Content {
+    Whole(Whole),
+    Spliced(Box<Spliced>),
+}
+
+/// WebSocket frames in one buffer. The packets are slices of those frames, so the bytes are stored
+/// once for both transports.
+#[derive(Debug)]
+struct Whole {
     /// Complete frames, back to back.
     websocket: Bytes,
     /// The Engine.IO text packet, starting with its type digit. Empty for a standalone binary
@@ -33,17 +57,35 @@ pub struct Frames {
     text: Bytes,
     /// Binary message payloads that follow the text packet.
     attachments: Box<[Bytes]>,
-    /// Set for heartbeats and WebSocket control frames, which bypass outbox limits and counters.
-    control: bool,
-    /// The frames in other framings. The first connection that needs one builds it for all.
-    variants: OnceLock<Box<Variants>>,
-    /// Set by the first queue that holds the frames beyond its allowance.
-    memory: OnceLock<AssertUnwindSafe<Reservation>>,
+    derived: OnceLock<Box<Derived>>,
 }
 
-/// Indexed by whether binary messages have a type byte, and then by compression: none, the full
-/// window or the small window.
-type Variants = [[OnceLock<Bytes>; 3]; 2];
+/// Other forms of the frames. The first connection that needs one builds it for all.
+#[derive(Debug, Default)]
+struct Derived {
+    /// Indexed by whether binary messages have a type byte, and then by compression: none, the full
+    /// window or the small window.
+    framings: [[OnceLock<Bytes>; 3]; 2],
+    /// See [`Frames::overflow`].
+    overflow: OnceLock<Arc<Frames>>,
+}
+
+/// Bytes that are sent back to back. The parts after the first are empty, unless the frames share a
+/// payload.
+pub(crate) type Parts<'a> = [&'a [u8]; 4];
+
+/// One Engine.IO packet of a [`Frames`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PacketParts<'a> {
+    pub(crate) is_text: bool,
+    pub(crate) parts: [&'a [u8]; 3],
+}
+
+impl PacketParts<'_> {
+    pub(crate) fn len(&self) -> usize {
+        self.parts.iter().map(|part| part.len()).sum()
+    }
+}
 
 impl Frames {
     /// Builds the frames for an encoded Socket.IO packet.
@@ -65,7 +107,7 @@ impl Frames {
         reason = "the caller hands over its bytes, which are copied"
     )]
     pub fn with_attachments(packet: Bytes, attachments: Vec<Bytes>) -> Arc<Self> {
-        Arc::new(Self::build(&packet, &attachments, Class::Message))
+        Self::whole(Whole::new(&packet, &attachments), Class::Message)
     }
 
     /// A binary message on its own.
@@ -75,12 +117,12 @@ impl Frames {
         reason = "the caller hands over its bytes, which are copied"
     )]
     pub fn binary(message: Bytes) -> Arc<Self> {
-        Arc::new(Self::build(&[], &[message], Class::Message))
+        Self::whole(Whole::new(&[], &[message]), Class::Message)
     }
 
     /// An Engine.IO PING or PONG packet.
     pub(crate) fn heartbeat(packet: &'static [u8]) -> Arc<Self> {
-        Arc::new(Self::build(packet, &[], Class::Control))
+        Self::whole(Whole::new(packet, &[]), Class::Control)
     }
 
     /// A WebSocket PONG that answers a client's PING frame (RFC 6455, 5.5.3).
@@ -90,111 +132,169 @@ impl Frames {
             "the decoder rejects longer ping payloads"
         );
         let payload = &payload[..payload.len().min(CONTROL_PAYLOAD_MAX)];
-        Arc::new(Self::raw(&[], PONG, payload))
+        Self::whole(Whole::raw(&[], PONG, payload), Class::Control)
     }
 
     /// A WebSocket close frame with a code and a reason (RFC 6455, 5.5.1).
     pub(crate) fn websocket_close(code: u16, reason: &str) -> Arc<Self> {
-        Arc::new(Self::raw(&code.to_be_bytes(), CLOSE, reason.as_bytes()))
+        Self::whole(
+            Whole::raw(&code.to_be_bytes(), CLOSE, reason.as_bytes()),
+            Class::Control,
+        )
     }
 
-    /// The complete WebSocket frames.
+    /// The frames of one recipient of a shared payload. `head` and `tail` enclose the payload's
+    /// first message.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn around(head: &[u8], payload: &Arc<SharedPayload>, tail: &[u8]) -> Arc<Self> {
+        let spliced = Spliced::new(head, Arc::clone(payload), tail);
+        Arc::new(Self {
+            len: spliced.own_len() + payload.len(),
+            content: Content::Spliced(Box::new(spliced)),
+            control: false,
+            memory: OnceLock::new(),
+        })
+    }
+
+    fn whole(whole: Whole, class: Class) -> Arc<Self> {
+        Arc::new(Self {
+            len: whole.websocket.len(),
+            content: Content::Whole(whole),
+            control: matches!(class, Class::Control),
+            memory: OnceLock::new(),
+        })
+    }
+
+    /// The complete WebSocket frames. A shared payload is copied.
     #[must_use]
     pub fn websocket(&self) -> &Bytes {
-        &self.websocket
+        &self.joined().websocket
+    }
+
+    /// The Engine.IO text packet and its binary messages, without WebSocket framing. A shared
+    /// payload is copied.
+    #[must_use]
+    pub fn packets(&self) -> (&Bytes, &[Bytes]) {
+        let whole = self.joined();
+        (&whole.text, &whole.attachments)
+    }
+
+    fn joined(&self) -> &Whole {
+        match &self.content {
+            Content::Whole(whole) => whole,
+            Content::Spliced(spliced) => spliced.joined(),
+        }
     }
 
     /// The complete WebSocket frames for a connection with this framing.
     #[inline]
-    pub(crate) fn framed(&self, framing: Framing) -> &Bytes {
-        let has_type_bytes = framing.is_eio3 && !self.attachments.is_empty();
-        match framing.deflate {
-            Some(deflate) if !self.control && self.len() > deflate.bytes_min as usize => {
-                self.variant(has_type_bytes, Some(deflate))
-            }
-            _ if has_type_bytes => self.variant(true, None),
-            _ => &self.websocket,
+    pub(crate) fn framed(&self, framing: Framing) -> Parts<'_> {
+        match &self.content {
+            Content::Whole(whole) if self.control => [&whole.websocket, &[], &[], &[]],
+            Content::Whole(whole) => [whole.framed(framing), &[], &[], &[]],
+            Content::Spliced(spliced) => spliced.framed(framing),
         }
     }
 
-    fn variant(&self, has_type_bytes: bool, deflate: Option<Deflate>) -> &Bytes {
-        let variants = &self.variants.get_or_init(Box::default)[usize::from(has_type_bytes)];
-        let compression = deflate.map_or(0, |deflate| 1 + usize::from(deflate.small_window));
-        variants[compression].get_or_init(|| {
-            let mut buffer = BytesMut::new();
-            let mut put = |opcode, message: &[u8]| match deflate.and_then(|it| it.compress(message))
-            {
-                Some(compressed) => put_frame(&mut buffer, opcode | COMPRESSED, &compressed),
-                None => put_frame(&mut buffer, opcode, message),
-            };
-            if !self.text.is_empty() {
-                put(TEXT, &self.text);
-            }
-            for attachment in &self.attachments {
-                match has_type_bytes {
-                    true => put(BINARY, &[&[v3::MESSAGE], &attachment[..]].concat()),
-                    false => put(BINARY, attachment),
-                }
-            }
-            // Keep no second copy of incompressible data.
-            match buffer == self.websocket {
-                true => self.websocket.clone(),
-                false => buffer.freeze(),
-            }
-        })
+    /// The Engine.IO packets that fit into one polling response, without a copy.
+    pub(crate) fn first_packets(&self) -> impl Iterator<Item = PacketParts<'_>> {
+        let (first, attachments) = self.first_and_attachments();
+        let attachments = attachments.attachments.iter().map(|bytes| PacketParts {
+            is_text: false,
+            parts: [bytes, &[], &[]],
+        });
+        let packets = first.into_iter().chain(attachments);
+        packets.take(limits::PAYLOAD_PACKETS_MAX)
     }
 
-    /// The Engine.IO text packet and its binary messages, without WebSocket framing.
-    #[must_use]
-    pub fn packets(&self) -> (&Bytes, &[Bytes]) {
-        (&self.text, &self.attachments)
+    /// The packets after [`Self::first_packets`], if there are any. All recipients share them.
+    pub(crate) fn overflow(&self) -> Option<Arc<Self>> {
+        let (first, whole) = self.first_and_attachments();
+        let sent = limits::PAYLOAD_PACKETS_MAX - usize::from(first.is_some());
+        let rest = whole
+            .attachments
+            .get(sent..)
+            .filter(|rest| !rest.is_empty())?;
+        let build = || Self::whole(Whole::new(&[], rest), Class::Message);
+        Some(Arc::clone(whole.derived().overflow.get_or_init(build)))
     }
 
-    /// The number of Engine.IO packets.
-    pub(crate) fn packet_count(&self) -> usize {
-        usize::from(!self.text.is_empty()) + self.attachments.len()
-    }
-
-    /// Splits into the first `packets_max` packets and the remainder, if any.
-    pub(crate) fn split(self: &Arc<Self>, packets_max: usize) -> (Arc<Self>, Option<Arc<Self>>) {
-        if self.packet_count() <= packets_max {
-            return (Arc::clone(self), None);
+    /// The packet before the attachments, if there is one, and the holder of the attachments.
+    fn first_and_attachments(&self) -> (Option<PacketParts<'_>>, &Whole) {
+        match &self.content {
+            Content::Whole(whole) => {
+                let text = PacketParts {
+                    is_text: true,
+                    parts: [&whole.text, &[], &[]],
+                };
+                ((!whole.text.is_empty()).then_some(text), whole)
+            }
+            Content::Spliced(spliced) => (Some(spliced.first_packet()), spliced.attachments()),
         }
-        let with_text = packets_max - usize::from(!self.text.is_empty());
-        let (first, rest) = self.attachments.split_at(with_text);
-        (
-            Self::with_attachments(self.text.clone(), first.to_vec()),
-            Some(Self::with_attachments(Bytes::new(), rest.to_vec())),
-        )
     }
 
     /// Size of the uncompressed frames in bytes, which counts against the outbox limit.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.websocket.len()
+        self.len
     }
 
     /// Never true: even an empty packet has a frame header.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.websocket.is_empty()
+        self.len == 0
     }
 
-    /// Keeps a reservation, unless the frames have one.
+    /// The memory of the frames, without a shared payload.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_bytes(&self) -> usize {
+        limits::QUEUE_ITEM_BYTES
+            + match &self.content {
+                Content::Whole(_) => self.len,
+                Content::Spliced(spliced) => spliced.own_len() + size_of::<Spliced>(),
+            }
+    }
+
+    /// Keeps a reservation for [`Self::len`] bytes, unless the frames have one. A shared payload
+    /// takes the first of its recipients' reservations, and the others shrink to their own bytes.
     pub(crate) fn reserve_once(&self, reserve: impl FnOnce() -> Reservation) {
-        self.memory.get_or_init(|| AssertUnwindSafe(reserve()));
+        self.memory.get_or_init(|| {
+            AssertUnwindSafe(match &self.content {
+                Content::Whole(_) => Some(reserve()),
+                Content::Spliced(spliced) => {
+                    let mut memory = spliced.payload.keep(reserve()).err();
+                    if let Some(memory) = &mut memory {
+                        memory.resize(self.own_bytes());
+                    }
+                    memory
+                }
+            })
+        });
     }
 
     pub(crate) fn is_reserved(&self) -> bool {
         self.memory.get().is_some()
     }
 
+    /// Whether a reservation would add no more to the pool than a queue's allowance.
+    pub(crate) fn is_nearly_reserved(&self) -> bool {
+        let Content::Spliced(spliced) = &self.content else {
+            return self.is_reserved();
+        };
+        let is_small = self.own_bytes() <= limits::QUEUE_ALLOWANCE_BYTES;
+        self.is_reserved() || is_small && spliced.payload.is_reserved()
+    }
+
     /// Whether this is a heartbeat or a WebSocket control frame.
     pub(crate) fn is_control(&self) -> bool {
         self.control
     }
+}
 
-    fn build(packet: &[u8], attachments: &[Bytes], class: Class) -> Self {
+impl Whole {
+    fn new(packet: &[u8], attachments: &[Bytes]) -> Self {
         let payload: usize = attachments.iter().map(Bytes::len).sum();
         let headers = header_len(packet.len())
             + attachments
@@ -225,9 +325,7 @@ impl Frames {
             websocket,
             text,
             attachments,
-            control: matches!(class, Class::Control),
-            variants: OnceLock::new(),
-            memory: OnceLock::new(),
+            derived: OnceLock::new(),
         }
     }
 
@@ -241,10 +339,52 @@ impl Frames {
             websocket: buffer.freeze(),
             text: Bytes::new(),
             attachments: Box::default(),
-            control: true,
-            variants: OnceLock::new(),
-            memory: OnceLock::new(),
+            derived: OnceLock::new(),
         }
+    }
+
+    fn derived(&self) -> &Derived {
+        self.derived.get_or_init(Box::default)
+    }
+
+    #[inline]
+    fn framed(&self, framing: Framing) -> &Bytes {
+        let has_type_bytes = framing.is_eio3 && !self.attachments.is_empty();
+        match framing.deflate {
+            Some(deflate) if self.websocket.len() > deflate.bytes_min as usize => {
+                self.variant(has_type_bytes, Some(deflate))
+            }
+            _ if has_type_bytes => self.variant(true, None),
+            _ => &self.websocket,
+        }
+    }
+
+    fn variant(&self, has_type_bytes: bool, deflate: Option<Deflate>) -> &Bytes {
+        let variants = &self.derived().framings[usize::from(has_type_bytes)];
+        let compression = deflate.map_or(0, |deflate| 1 + usize::from(deflate.small_window));
+        variants[compression].get_or_init(|| {
+            let mut buffer = BytesMut::new();
+            let mut put = |opcode, message: &[u8]| match deflate
+                .and_then(|deflate| deflate.compress(message))
+            {
+                Some(compressed) => put_frame(&mut buffer, opcode | COMPRESSED, &compressed),
+                None => put_frame(&mut buffer, opcode, message),
+            };
+            if !self.text.is_empty() {
+                put(TEXT, &self.text);
+            }
+            for attachment in &self.attachments {
+                match has_type_bytes {
+                    true => put(BINARY, &[&[v3::MESSAGE], &attachment[..]].concat()),
+                    false => put(BINARY, attachment),
+                }
+            }
+            // Keep no second copy of incompressible data.
+            match buffer == self.websocket {
+                true => self.websocket.clone(),
+                false => buffer.freeze(),
+            }
+        })
     }
 }
 
@@ -264,19 +404,23 @@ const fn header_len(payload_len: usize) -> usize {
 }
 
 fn put_frame(buffer: &mut BytesMut, opcode: u8, payload: &[u8]) {
+    put_header(buffer, opcode, payload.len());
+    buffer.put_slice(payload);
+}
+
+fn put_header(buffer: &mut impl BufMut, opcode: u8, payload_len: usize) {
     buffer.put_u8(opcode);
-    match header_len(payload.len()) {
-        2 => buffer.put_u8(payload.len() as u8),
+    match header_len(payload_len) {
+        2 => buffer.put_u8(payload_len as u8),
         4 => {
             buffer.put_u8(126);
-            buffer.put_u16(payload.len() as u16);
+            buffer.put_u16(payload_len as u16);
         }
         _ => {
             buffer.put_u8(127);
-            buffer.put_u64(payload.len() as u64);
+            buffer.put_u64(payload_len as u64);
         }
     }
-    buffer.put_slice(payload);
 }
 
 #[cfg(test)]

@@ -229,7 +229,7 @@ impl Outbox {
         let is_backlog = state.frames > 0 && (state.blocked || state.cost() > limits::BURST_BYTES);
         let is_admitted = match is_backlog {
             true => !pool.is_half_full(),
-            false => frames.is_reserved() || is_small || pool.free() > 0,
+            false => frames.is_nearly_reserved() || is_small || pool.free() > 0,
         };
         state.is_starved = !is_admitted && state.frames == 0;
         match is_admitted {

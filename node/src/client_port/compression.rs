@@ -11,6 +11,7 @@ use flate2::write::{GzEncoder, ZlibEncoder};
 use http::HeaderMap;
 use http::header::ACCEPT_ENCODING;
 use roomcast_types::limits;
+use tokio::sync::Semaphore;
 
 /// Which polling responses are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,8 +114,13 @@ impl Compression {
     }
 }
 
-/// Compresses a body. Yields between slices, because the largest body takes milliseconds.
-pub(super) async fn compress(coding: Coding, body: &Bytes) -> Bytes {
+/// Compresses a body. Yields between slices, because the largest body takes milliseconds. An
+/// encoder that outlasts a yield needs one of the `permits`.
+pub(super) async fn compress(coding: Coding, body: &Bytes, permits: &Semaphore) -> Bytes {
+    let _permit = match body.len() {
+        ..=limits::COMPRESSION_SLICE_BYTES => None,
+        _ => permits.acquire().await.ok(),
+    };
     let mut encoder = Encoder::new(coding);
     for (i, slice) in body.chunks(limits::COMPRESSION_SLICE_BYTES).enumerate() {
         if i > 0 {
@@ -208,7 +214,8 @@ mod tests {
     async fn compressing_a_large_body_yields_to_other_tasks_and_round_trips() {
         let body: Bytes = (0..200_000).map(|n: u32| (n % 251) as u8).collect();
         for coding in [Coding::Gzip, Coding::Deflate] {
-            let mut compressing = Box::pin(compress(coding, &body));
+            let permits = Semaphore::new(1);
+            let mut compressing = Box::pin(compress(coding, &body, &permits));
             let mut pauses = 0;
             let compressed = std::future::poll_fn(|cx| match compressing.as_mut().poll(cx) {
                 std::task::Poll::Pending => {
@@ -227,5 +234,22 @@ mod tests {
             .unwrap();
             assert!(whole == body && compressed.len() < body.len() / 10);
         }
+    }
+
+    #[tokio::test]
+    async fn only_large_bodies_wait_for_an_encoder() {
+        use futures_util::FutureExt;
+        let (permits, large) = (Semaphore::new(1), Bytes::from(vec![7; 100_000]));
+        let mut first = Box::pin(compress(Coding::Gzip, &large, &permits));
+        assert!((&mut first).now_or_never().is_none());
+        let mut second = Box::pin(compress(Coding::Gzip, &large, &permits));
+        assert!((0..10).all(|_| (&mut second).now_or_never().is_none()));
+        let small = large.slice(..2_000);
+        assert!(
+            compress(Coding::Gzip, &small, &permits)
+                .now_or_never()
+                .is_some()
+        );
+        assert_eq!(first.await, second.await);
     }
 }

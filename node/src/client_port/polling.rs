@@ -121,7 +121,8 @@ async fn get_response(shared: &Shared, payload: Bytes, accepted: Option<Coding>)
     let Some(coding) = shared.http.compression.coding(accepted, payload.len()) else {
         return payload_response(shared, payload, kind);
     };
-    let mut response = payload_response(shared, compress(coding, &payload).await, kind);
+    let compressed = compress(coding, &payload, &shared.compressing).await;
+    let mut response = payload_response(shared, compressed, kind);
     let headers = response.headers_mut();
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
     response

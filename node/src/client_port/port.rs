@@ -94,6 +94,7 @@ impl ClientPort {
                 parts.sessions_max.min(Semaphore::MAX_PERMITS),
             )),
             rejecting: Semaphore::new(limits::REFUSALS_IN_FLIGHT_MAX),
+            compressing: Semaphore::new(limits::COMPRESSIONS_MAX),
             draining: AtomicBool::new(false),
             unknown_sids: UnknownSids::default(),
         });

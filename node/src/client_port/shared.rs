@@ -44,6 +44,8 @@ pub(super) struct Shared {
     pub(super) sessions: Arc<Semaphore>,
     /// One permit per connection that is being sent a 429.
     pub(super) rejecting: Semaphore,
+    /// One permit per large polling response that is being compressed.
+    pub(super) compressing: Semaphore,
     /// Once set, the port rejects new sessions and reports that it is not ready.
     pub(super) draining: AtomicBool,
     pub(super) unknown_sids: UnknownSids,

@@ -168,11 +168,11 @@ fn write(text: &mut BytesMut, what: std::fmt::Arguments<'_>) {
         .expect("writing to a BytesMut cannot fail");
 }
 
-fn write_string(text: &mut BytesMut, value: &str) {
+pub(super) fn write_string(text: &mut BytesMut, value: &str) {
     serde_json::to_writer(text.writer(), value).expect("a string always serializes");
 }
 
 /// Returns the array without its closing bracket. A damaged event from a peer may have none.
-fn split_last_bracket(array: &[u8]) -> Option<&[u8]> {
+pub(super) fn split_last_bracket(array: &[u8]) -> Option<&[u8]> {
     array.trim_ascii_end().strip_suffix(b"]")
 }

@@ -5,6 +5,7 @@
 //! - [`mod@decode`], [`encode`]: packets as text.
 //! - `msgpack`: packets as msgpack.
 //! - [`parser`]: chooses between the two formats.
+//! - [`envelope`]: an event in a shared part and a part for each recipient.
 //! - [`args`]: the JSON array of an event or ack.
 //! - [`binary`]: attachments and their placeholders.
 //! - [`plain`]: reads values from a client's JSON.
@@ -20,6 +21,7 @@ pub mod args;
 pub mod binary;
 pub mod decode;
 pub mod encode;
+pub mod envelope;
 mod json;
 mod mark;
 mod msgpack;

@@ -115,7 +115,7 @@ impl Parser {
 }
 
 /// Removes the members that a msgpack client sent as `undefined`, which a JSON client must not see.
-fn for_json(data: &[u8]) -> Cow<'_, [u8]> {
+pub(super) fn for_json(data: &[u8]) -> Cow<'_, [u8]> {
     match std::str::from_utf8(data).map(without_undefined) {
         Ok(Cow::Owned(text)) => text.into_bytes().into(),
         Ok(Cow::Borrowed(_)) | Err(_) => data.into(),

@@ -129,7 +129,8 @@ impl<S: SocketHooks> Fanout<S> {
                         source: Source::SERVER,
                         ..Event::clone(event)
                     };
-                    let mut encoded = Encoded::new(event, self.replica.epoch(), self.parser);
+                    let (epoch, payloads) = (self.replica.epoch(), &self.progress.payloads);
+                    let mut encoded = Encoded::new(event, epoch, self.parser, payloads);
                     let own_rooms = || {
                         self.replica.with_state(|state| {
                             let session = state.own_session(&socket.id);

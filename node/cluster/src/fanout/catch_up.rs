@@ -10,7 +10,6 @@
 //! discarded and the replay reads those events from the log too. Without this buffer, a socket in a
 //! busy room might never become live.
 
-use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ use crate::replica::Replica;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
 use crate::replica::remote::Wait;
-use crate::socket::encoded::{Encoded, event_frames, replayed_offset};
+use crate::socket::encoded::{Encoded, replayed_offset};
 use crate::socket::meta::MetaView;
 use crate::socket::{Advanced, Interrupted, LocalSocket};
 
@@ -158,6 +157,10 @@ impl CatchUp {
         sent.unwrap_or(ReplayPoint { join, event })
     }
 
+    fn encoded<'a>(&'a self, event: &'a Event, epoch: u64) -> Encoded<'a> {
+        Encoded::new(event, epoch, self.socket.parser, &self.progress.payloads)
+    }
+
     /// Delivers events, and advances the cursor after each one.
     fn play(
         &self,
@@ -174,7 +177,7 @@ impl CatchUp {
             let own = self
                 .replica
                 .event_offset(self.replica.epoch(), event.position);
-            let mut encoded = Encoded::new(&event, own.epoch, self.socket.parser);
+            let mut encoded = self.encoded(&event, own.epoch);
             let own_rooms = || session.rooms_at(&event.rooms, event.position);
             let frames = match MetaView::of(&self.socket, &event, own_rooms) {
                 Some(meta) => encoded.with_meta(meta, self.socket.recoverable, None),
@@ -214,15 +217,11 @@ impl CatchUp {
                     continue;
                 };
                 let at = replayed_offset(self.replica.epoch(), point(event.position));
-                let data: Cow<'_, [u8]> = match MetaView::of(socket, &event, || rooms) {
-                    Some(meta) => {
-                        let own = self.replica.event_offset(at.offset.epoch, event.position);
-                        meta.append_replayed(&event, own, at).into()
-                    }
-                    None => event.event[..].into(),
-                };
+                let own = self.replica.event_offset(at.offset.epoch, event.position);
+                let view = MetaView::of(socket, &event, || rooms);
+                let meta = view.map(|view| view.replayed(&event, own, at));
                 let stamp = socket.recoverable.then_some(at);
-                let frames = event_frames(&event, &data, stamp, None, socket.parser);
+                let frames = self.encoded(&event, own.epoch).for_join(meta, stamp);
                 socket.deliver_for_join(point(event.position), &frames)?;
                 skipped -= 1;
                 roomcast_platform::metrics::replayed().increment(1);

@@ -40,6 +40,7 @@ use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
 use crate::socket::library_events::imitates_library;
 use crate::socket::meta::MetaView;
+use crate::socket::payloads::LoggedPayloads;
 use crate::socket::queue_shares::QueueShare;
 use crate::socket::unlogged::{QueueMemory, Stamped, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
@@ -81,11 +82,12 @@ pub(crate) trait SocketHooks: CatchUps {
     fn abandoned(&self, socket: &LocalSocket);
 }
 
-/// The fan-out's position, shared with the catch-up tasks.
+/// The fan-out's position and payloads, shared with the catch-up tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     position: Mutex<Position>,
     advanced: Notify,
+    payloads: LoggedPayloads,
 }
 
 impl Progress {
@@ -396,7 +398,7 @@ impl<S: SocketHooks> Fanout<S> {
 
     fn deliver(&mut self, event: &Arc<Event>) {
         let epoch = self.replica.epoch();
-        let mut encoded = Encoded::new(event, epoch, self.parser);
+        let mut encoded = Encoded::new(event, epoch, self.parser, &self.progress.payloads);
         let mut delivered = 0_u64;
         let view_of = self.index.meta_views(event);
         let is_special = event.is_omitted() || imitates_library(event);

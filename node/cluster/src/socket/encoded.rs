@@ -1,15 +1,15 @@
 //! Encodes an event once per variant, so that all sockets of the node share the bytes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roomcast_engine::{Frames, SessionHandle};
 use roomcast_proto::engineio::Messages;
-use roomcast_proto::offset::{Offset, ResumeOffset};
-use roomcast_proto::socketio::{Outgoing, Parser, v2};
+use roomcast_proto::offset::ResumeOffset;
+use roomcast_proto::socketio::{Parser, v2};
 use roomcast_state::{Event, ReplayPoint};
 
 use super::meta::MetaView;
+use super::payloads::{Additions, EventEncoder, LoggedPayloads, Variants};
 use crate::replica::offset;
 
 /// The lazily built encodings of one logged event.
@@ -17,25 +17,30 @@ use crate::replica::offset;
 pub(crate) struct Encoded<'a> {
     event: &'a Event,
     pub(crate) epoch: u64,
-    parser: Parser,
+    payloads: &'a LoggedPayloads,
+    encoder: EventEncoder,
     stamped: Option<Arc<Frames>>,
     plain: Option<Arc<Frames>>,
-    /// The encodings of an ack request, by ack id. Each socket has its own sequence of ack ids.
-    ack_request: BTreeMap<u32, Arc<Frames>>,
-    /// The encodings with metadata, by view, recovery and ack id.
-    with_meta: BTreeMap<(MetaView, bool, Option<u32>), Arc<Frames>>,
+    /// The other encodings, by view, recovery and ack id. Each socket has its own sequence of ack
+    /// ids.
+    variants: Variants<(Option<MetaView>, bool, Option<u32>)>,
 }
 
 impl<'a> Encoded<'a> {
-    pub(crate) fn new(event: &'a Event, epoch: u64, parser: Parser) -> Self {
+    pub(crate) fn new(
+        event: &'a Event,
+        epoch: u64,
+        parser: Parser,
+        payloads: &'a LoggedPayloads,
+    ) -> Self {
         Self {
             event,
             epoch,
-            parser,
+            payloads,
+            encoder: EventEncoder::new(parser),
             stamped: None,
             plain: None,
-            ack_request: BTreeMap::new(),
-            with_meta: BTreeMap::new(),
+            variants: Variants::new(),
         }
     }
 
@@ -47,9 +52,13 @@ impl<'a> Encoded<'a> {
             &mut self.plain
         };
         slot.get_or_insert_with(|| {
-            let position = recoverable.then_some(self.event.position);
-            let offset = position.map(|at| offset(self.epoch, at));
-            event_frames(self.event, &self.event.event, offset, None, self.parser)
+            let at = offset(self.epoch, self.event.position);
+            let additions = Additions {
+                offset: recoverable.then(|| at.to_string()),
+                ..Additions::default()
+            };
+            let logged = Some((self.payloads, self.epoch));
+            self.encoder.frames(self.event, logged, &additions)
         })
         .clone()
     }
@@ -61,34 +70,50 @@ impl<'a> Encoded<'a> {
         recoverable: bool,
         ack_id: Option<u32>,
     ) -> Arc<Frames> {
-        let (event, at) = (self.event, offset(self.epoch, self.event.position));
-        let is_stamped = recoverable && ack_id.is_none();
-        let frames = self.with_meta.entry((view, is_stamped, ack_id));
-        let frames = frames.or_insert_with_key(|(view, ..)| {
-            let data = match ack_id {
-                None => view.append(event, at),
-                Some(_) => view.append_request(event, at),
-            };
-            event_frames(event, &data, is_stamped.then_some(at), ack_id, self.parser)
-        });
-        Arc::clone(frames)
+        self.variant(Some(view), recoverable && ack_id.is_none(), ack_id)
     }
 
     /// The frames of an ack request with this ack id. They carry no offset, because an unmodified
     /// Socket.IO client would pass it to the handler as an argument.
     pub(crate) fn ack_request(&mut self, ack_id: u32) -> Arc<Frames> {
-        let frames = self.ack_request.entry(ack_id);
-        frames
-            .or_insert_with(|| {
-                event_frames(
-                    self.event,
-                    &self.event.event,
-                    None::<Offset>,
-                    Some(ack_id),
-                    self.parser,
-                )
-            })
-            .clone()
+        self.variant(None, false, Some(ack_id))
+    }
+
+    /// The frames for one socket's replay of a join.
+    pub(crate) fn for_join(
+        &mut self,
+        meta: Option<String>,
+        stamp: Option<ResumeOffset>,
+    ) -> Arc<Frames> {
+        let additions = Additions {
+            meta,
+            offset: stamp.map(|at| at.to_string()),
+            ack_id: None,
+        };
+        let logged = Some((self.payloads, self.epoch));
+        self.encoder.frames(self.event, logged, &additions)
+    }
+
+    fn variant(
+        &mut self,
+        view: Option<MetaView>,
+        is_stamped: bool,
+        ack_id: Option<u32>,
+    ) -> Arc<Frames> {
+        let (event, at) = (self.event, offset(self.epoch, self.event.position));
+        let variant = (view, is_stamped, ack_id);
+        self.variants.get_or_build(variant, |(view, ..)| {
+            let additions = Additions {
+                meta: view.as_ref().map(|view| match ack_id {
+                    None => view.stored(event, at),
+                    Some(_) => view.request(event, at),
+                }),
+                offset: is_stamped.then(|| at.to_string()),
+                ack_id,
+            };
+            let logged = Some((self.payloads, self.epoch));
+            self.encoder.frames(event, logged, &additions)
+        })
     }
 }
 
@@ -103,24 +128,6 @@ pub(crate) fn replayed_offset(
     }
 }
 
-/// Builds the frames of an event. `data` is its JSON array, with or without metadata.
-pub(crate) fn event_frames(
-    event: &Event,
-    data: &[u8],
-    offset: Option<impl ToString>,
-    ack_id: Option<u32>,
-    parser: Parser,
-) -> Arc<Frames> {
-    let offset = offset.map(|offset| offset.to_string());
-    Frames::of(parser.event(&Outgoing {
-        namespace: &event.namespace,
-        data,
-        offset: offset.as_deref(),
-        id: ack_id.map(u64::from),
-        attachments: &event.attachments,
-    }))
-}
-
 /// Builds the frames of a CONNECT or CONNECT_ERROR in the Socket.IO version of the client.
 pub fn connect_response(session: &SessionHandle, messages: Messages) -> Arc<Frames> {
     match session.sid().is_eio3() {
@@ -131,10 +138,18 @@ pub fn connect_response(session: &SessionHandle, messages: Messages) -> Arc<Fram
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use roomcast_types::ids::Position;
 
     use super::*;
     use crate::testing::event;
+
+    /// These events are small, so they leave nothing in the shared payloads.
+    fn encoded(event: &Event, parser: Parser) -> Encoded<'_> {
+        static PAYLOADS: LazyLock<LoggedPayloads> = LazyLock::new(LoggedPayloads::default);
+        Encoded::new(event, 35, parser, &PAYLOADS)
+    }
 
     fn text(frames: &Frames) -> &str {
         std::str::from_utf8(frames.packets().0).unwrap()
@@ -143,7 +158,7 @@ mod tests {
     #[test]
     fn all_sockets_of_an_encoding_share_the_same_bytes() {
         let event = event(Position::new(36, 1), &[], &[]);
-        let mut encoded = Encoded::new(&event, 35, Parser::Json);
+        let mut encoded = encoded(&event, Parser::Json);
         let (stamped, plain) = (encoded.frames(true), encoded.frames(false));
         assert_eq!(text(&stamped), r#"42["e","z.10.1"]"#);
         assert_eq!(text(&plain), r#"42["e"]"#);
@@ -154,7 +169,7 @@ mod tests {
     #[test]
     fn an_event_that_requests_an_ack_has_no_offset_and_is_shared_by_ack_id() {
         let event = event(Position::new(36, 1), &[], &[]);
-        let mut encoded = Encoded::new(&event, 35, Parser::Json);
+        let mut encoded = encoded(&event, Parser::Json);
         let (first, other) = (encoded.ack_request(0), encoded.ack_request(7));
         assert_eq!((text(&first), text(&other)), (r#"420["e"]"#, r#"427["e"]"#));
         assert!(Arc::ptr_eq(&first, &encoded.ack_request(0)));
@@ -164,7 +179,7 @@ mod tests {
     fn metadata_precedes_the_offset_and_is_encoded_once_per_variant() {
         let mut event = event(Position::new(36, 1), &["a"], &[]);
         event.wall_ms = 9;
-        let mut encoded = Encoded::new(&event, 35, Parser::Json);
+        let mut encoded = encoded(&event, Parser::Json);
         let meta = r#"{"offset":"z.10.1","at":9,"rooms":["a"],"origin":"server"}"#;
         let unstored =
             r#"{"offset":"z.10.1","stored":false,"at":9,"rooms":["a"],"origin":"server"}"#;
@@ -184,7 +199,7 @@ mod tests {
         let mut event = event(Position::new(36, 1), &[], &[]);
         event.event = bytes::Bytes::from_static(br#"["e",{"_placeholder":true,"num":0}]"#);
         event.attachments = vec![bytes::Bytes::from_static(b"\x00\xff")];
-        let frames = Encoded::new(&event, 35, Parser::Json).frames(true);
+        let frames = encoded(&event, Parser::Json).frames(true);
         let expected = r#"451-["e",{"_placeholder":true,"num":0},"z.10.1"]"#;
         assert_eq!(text(&frames), expected);
         assert_eq!(frames.packets().1, event.attachments);
@@ -195,7 +210,7 @@ mod tests {
         let mut event = event(Position::new(36, 1), &[], &[]);
         event.event = bytes::Bytes::from_static(br#"["e",{"_placeholder":true,"num":0}]"#);
         event.attachments = vec![bytes::Bytes::from_static(b"\x00\xff")];
-        let mut encoded = Encoded::new(&event, 35, Parser::Msgpack);
+        let mut encoded = encoded(&event, Parser::Msgpack);
         let frames = encoded.frames(true);
         let head = b"\x83\xa4type\x02\xa3nsp\xa1/\xa4data\x93\xa1e\xc4\x02\x00\xff\xa6z.10.1";
         assert_eq!(text(&frames), "");
@@ -207,7 +222,7 @@ mod tests {
     fn with_msgpack_the_timestamp_is_an_integer() {
         let mut event = event(Position::new(36, 1), &[], &[]);
         event.wall_ms = 1_800_000_000_001;
-        let mut encoded = Encoded::new(&event, 35, Parser::Msgpack);
+        let mut encoded = encoded(&event, Parser::Msgpack);
         let frames = encoded.with_meta(MetaView::default(), false, None);
         let field = [&b"\xa2at\xcf"[..], &event.wall_ms.to_be_bytes()].concat();
         let message = &frames.packets().1[0];
@@ -224,10 +239,13 @@ mod tests {
                 true => mutator.bytes(valid.as_bytes()).into(),
                 false => mutator.text(valid).into(),
             };
-            event.attachments = vec!["a".into(); mutator.below(3)];
+            let attachment = vec![7; [1, 3_000][mutator.below(2)]];
+            event.attachments = vec![attachment.into(); mutator.below(3)];
+            let binary: usize = event.attachments.iter().map(bytes::Bytes::len).sum();
             for parser in [Parser::Json, Parser::Msgpack] {
-                let frames = Encoded::new(&event, 35, parser).frames(mutator.one_in(2));
-                assert!(frames.len() < 200 + 10 * event.event.len());
+                let payloads = LoggedPayloads::default();
+                let frames = Encoded::new(&event, 35, parser, &payloads).frames(mutator.one_in(2));
+                assert!(frames.len() < 200 + binary + 10 * event.event.len());
             }
             true
         });

@@ -7,8 +7,9 @@
 //!
 //! Apply does not read these fields. The fan-out decodes them from the entry only if a recipient
 //! has asked for metadata. Receivers differ in their rooms and in whether they see the sender, and
-//! the fan-out encodes one frame for each combination that occurs. The permission `sender` is
-//! evaluated at delivery, so a replay follows the current policy.
+//! the fan-out encodes one frame for each combination that occurs. The frames of a large event
+//! share its payload. The permission `sender` is evaluated at delivery, so a replay follows the
+//! current policy.
 //!
 //! `at` is the leader's wall clock, which every release writes into the entry, so it needs no
 //! feature level. For an event that bypasses the Raft log, and for a backend's packet, the
@@ -149,63 +150,51 @@ impl MetaView {
         }
     }
 
-    /// Appends the metadata to the JSON array of an event.
-    pub(crate) fn append(&self, event: &Event, offset: Offset) -> Vec<u8> {
+    /// The metadata argument of a logged event.
+    pub(crate) fn stored(&self, event: &Event, offset: Offset) -> String {
         let (at, fields) = (event.wall_ms, self.fields(&event.rooms, &event.source));
-        let meta = format!(r#",{{"offset":"{offset}","at":{at}{fields}}}]"#);
-        Self::close(&event.event, &meta)
+        format!(r#"{{"offset":"{offset}","at":{at}{fields}}}"#)
     }
 
-    /// Like [`Self::append`] for an ack request, which has its own position but is not retained.
-    pub(crate) fn append_request(&self, event: &Event, offset: Offset) -> Vec<u8> {
+    /// Like [`Self::stored`] for an ack request, which has its own position but is not retained.
+    pub(crate) fn request(&self, event: &Event, offset: Offset) -> String {
         let (at, fields) = (event.wall_ms, self.fields(&event.rooms, &event.source));
-        let meta = format!(r#",{{"offset":"{offset}","stored":false,"at":{at}{fields}}}]"#);
-        Self::close(&event.event, &meta)
+        format!(r#"{{"offset":"{offset}","stored":false,"at":{at}{fields}}}"#)
     }
 
-    /// Like [`Self::append`] for an event without a position, which follows `after`.
+    /// Like [`Self::stored`] for an event without a position, which follows `after`.
     ///
     /// Clients join with `offset`, so it cannot be null. Within an entry, `after` can name another
     /// event. `offset` is then the boundary after that event, which cannot resume a session.
-    pub(crate) fn append_unstored(
+    pub(crate) fn unstored(
         &self,
-        event: &[u8],
         after: Offset,
         at: u64,
         targets: &[Arc<str>],
         source: &Source,
-    ) -> Vec<u8> {
+    ) -> String {
         let fields = self.fields(targets, source);
-        let meta = if after.op == u32::MAX {
-            format!(r#",{{"offset":"{after}","stored":false,"at":{at}{fields}}}]"#)
-        } else {
-            let boundary = ResumeOffset {
-                offset: after,
-                replayed: Some((after.index, after.op)),
-            };
-            format!(
-                r#",{{"offset":"{boundary}","resume":"{after}","stored":false,"at":{at}{fields}}}]"#
-            )
+        if after.op == u32::MAX {
+            return format!(r#"{{"offset":"{after}","stored":false,"at":{at}{fields}}}"#);
+        }
+        let boundary = ResumeOffset {
+            offset: after,
+            replayed: Some((after.index, after.op)),
         };
-        Self::close(event, &meta)
+        format!(r#"{{"offset":"{boundary}","resume":"{after}","stored":false,"at":{at}{fields}}}"#)
     }
 
-    /// Like [`Self::append`] for an event of a join's replay, which continues at `resume`.
-    pub(crate) fn append_replayed(
-        &self,
-        event: &Event,
-        offset: Offset,
-        resume: ResumeOffset,
-    ) -> Vec<u8> {
+    /// Like [`Self::stored`] for an event of a join's replay, which continues at `resume`.
+    pub(crate) fn replayed(&self, event: &Event, offset: Offset, resume: ResumeOffset) -> String {
         let (at, fields) = (event.wall_ms, self.fields(&event.rooms, &event.source));
-        let meta = format!(r#",{{"offset":"{offset}","resume":"{resume}","at":{at}{fields}}}]"#);
-        Self::close(&event.event, &meta)
+        format!(r#"{{"offset":"{offset}","resume":"{resume}","at":{at}{fields}}}"#)
     }
+}
 
-    fn close(event: &[u8], meta: &str) -> Vec<u8> {
-        let open = event.trim_ascii_end().strip_suffix(b"]").unwrap_or(event);
-        [open, meta.as_bytes()].concat()
-    }
+/// Appends the metadata argument to the JSON array of an event.
+pub(super) fn append(event: &[u8], meta: &str) -> Vec<u8> {
+    let open = event.trim_ascii_end().strip_suffix(b"]").unwrap_or(event);
+    [open, b",", meta.as_bytes(), b"]"].concat()
 }
 
 #[cfg(test)]
@@ -215,7 +204,8 @@ mod tests {
     #[test]
     fn an_unstored_event_within_an_entry_has_a_boundary_as_its_offset() {
         let after = "z.5.1".parse().unwrap();
-        let data = MetaView::default().append_unstored(br#"["e"]"#, after, 7, &[], &Source::SERVER);
+        let meta = MetaView::default().unstored(after, 7, &[], &Source::SERVER);
+        let data = append(br#"["e"]"#, &meta);
         let event: Value = serde_json::from_slice(&data).unwrap();
         assert_eq!(event[1]["offset"], "z.5.1.5.1");
         assert_eq!(event[1]["resume"], "z.5.1");

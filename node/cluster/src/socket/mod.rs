@@ -14,6 +14,7 @@
 //! - `disconnect`: server-side disconnects.
 //! - `receipt`: which events have reached the client.
 //! - `encoded`: encodes an event once for all sockets.
+//! - `payloads`: lets the different frames of a large event share its payload.
 //! - `meta`: the metadata argument, and which sockets see senders.
 //! - `library_events`: the events that Socket.IO 2 clients must not receive.
 //! - `unlogged`: transient, volatile and local events.
@@ -39,6 +40,7 @@ mod local;
 pub(crate) mod meta;
 mod notices;
 mod packets;
+pub(crate) mod payloads;
 pub(crate) mod queue_shares;
 mod quota;
 pub(crate) mod receipt;

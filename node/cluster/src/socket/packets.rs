@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
-use super::meta::MetaView;
+use super::meta::{self, MetaView};
 use crate::replica::offset;
 
 /// The request number of a logged event whose attachment is a packet. No node has the ID 0, so no
@@ -118,9 +118,8 @@ impl LocalSocket {
         let mut data = args::check_event(&packet.data, usize::MAX).ok()?;
         if self.meta.is_some() {
             let rooms = std::slice::from_ref(&self.id_text);
-            data = MetaView::default()
-                .append_unstored(&data, delivered, unix_ms(), rooms, &Source::SERVER)
-                .into();
+            let meta = MetaView::default().unstored(delivered, unix_ms(), rooms, &Source::SERVER);
+            data = meta::append(&data, &meta).into();
         }
         // A recovering client would take a string in the last argument for an offset.
         let has_stamp = self.recoverable && packet.ack_id.is_none();

@@ -1,6 +1,6 @@
 //! Events that bypass the Raft log. (docs/internals/design.md, "Classes of events".)
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use roomcast_engine::Frames;
@@ -12,8 +12,8 @@ use roomcast_types::ids::Position;
 use roomcast_types::limits;
 
 use super::LocalSocket;
-use super::encoded::event_frames;
 use super::meta::MetaView;
+use super::payloads::{Additions, EventEncoder, Variants, payload_bytes};
 use crate::replica::offset;
 
 /// How an unlogged event is delivered.
@@ -88,7 +88,7 @@ impl QueueMemory {
 pub struct Stamped {
     event: Arc<Event>,
     epoch: u64,
-    parser: Parser,
+    encoder: EventEncoder,
     /// The fan-out had reached this position before the first delivery, so it is a valid stamp for
     /// every live socket.
     pub(crate) common: Position,
@@ -97,21 +97,25 @@ pub struct Stamped {
     /// The view of the next recipient, if it receives metadata.
     pub(crate) view: MetaView,
     /// The encodings with metadata, by view, recovery and position.
-    with_meta: BTreeMap<(MetaView, bool, Position), Arc<Frames>>,
+    with_meta: Variants<(MetaView, bool, Position)>,
     /// The metadata's timestamp. The clock is read only when the first recipient needs it.
     wall_ms: Option<u64>,
 }
 
 impl Stamped {
     pub fn new(event: Arc<Event>, epoch: u64, parser: Parser) -> Self {
+        Self::with_encoder(event, epoch, EventEncoder::new(parser))
+    }
+
+    fn with_encoder(event: Arc<Event>, epoch: u64, encoder: EventEncoder) -> Self {
         Self {
             event,
             epoch,
-            parser,
+            encoder,
             common: Position::ZERO,
             cached: [None, None, None],
             view: MetaView::default(),
-            with_meta: BTreeMap::new(),
+            with_meta: Variants::new(),
             wall_ms: None,
         }
     }
@@ -130,9 +134,11 @@ impl Stamped {
         match &self.cached[slot] {
             Some((cached, frames)) if *cached == stamp => Arc::clone(frames),
             _ => {
-                let stamped = stamp.map(|at| offset(self.epoch, at));
-                let frames =
-                    event_frames(&self.event, &self.event.event, stamped, None, self.parser);
+                let additions = Additions {
+                    offset: stamp.map(|at| offset(self.epoch, at).to_string()),
+                    ..Additions::default()
+                };
+                let frames = self.encoder.frames(&self.event, None, &additions);
                 self.cached[slot] = Some((stamp, Arc::clone(&frames)));
                 frames
             }
@@ -145,36 +151,24 @@ impl Stamped {
             return self.frames(socket.recoverable, position);
         }
         let (event, at) = (&self.event, offset(self.epoch, position));
-        let frames = self
-            .with_meta
-            .entry((self.view.clone(), socket.recoverable, position));
-        let frames = frames.or_insert_with(|| {
+        let variant = (self.view.clone(), socket.recoverable, position);
+        self.with_meta.get_or_build(variant, |(view, ..)| {
             let wall_ms = *self.wall_ms.get_or_insert_with(unix_ms);
-            let data =
-                self.view
-                    .append_unstored(&event.event, at, wall_ms, &event.rooms, &event.source);
-            event_frames(
-                event,
-                &data,
-                socket.recoverable.then_some(at),
-                None,
-                self.parser,
-            )
-        });
-        Arc::clone(frames)
+            let additions = Additions {
+                meta: Some(view.unstored(at, wall_ms, &event.rooms, &event.source)),
+                offset: socket.recoverable.then(|| at.to_string()),
+                ack_id: None,
+            };
+            self.encoder.frames(event, None, &additions)
+        })
     }
 
     /// A copy of the event, to be stamped later.
     fn later(&self) -> Self {
         Self {
             view: self.view.clone(),
-            ..Self::new(Arc::clone(&self.event), self.epoch, self.parser)
+            ..Self::with_encoder(Arc::clone(&self.event), self.epoch, self.encoder.clone())
         }
-    }
-
-    fn bytes(&self) -> usize {
-        let attachments = self.event.attachments.iter();
-        self.event.event.len() + attachments.map(bytes::Bytes::len).sum::<usize>()
     }
 }
 
@@ -188,7 +182,7 @@ pub(crate) struct HeldTransients {
 impl HeldTransients {
     /// Buffers an event, or drops it at the limit.
     pub(crate) fn hold(&mut self, event: &Stamped) {
-        let bytes = self.bytes + event.bytes();
+        let bytes = self.bytes + payload_bytes(&event.event);
         if self.queue.len() == limits::SOCKET_TRANSIENTS_HELD_MAX
             || bytes > limits::SOCKET_TRANSIENTS_HELD_BYTES_MAX
         {

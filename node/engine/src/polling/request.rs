@@ -5,6 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use roomcast_proto::engineio::payload;
+use roomcast_types::limits;
 
 use super::link::PollingLink;
 use crate::account::UploadPart;
@@ -60,7 +61,15 @@ impl Polling {
             self.session.close(CloseReason::TransportError);
             return Err(RequestError::Unknown);
         };
-        Ok(self.link().payload_form().encode(&packets))
+        let payload = self.link().payload_form().encode(&packets);
+        if payload.len() <= limits::BURST_BYTES {
+            return Ok(payload);
+        }
+        // This replaces the reservation of `body`.
+        let pool = &self.session.account().memory().requests;
+        Ok(pool
+            .charge("polling responses", payload.len())
+            .attach(payload))
     }
 
     /// Begins a POST.

@@ -18,7 +18,7 @@ use super::link::{CLOSE, NOOP, PollingLink, UpgradedSink, Writable};
 use crate::client::ClientKind;
 use crate::close::CloseReason;
 use crate::error::RequestError;
-use crate::frames::Frames;
+use crate::frames::{Frames, PacketParts};
 use crate::outbox::{Batch, SharedWriter, Written};
 use crate::session::SessionHandle;
 use crate::transport::FrameSink;
@@ -88,15 +88,15 @@ impl PollingSink {
         let mut written = Written::default();
         let mut packets = 0;
         while let Some(front) = batch.front() {
-            let (first, rest) = front.split(limits::PAYLOAD_PACKETS_MAX);
-            packets += first.packet_count();
-            let fits = bytes.len() + payload_len(&first) <= self.payload_bytes_max
+            packets += front.first_packets().count();
+            let fits = bytes.len() + payload_len(front) <= self.payload_bytes_max
                 && packets <= limits::PAYLOAD_PACKETS_MAX;
             if !bytes.is_empty() && !fits {
                 break;
             }
-            put(&mut bytes, &first);
-            if let Some(rest) = rest {
+            put(&mut bytes, front);
+            if let Some(rest) = front.overflow() {
+                self.session.account().charge(&rest);
                 written.bytes += front.len() - rest.len();
                 batch[0] = rest;
                 break;
@@ -111,13 +111,13 @@ impl PollingSink {
     }
 }
 
-/// The encoded size of `frames` in a payload, including a separator before each packet.
+/// The encoded size of `frames` in one payload, including a separator before each packet.
 fn payload_len(frames: &Frames) -> usize {
-    let (text, attachments) = frames.packets();
-    let binary = attachments
-        .iter()
-        .map(|bytes| 2 + bytes.len().div_ceil(3) * 4);
-    1 + text.len() + binary.sum::<usize>()
+    let encoded_len = |packet: PacketParts<'_>| match packet.is_text {
+        true => 1 + packet.len(),
+        false => 2 + packet.len().div_ceil(3) * 4,
+    };
+    frames.first_packets().map(encoded_len).sum()
 }
 
 /// Appends a packet, with a separator unless it is the first.
@@ -130,12 +130,11 @@ fn put_packet(payload: &mut BytesMut, parts: &[&[u8]]) {
 
 fn put(payload: &mut BytesMut, frames: &Frames) {
     payload.reserve(payload_len(frames));
-    let (text, attachments) = frames.packets();
-    if !text.is_empty() {
-        put_packet(payload, &[text]);
-    }
-    for attachment in attachments {
-        put_packet(payload, &[b"b", base64::encode(attachment).as_bytes()]);
+    for PacketParts { is_text, parts } in frames.first_packets() {
+        match is_text {
+            true => put_packet(payload, &parts),
+            false => put_packet(payload, &[b"b", base64::encode(&parts.concat()).as_bytes()]),
+        }
     }
 }
 

@@ -186,7 +186,7 @@ async fn partial_writes_account_for_the_uncompressed_size() {
     let (accounted, read) = tokio::join!(writing, client.read_to_end(&mut received));
     assert!(read.unwrap() < frames.len());
     assert_eq!(accounted, 3 * frames.len());
-    assert_eq!(received, frames.framed(framing).repeat(3));
+    assert_eq!(received, frames.framed(framing).concat().repeat(3));
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod frames;
 mod hostile;
 mod lifetime;
 mod memory;
+mod shared_payloads;
 mod wire;
 
 use std::net::SocketAddr;

@@ -79,17 +79,25 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         );
         let io = Pin::new(&mut self.io);
         // A plain write takes a shorter path through the kernel than a vectored one.
-        let len = if batch.len() == 1 {
-            let bytes = batch[0].framed(self.framing);
+        let len = if batch.len() == 1
+            && let [bytes, [], [], []] = batch[0].framed(self.framing)
+        {
             ready!(io.poll_write(cx, &bytes[self.front_written..]))?
         } else {
             let mut slices = [IoSlice::new(&[]); limits::WRITE_BATCH_FRAMES_MAX];
-            let mut skip = self.front_written;
-            let mut count = 0;
-            for (slice, frames) in slices.iter_mut().zip(batch.iter()) {
-                *slice = IoSlice::new(&frames.framed(self.framing)[skip..]);
-                skip = 0;
-                count += 1;
+            let (mut skip, mut count) = (self.front_written, 0);
+            'filled: for frames in batch.iter() {
+                for part in frames.framed(self.framing) {
+                    if part.len() <= skip {
+                        skip -= part.len();
+                        continue;
+                    }
+                    slices[count] = IoSlice::new(&part[skip..]);
+                    (skip, count) = (0, count + 1);
+                    if count == slices.len() {
+                        break 'filled;
+                    }
+                }
             }
             ready!(io.poll_write_vectored(cx, &slices[..count]))?
         };
@@ -108,7 +116,8 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         let mut written = Written::default();
         self.front_written += len;
         while let Some(front) = batch.front()
-            && let sent = front.framed(self.framing).len()
+            && let parts = front.framed(self.framing)
+            && let sent = parts.iter().map(|part| part.len()).sum::<usize>()
             && self.front_written >= sent
         {
             self.front_written -= sent;

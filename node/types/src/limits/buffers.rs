@@ -27,3 +27,6 @@ pub const AUTH_ALLOWANCE_BYTES: usize = 17 * 1024;
 pub const BURST_BYTES: usize = 64 * 1024;
 /// A transfer has stalled if [`BURST_BYTES`] take longer. It is ended if its pool is scarce.
 pub const STALL_DEADLINE: Duration = Duration::from_secs(3);
+/// Large polling responses that are compressed at the same time. Each encoder takes about 400 KB,
+/// and this many keep all threads of a typical node busy. Further responses wait.
+pub const COMPRESSIONS_MAX: usize = 8;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::insert;
 use super::writer::Writer;
+use crate::socketio::envelope::Envelope;
 use crate::socketio::packet::Outgoing;
 
 /// Capacity for a packet's map, excluding namespace and data.
@@ -23,6 +24,51 @@ pub(crate) fn event(event: &Outgoing<'_>) -> Bytes {
         None => insert::json(&mut writer, event.data, event.attachments),
     }
     writer.finish()
+}
+
+/// Encodes the elements of an array, and counts them. Returns `None` if there are none.
+pub(crate) fn elements(data: &[u8], attachments: &[Bytes]) -> Option<(Bytes, usize)> {
+    let binary: usize = attachments.iter().map(Bytes::len).sum();
+    let mut writer = Writer::with_capacity(HEAD_BYTES + data.len() + binary);
+    insert::json(&mut writer, data, attachments);
+    let array = writer.finish();
+    let (count, elements) = match &array[..] {
+        [short @ 0x91..=0x9f, rest @ ..] => (usize::from(short & 0x0f), rest),
+        [0xdc, a, b, rest @ ..] => (usize::from(u16::from_be_bytes([*a, *b])), rest),
+        [0xdd, a, b, c, d, rest @ ..] => (u32::from_be_bytes([*a, *b, *c, *d]) as usize, rest),
+        _ => return None,
+    };
+    // The array's capacity can far exceed its length.
+    (!elements.is_empty()).then(|| (Bytes::copy_from_slice(elements), count))
+}
+
+/// Encodes what precedes and what follows the [`elements`] of an event.
+pub(crate) fn envelope(
+    envelope: &Envelope<'_>,
+    element_count: usize,
+    attachment_count: usize,
+) -> (Bytes, Bytes) {
+    let Envelope {
+        namespace,
+        id,
+        argument,
+        offset,
+    } = *envelope;
+    let mut head = Packet {
+        kind: 2,
+        namespace,
+        id,
+    }
+    .with_data(0);
+    head.array(element_count + usize::from(argument.is_some()) + usize::from(offset.is_some()));
+    let mut tail = Writer::with_capacity(HEAD_BYTES + argument.map_or(0, str::len));
+    if let Some(argument) = argument {
+        insert::after_attachments(&mut tail, argument.as_bytes(), attachment_count);
+    }
+    if let Some(offset) = offset {
+        tail.string(offset);
+    }
+    (head.finish(), tail.finish())
 }
 
 /// See [`crate::socketio::encode::ack`].

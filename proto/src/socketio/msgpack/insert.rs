@@ -13,19 +13,34 @@ use crate::socketio::mark::Mark;
 /// repeats and unknown placeholders become nil. Otherwise a few bytes of JSON could expand to many
 /// megabytes.
 pub(super) fn json(writer: &mut Writer, text: &[u8], attachments: &[Bytes]) {
-    write(writer, text, attachments, None);
+    write(writer, text, attachments.iter().map(Some).collect(), None);
+}
+
+/// Writes a value that follows all attachments, so that its placeholders are repeats.
+pub(super) fn after_attachments(writer: &mut Writer, text: &[u8], attachment_count: usize) {
+    write(writer, text, vec![None; attachment_count], None);
 }
 
 /// Writes an array with one more element at its end.
 pub(super) fn array_and(writer: &mut Writer, text: &[u8], attachments: &[Bytes], last: &str) {
-    write(writer, text, attachments, Some(last));
+    write(
+        writer,
+        text,
+        attachments.iter().map(Some).collect(),
+        Some(last),
+    );
 }
 
-fn write(writer: &mut Writer, text: &[u8], attachments: &[Bytes], last: Option<&str>) {
+/// `attachments` has `None` for those that are written already.
+fn write(
+    writer: &mut Writer,
+    text: &[u8],
+    mut attachments: Vec<Option<&Bytes>>,
+    last: Option<&str>,
+) {
     let text = std::str::from_utf8(text).unwrap_or_default();
     let containers = measure(text, attachments.len());
     let mut containers = containers.into_iter();
-    let mut attachments: Vec<Option<&Bytes>> = attachments.iter().map(Some).collect();
     let mut tokens = Tokens::new(text);
     let mut more = usize::from(last.is_some());
     while let Some(token) = tokens.next() {
