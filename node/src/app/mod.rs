@@ -140,7 +140,7 @@ fn serve_api(
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
     let auth = api_port::auth(config, node, &tasks)?.with_memory(&node.memory);
     let router = api_port::services(node).with_auth(auth.clone());
-    let listener = ApiListener::new(listener, http::CONNECTIONS_MAX);
+    let listener = ApiListener::new(listener, http::CONNECTIONS_MAX).within(&node.memory);
     let listener = listener.secured(node.tls.api_port.clone());
     tasks.spawn(http::serve(listener, router, tasks.token()));
     Ok(auth)

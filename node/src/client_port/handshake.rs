@@ -21,6 +21,7 @@ use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::wire::{Deflate, Negotiated};
 use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Sid, WebSocketConnection};
 use roomcast_platform::edge::TcpStream;
+use roomcast_platform::tls::BoundedTls;
 use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_proto::engineio::{
     HandshakeError, Query, RequestKind, Target, Transport, handshake, v3,
@@ -28,7 +29,6 @@ use roomcast_proto::engineio::{
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::sleep;
-use tokio_rustls::TlsStream;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 use tracing::debug;
 
@@ -339,7 +339,7 @@ async fn serve(
             run(&shared, stream.into_split(), received, deflate, purpose);
         }
         Err(upgraded) => {
-            let secured = take_stream::<Box<TlsStream<TcpStream>>>(upgraded);
+            let secured = take_stream::<Box<BoundedTls<TcpStream>>>(upgraded);
             let (stream, received) = secured.expect("a connection is either plain TCP or TLS");
             run(
                 &shared,

@@ -21,7 +21,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use roomcast_engine::{CloseReason, DrainPace, Engine, Owners};
 use roomcast_platform::edge::{TcpListener, TcpStream};
 use roomcast_platform::shutdown::Tasks;
-use roomcast_platform::tls::MaybeTlsStream;
+use roomcast_platform::tls::{BoundedTls, MaybeTlsStream};
 use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -181,6 +181,7 @@ async fn serve_connection(shared: Arc<Shared>, accepted: Accepted) {
             }
         }
         Ok((MaybeTlsStream::Tls(stream), remote)) => {
+            let stream = Box::new(BoundedTls::new(*stream, &shared.engine.memory().deliveries));
             serve_http(shared, stream, remote, waiter).await
         }
         Err(error) => debug!(%remote, %error, "connection ended before its first request"),

@@ -5,6 +5,7 @@
 //! - `provider`: the cryptography provider.
 //! - `port`: server TLS for the client and API ports.
 //! - `stream`: a TCP stream with optional TLS.
+//! - `bounded`: bounds the send buffer of a client's connection.
 //! - `members`: mutual TLS between nodes.
 //! - `member_stream`: ends a connection between nodes when the peer's CA is removed.
 //! - `trust`: client TLS for outgoing HTTP requests.
@@ -15,6 +16,7 @@ mod certificate;
 mod provider;
 mod validity;
 
+mod bounded;
 mod port;
 
 mod members;
@@ -37,6 +39,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use bounded::BoundedTls;
 pub use certificate::CertificateFiles;
 pub use certificate::{chain, pair, private_key, roots};
 pub use member_stream::MemberStream;

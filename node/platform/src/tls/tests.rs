@@ -337,3 +337,43 @@ fn fuzz_certificate_and_key_files() {
         read.is_ok()
     });
 }
+
+#[tokio::test]
+async fn stalled_clients_hold_a_part_of_the_pool_and_then_only_their_allowance() {
+    use futures_util::FutureExt;
+    use roomcast_types::limits::{BURST_BYTES, TLS_SEND_ALLOWANCE_BYTES};
+    const SOCKET_BYTES: usize = 2_000;
+    const CLIENTS: usize = 20;
+    let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let files = authority.issue().write(directory.path());
+    let port = TlsPort::open("client", "client-tls-cert-file", files, CLIENT_PROTOCOLS).unwrap();
+    let pool = crate::memory::Pool::new(&crate::limiter::table::DELIVERIES, 8 * BURST_BYTES);
+    let connector = tokio_rustls::TlsConnector::from(trust(&authority).0);
+    let event = vec![7; 200_000];
+    let mut stalled = Vec::new();
+    for _ in 0..CLIENTS {
+        let (near, far) = tokio::io::duplex(SOCKET_BYTES);
+        let connecting = connector.connect("localhost".try_into().unwrap(), near);
+        let (client, server) = tokio::join!(connecting, port.accept(far));
+        let (mut server, mut accepted) = (BoundedTls::new(server.unwrap().into(), &pool), 0);
+        while let Some(written) = server.write(&event[accepted..]).now_or_never() {
+            accepted += written.unwrap();
+        }
+        stalled.push((client.unwrap(), server, accepted));
+    }
+    let accepted: usize = stalled.iter().map(|(.., accepted)| accepted).sum();
+    assert_eq!(pool.used(), 2 * BURST_BYTES);
+    assert!(accepted <= pool.used() + CLIENTS * (TLS_SEND_ALLOWANCE_BYTES + SOCKET_BYTES));
+    for (client, server, accepted) in stalled.iter_mut().rev() {
+        let writing = async {
+            server.write_all(&event[*accepted..]).await.unwrap();
+            server.flush().await.unwrap();
+        };
+        let mut received = vec![0; event.len()];
+        tokio::join!(writing, client.read_exact(&mut received))
+            .1
+            .unwrap();
+        assert!(received == event);
+    }
+    assert_eq!(pool.used(), 0);
+}

@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 
 use roomcast_platform::edge::{TcpListener, TcpStream};
 use roomcast_platform::listener::accept;
+use roomcast_platform::memory::Memory;
 use roomcast_platform::tls::TlsPort;
 use roomcast_platform::{metrics, process};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
@@ -34,6 +35,8 @@ pub struct ApiListener {
     files_max: RawFd,
     /// The port's certificate, or `None` for plaintext.
     tls: Option<TlsPort>,
+    /// The pools in which the connections count.
+    pub(super) memory: Arc<Memory>,
 }
 
 impl ApiListener {
@@ -47,6 +50,7 @@ impl ApiListener {
             spare,
             files_max: process::api_files_max(),
             tls: None,
+            memory: Memory::unlimited(),
         }
     }
 
@@ -54,6 +58,12 @@ impl ApiListener {
     #[must_use]
     pub fn secured(self, tls: Option<TlsPort>) -> Self {
         Self { tls, ..self }
+    }
+
+    /// Counts the connections in a node's pools.
+    pub(crate) fn within(self, memory: &Arc<Memory>) -> Self {
+        let memory = Arc::clone(memory);
+        Self { memory, ..self }
     }
 
     pub(super) fn tls(&self) -> Option<TlsPort> {

@@ -2,6 +2,7 @@
 //! is detected from the client's first bytes.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
@@ -12,6 +13,7 @@ use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
 use roomcast_platform::edge;
+use roomcast_platform::tls::BoundedTls;
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -36,12 +38,16 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
         let router = Extension(ConnectInfo(remote)).layer(router.clone());
         let router = TowerToHyperService::new(router);
         let (tls, watcher) = (tls.clone(), connections.watcher());
+        let pool = Arc::clone(&listener.memory.deliveries);
         edge::spawn(async move {
             let is_spare = stream.is_spare;
             let served = match tls {
                 None => serve_connection(stream, is_spare, router, watcher).await,
                 Some(tls) => match tls.accept(stream).await {
-                    Ok(stream) => serve_connection(stream, is_spare, router, watcher).await,
+                    Ok(stream) => {
+                        let stream = BoundedTls::new(stream.into(), &pool);
+                        serve_connection(stream, is_spare, router, watcher).await
+                    }
                     Err(error) => Err(error.into()),
                 },
             };

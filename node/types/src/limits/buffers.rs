@@ -5,7 +5,10 @@ use std::time::Duration;
 /// The fixed cost of a client connection, with its kernel socket and without its handshake.
 pub const CONNECTION_BYTES: usize = 6 * 1024;
 /// The additional cost of a connection with TLS.
-pub const TLS_CONNECTION_BYTES: usize = 8 * 1024;
+pub const TLS_CONNECTION_BYTES: usize = 8 * 1024 + TLS_SEND_ALLOWANCE_BYTES;
+/// What a TLS connection encrypts at once while `deliveries` is in demand. With the overhead of its
+/// record, it fits into one page.
+pub const TLS_SEND_ALLOWANCE_BYTES: usize = 4_000;
 /// The additional cost of long-polling: the buffers of two HTTP connections.
 pub const POLLING_BYTES: usize = 48 * 1024;
 /// The fixed cost of a socket, without its session in the replicated state.
